@@ -1,6 +1,7 @@
 /** The exports of `picomq/client`, values and types, with their members as the TypeScript compiler sees them. */
 import { join } from "node:path";
 import ts from "typescript";
+import { THIS_CHECKOUT } from "../checkout.ts";
 import type { Surface } from "./facts.ts";
 
 const COMPILER_OPTIONS: ts.CompilerOptions = {
@@ -25,7 +26,9 @@ export async function clientSurface(checkout: string): Promise<Surface> {
     name: symbol.name,
     target: symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol,
   }));
-  const exported = new Set(exports.map(({ target }) => target));
+  // A release may have used a type that was exported only later. So this checkout also describes all but classes where they are used.
+  const isDescribedOnce = (target: ts.Symbol): boolean => checkout !== THIS_CHECKOUT || (target.flags & ts.SymbolFlags.Class) !== 0;
+  const describedOnce = new Set(exports.map(({ target }) => target).filter(isDescribedOnce));
 
   const isPublic = (member: ts.Symbol): boolean =>
     !member.name.startsWith("#") &&
@@ -35,10 +38,10 @@ export async function clientSurface(checkout: string): Promise<Surface> {
         !(ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier),
     );
 
-  /** Describes a type, including the types that it uses, unless those are exports and so have their own entry. */
+  /** Describes a type, including the types that it uses, unless their own entry is enough. */
   const describe = (type: ts.Type, path: string, depth: number): string[] => {
     if (type.isStringLiteral()) return [`${path} = "${type.value}"`];
-    if (depth > DEPTH_MAX || (depth > 0 && exported.has(type.aliasSymbol ?? type.symbol))) return [];
+    if (depth > DEPTH_MAX || (depth > 0 && describedOnce.has(type.aliasSymbol ?? type.symbol))) return [];
     if (type.isUnion()) return type.types.flatMap((variant) => describe(variant, path, depth));
     if (type.flags & (ts.TypeFlags.String | ts.TypeFlags.Number | ts.TypeFlags.BigInt | ts.TypeFlags.BooleanLike)) {
       return [`${path}: ${checker.typeToString(checker.getBaseTypeOfLiteralType(type))}`];
