@@ -13,9 +13,8 @@ import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { listBackups } from "./backup-list.ts";
-import { abridged, describeCopy, printLines, printWarnings, readSetup, withProgress } from "./copy-command.ts";
+import { abridged, describeCopy, printLines, printWarnings, readPlace, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS } from "./serve-flags.ts";
-import { readStoreRoot } from "./serve-settings.ts";
 
 const GENERATIONS_MAX = 10_000;
 
@@ -52,7 +51,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
 
 async function backup(call: CommandCall): Promise<number> {
   const { values, self } = call;
-  const place = readStoreRoot(values, "--to", self.workingDirectory);
+  const place = readPlace(call, "--to");
   if (place === undefined) throw new PicoError("settings", "--to is required; pass a directory or s3://BUCKET/PREFIX", { flag: "--to" });
   if (values.isOn("--list")) return listBackups(call, place);
   if (values.isGiven("--max-age")) {

@@ -2,9 +2,11 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
+import type { StorageSettings } from "../../node/config/settings.ts";
 import { type CopyReport, formatMoment } from "../../node/ops/backup/report.ts";
 import type { CopyDeps, CopyProgress, Setup } from "../../node/ops/backup/setup.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
+import { invalidFlagAddress } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
@@ -22,6 +24,15 @@ const STEP_TEXTS = {
 
 export function readSetup({ values, self }: CommandCall): Setup {
   return { ...readStorageLocations(values, self.workingDirectory), files: readStoreRoot(values, "--files", self.workingDirectory) };
+}
+
+/** Returns undefined if the flag is not set. A mistyped bucket must not become a directory on the disk that is being backed up. */
+export function readPlace({ values, self }: CommandCall, flag: "--to" | "--from"): StorageSettings | undefined {
+  const given = values.text(flag);
+  if (given !== null && /^s3(:(?!\/\/)|\/\/)/i.test(given.text)) {
+    throw invalidFlagAddress(given, "looks like a mistyped bucket; write s3://BUCKET/PREFIX, or start a directory with ./");
+  }
+  return readStoreRoot(values, flag, self.workingDirectory);
 }
 
 export function logToStderr(self: ProgramProcess, level: "info" | "warn" = "warn"): Logger {

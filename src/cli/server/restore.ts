@@ -10,9 +10,9 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { parseTime } from "../streams/read-flags.ts";
-import { describeCopy, logToStderr, printLines, printWarnings, readSetup, withProgress } from "./copy-command.ts";
+import { describeCopy, logToStderr, printLines, printWarnings, readPlace, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
-import { readNodeId, readStorageLocations, readStoreRoot } from "./serve-settings.ts";
+import { readNodeId, readStorageLocations } from "./serve-settings.ts";
 
 export const RESTORE_COMMAND: CommandDefinition = {
   name: "restore",
@@ -58,8 +58,8 @@ export const RESTORE_COMMAND: CommandDefinition = {
 };
 
 async function restore(call: CommandCall): Promise<number> {
-  const { values, self } = call;
-  const place = readStoreRoot(values, "--from", self.workingDirectory);
+  const { values } = call;
+  const place = readPlace(call, "--from");
   if (place !== undefined) return restoreBackup(call, place);
   if (values.isGiven("--at")) throw new PicoError("settings", "--at needs --from; a mirror has only the newest state", { flag: "--at" });
   return rebuildDatabase(call);
@@ -69,6 +69,9 @@ async function restoreBackup(call: CommandCall, place: StorageSettings): Promise
   const { values, self } = call;
   const setup = readSetup(call);
   const options = { atMs: readMoment(call), isForced: values.isOn("--force") };
+  if (setup.metadata.kind === "postgres" && values.text("--storage") === null) {
+    printWarnings(self, [`without --storage, the records are restored to ${setup.dataDirectory}, which nodes on other hosts cannot read`]);
+  }
   const report = await withProgress(self, setup.clusterId, (deps) => restoreFromBackup(deps, place, setup, options));
   const nextSteps = "start nodes and clients in any order; signed tokens and SQS keys must be issued again";
   printWarnings(self, report.warnings);

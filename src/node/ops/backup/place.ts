@@ -17,5 +17,7 @@ export async function dataDirectoryAt(place: StorageSettings, clusterId: string)
 }
 
 export function noBackup({ description }: Pick<ObjectStore, "description">, clusterId: string, flag: string): Error {
-  return unusableLocation(`${description} has no complete backup below ${backupRoot(clusterId)}/; check ${flag} and --cluster-id`);
+  const root = backupRoot(clusterId);
+  const remedy = description.endsWith(`/${root}`) ? `leave ${root} out of ${flag}` : `check ${flag} and --cluster-id`;
+  return unusableLocation(`${description} has no complete backup below ${root}/; ${remedy}`);
 }

@@ -36,6 +36,11 @@ export interface SourceSummary {
   readonly tableFiles: Total;
 }
 
+export interface SetupCopyOptions extends FillOptions {
+  /** A table that is not there at all fails the copy, instead of giving a warning. @default false */
+  readonly requiresTables?: boolean;
+}
+
 export interface SetupCopy {
   /** Each of its warnings names something that the copy lacks. */
   readonly report: CopyReport;
@@ -68,7 +73,7 @@ export async function backUpToDirectory(deps: CopyDeps, setup: Setup, directory:
 }
 
 /** Throws `corrupt` if the source lacks data, unless `isForced`. Also throws as `copyInRounds` and `EmptySetup.open` do. */
-export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options: FillOptions): Promise<SetupCopy> {
+export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options: SetupCopyOptions): Promise<SetupCopy> {
   await using opened = new AsyncDisposableStack();
   const source = await openSource(deps, from, opened);
   const destination = await EmptySetup.open(deps, to, options, opened);
@@ -76,7 +81,8 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   const { image, copy, faultyItems, unreadableTables } = copied;
 
   const uncopied = faultyItems.filter(({ hasCopy }) => !hasCopy);
-  const brokenTables = unreadableTables.filter(({ isAbsent }) => !isAbsent);
+  const excusedTables = options.requiresTables === true ? [] : unreadableTables.filter(({ isAbsent }) => isAbsent);
+  const brokenTables = unreadableTables.filter((table) => !excusedTables.includes(table));
   const { lost } = await findLostPayloads(deps, source, copied, (key) => destination.addressOfObject(key), null);
   const problems = [
     ...uncopied.map(({ fault }) => fault.message),
@@ -89,8 +95,7 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   }
   for (const { item } of uncopied) await destination.salvage(item, originalOf(source, item));
 
-  // The data directories that 0.4.0 and earlier releases wrote have no tables.
-  const warnings = [...problems, ...unreadableTables.filter(({ isAbsent }) => isAbsent).map(({ message }) => message)];
+  const warnings = [...problems, ...excusedTables.map(({ message }) => message)];
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
   await destination.finish(image, copy);

@@ -1,6 +1,7 @@
 /** Restores a generation of an archive, or a data directory, into an empty setup. It changes nothing in the backup. */
 import { join } from "node:path";
 import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
+import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import type { StorageSettings } from "../../config/settings.ts";
@@ -39,7 +40,14 @@ async function restoreDirectory(
   { atMs, isForced }: FromBackupOptions,
 ): Promise<CopyReport> {
   if (atMs !== null) throw unusableLocation(`${directory} is a data directory, which has no generations; leave out --at`);
-  const { report, summary, notes } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, { isForced, isVerifying: false });
+  // The backups of 0.4.0 and earlier releases have no tables. Only a directory that a node has run on has its marker.
+  const isNodeDirectory = (await listDirectory(join(directory, "objects", deps.clusterId, "node"))).length > 0;
+  const options = { isForced, isVerifying: false, requiresTables: isNodeDirectory };
+  const { report, summary, notes } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, options).catch((error: unknown) => {
+    if (!isPicoError(error, "corrupt") || !isNodeDirectory) throw error;
+    const hint = `If the node keeps anything outside ${directory}, run pico backup with its flags, and restore that backup instead`;
+    throw new PicoError("corrupt", `${error.message}. ${hint}`, error.details, error);
+  });
   const warnings = [...report.warnings, ...notes];
   if (new ReadOnlySqliteSource(join(directory, DATABASE_FILE_NAME)).isInUse) {
     warnings.push(`a node may still be running on ${directory}; what it acknowledges from now on is not in the copy`);

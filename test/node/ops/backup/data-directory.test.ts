@@ -40,6 +40,18 @@ test("a copy without a table does not claim to have everything, and the rest of 
   expect(await site.restore(site.newPath(), "--files", join(site.data, "files"))).toMatch(/^1 .*choose another --files/);
 });
 
+test("a node whose tables are outside its directory is not moved without them", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  const lake = site.newPath();
+  fs.renameSync(join(site.data, "files"), lake);
+  const moved = site.newPath();
+  expect(await site.restore(moved, "--from", site.data)).toMatch(/^1 .*table of \/t.*run pico backup with its flags/);
+  await site.backUp("--files", lake);
+  expect(await site.restore(moved)).toStartWith("0 ");
+  expect(filesIn(moved, "**/*.parquet")).toHaveLength(1);
+});
+
 test("a move says that exported files stay behind", async () => {
   await using site = await makeFilledSite();
   await site.run((node) => node.makeTable("/t"));

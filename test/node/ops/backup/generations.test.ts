@@ -84,6 +84,8 @@ test("wrong arguments and places are refused", async () => {
   expect(await other.backUp("--to", site.archive)).toMatch(/^1 .*another cluster/);
   expect(await site.backUp("--to", other.data, "--keep", "1")).toMatch(/^1 .*is a data directory/);
   expect(await site.backUp("--cluster-id", "other", "--keep", "1")).toMatch(/^1 .*has nothing below other/);
+  expect(await site.list("--to", "s3:/backups")).toMatch(/^2 .*mistyped bucket/);
+  expect(await site.list("--to", join(site.archive, "picomq.backup"))).toMatch(/^1 .*leave picomq.backup out/);
   expect(await site.backUp("--keep", "0")).toMatch(/^2 .*"0"/);
   expect(await site.backUp("--max-age", "7d")).toMatch(/^2 .*needs --list/);
   expect(await site.list("--max-age", "26")).toMatch(/^2 .*with a unit/);
