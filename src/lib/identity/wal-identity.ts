@@ -11,6 +11,10 @@ const POSTGRES_WAL = /^(.*)(, cluster .*, identity [0-9a-f]{32})$/;
 /** The description in the registration of `pico restore --from`, which has no WAL. Nodes recognize a restore by it. */
 export const RESTORE_WAL = "none (a restore from a backup)";
 
+export function postgresWalLocation(address: string, clusterId: string): string {
+  return `${address}, cluster ${clusterId}`;
+}
+
 /** `identity`: 32 hex digits. */
 export function withWalIdentity(location: string, identity: string): string {
   return `${location}, identity ${identity}`;

@@ -5,11 +5,14 @@
  * would drop the records appended since it was made, and delete objects that the original needs. That the original's nodes do not
  * respond proves nothing either: they may have crashed, or be behind a firewall. So the operator must confirm a move with
  * `--database-moved-from`, and even then the node refuses while one of those nodes responds.
+ *
+ * An address that a registration has recorded needs no confirmation, because a node has passed this check there.
  */
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { otherAddressOf } from "../../lib/identity/wal-identity.ts";
 import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
+import type { View } from "../../metadata/state/view.ts";
 import { emptyPeerMessage } from "../../services/ownership/peer-channel.ts";
 import type { NodeContext } from "./components.ts";
 
@@ -19,30 +22,54 @@ const FLAG = "--database-moved-from";
 
 type MovedDatabaseDeps = Pick<NodeContext, "clock" | "log" | "sql" | "wal" | "settings" | "metadata" | "peers" | "stopping">;
 
+type Registrations = Pick<View, "registrations" | "unendedRegistrations">;
+
+export const MIXED_ADDRESSES_WARNING =
+  "other nodes know the database by another address, so they and this node cannot take over from each other; give all nodes the same hosts in --meta-url";
+
 /** Call before registering. Throws `settings` if the database may be a clone. */
 export async function assertNotClone(deps: MovedDatabaseDeps): Promise<void> {
   const { log, sql, wal, settings, metadata } = deps;
   if (settings.isWalInMetadata !== true) return;
-  const unended = [...metadata.view.unendedRegistrations()];
-  const previous = unended.flatMap((entry) => otherAddressOf(entry.wal.description, wal.description) ?? []);
-  const from = previous.find((address) => address === settings.databaseMovedFrom) ?? previous[0];
-  if (from === undefined) return;
+  const from = findOtherAddress(metadata.view, wal.description, settings.databaseMovedFrom);
+  if (from === null) return;
+  if (!isWalRecorded(metadata.view, wal.description)) await assertMoved(deps, from);
+  if (from === settings.databaseMovedFrom) log.warn("the database has a new address", { from, to: sql.description });
+  else log.warn(MIXED_ADDRESSES_WARNING, { other: from, own: sql.description });
+}
+
+/** Returns another address at which an unended registration knew the database of this WAL, and prefers `movedFrom`. */
+export function findOtherAddress(view: Registrations, walDescription: string, movedFrom: string | undefined): string | null {
+  const others = [...view.unendedRegistrations()].flatMap(({ wal }) => otherAddressOf(wal.description, walDescription) ?? []);
+  return others.find((address) => address === movedFrom) ?? others[0] ?? null;
+}
+
+export function isWalRecorded(view: Registrations, walDescription: string): boolean {
+  return [...view.registrations()].some(({ wal }) => wal.description === walDescription);
+}
+
+async function assertMoved(deps: MovedDatabaseDeps, from: string): Promise<void> {
+  const { sql, settings, metadata } = deps;
   const isConfirmed = from === settings.databaseMovedFrom || settings.acceptsMissing === true;
-  const responses = await Promise.all(unended.map((entry) => respondingAddress(deps, entry)));
+  const responses = await Promise.all(Array.from(metadata.view.unendedRegistrations(), (entry) => respondingAddress(deps, entry)));
   const running = responses.find((address) => address !== null);
+  if (isConfirmed && running === undefined) return;
+  // The response may be from a node that has just registered here.
+  await metadata.catchUp();
   // Heartbeats show that the cluster runs on this very database, as when its nodes change the address one by one.
-  const isSafe = (isConfirmed && running === undefined) || (await hasHeartbeats(deps));
-  if (isSafe) {
-    log.warn("the database has a new address", { from, to: sql.description });
-    return;
-  }
+  if (await hasHeartbeats(metadata.view, deps)) return;
+  throw possibleCloneError(sql.description, from, running);
+}
+
+/** `running` is the address of a node that responds, but does not use this database. */
+export function possibleCloneError(database: string, from: string, running?: string): PicoError {
   const problem =
     running === undefined
-      ? `its nodes did not shut down cleanly, and a copy would lack their latest records. If the database has moved, and no node uses the old address any more, start with ${FLAG} '${from}'`
+      ? `its nodes did not shut down cleanly, and a copy would lack their latest records. If both addresses lead to one database, or it has moved and no node uses the old one any more, start with ${FLAG} '${from}'`
       : `the node at ${running} is still running without it. If the database has moved, stop all nodes that use the old address, and start with ${FLAG} '${from}'`;
-  throw new PicoError(
+  return new PicoError(
     "settings",
-    `${sql.description} is the database ${from} or a copy of it, but ${problem}. To run a copy of a cluster, use pico backup and pico restore`,
+    `${database} is the database ${from} or a copy of it, but ${problem}. To run a copy of a cluster, use pico backup and pico restore`,
     { flag: FLAG, isStartup: true },
   );
 }
@@ -65,9 +92,9 @@ async function respondingAddress({ clock, peers }: MovedDatabaseDeps, entry: Reg
 }
 
 /** Whether any node sends heartbeats to this database. Takes a failover timeout if none does. */
-async function hasHeartbeats({ sql, clock, log, metadata, stopping }: MovedDatabaseDeps): Promise<boolean> {
-  await metadata.catchUp();
-  const live = [...metadata.view.unendedRegistrations()].filter(({ state }) => state === "live");
+export async function hasHeartbeats(view: Registrations, deps: Pick<NodeContext, "sql" | "clock" | "log" | "stopping">): Promise<boolean> {
+  const { sql, clock, log, stopping } = deps;
+  const live = [...view.unendedRegistrations()].filter(({ state }) => state === "live");
   const decided = new AbortController();
   const signal = AbortSignal.any([stopping, decided.signal]);
   try {

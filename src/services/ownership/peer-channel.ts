@@ -29,7 +29,7 @@ const BARE_JSON: typeof FORMAT = {
   decode: (bytes) => JSON.parse(utf8Decoder.decode(bytes)),
 };
 
-/** A request about no segments, to which a serving node of any version replies without doing anything. */
+/** A request about no segments, to which a serving node of any version replies without doing anything. An unregistered one rejects it. */
 export function emptyPeerMessage(): Uint8Array {
   return FORMAT.encode({ type: UNNAMED_TYPE, operation: "peek", request: { parts: [] }, listener: "pico", index: 0 });
 }

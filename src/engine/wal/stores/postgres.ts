@@ -13,7 +13,7 @@ import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-tabl
 import type { TableBloat } from "../../../io/sql/postgres/table-bloat.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
-import { withWalIdentity } from "../../../lib/identity/wal-identity.ts";
+import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, DELETE_ON_HOLD, type WalReplicas, type WalStore } from "../wal-store.ts";
 
@@ -33,7 +33,7 @@ export class PostgresWal implements WalStore {
   /** Takes ownership of `table` and closes it in `close`. */
   constructor(table: PostgresSegmentTable, clusterId: string, inFlightMax: number) {
     this.#table = table;
-    this.#location = `${table.description}, cluster ${clusterId}`;
+    this.#location = postgresWalLocation(table.description, clusterId);
     this.inFlightMax = inFlightMax;
   }
 

@@ -15,7 +15,7 @@ import { PostgresPool } from "./pool.ts";
 import { createPostgresNamespace, hasPostgresTable, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
 import { readStandbys, type Standbys } from "./standbys.ts";
-import { readTableBloat, type TableBloat } from "./table-bloat.ts";
+import { readExclusiveLocker, readTableBloat, type TableBloat } from "./table-bloat.ts";
 import { integer } from "./values.ts";
 
 /** Segments are read in chunks of this size. Larger writes get a longer timeout. */
@@ -128,6 +128,16 @@ export class PostgresSegmentTable {
     );
   }
 
+  /** Returns the identity that `open` would, or null if there is none yet. Creates nothing. */
+  async identity(): Promise<string | null> {
+    const name = "reading the WAL's identity";
+    const tables = await this.#run(name, false, "SELECT 1 WHERE to_regclass('pico.wal_identities') IS NOT NULL", []);
+    if (tables.length === 0) return null;
+    const text = "SELECT identity FROM pico.wal_identities WHERE cluster_id = $1";
+    const [row] = await this.#run<{ identity: string }>(name, false, text, [this.#clusterId]);
+    return row?.identity ?? null;
+  }
+
   async #isPrepared(): Promise<boolean> {
     const text = "SELECT to_regclass('pico.wal_schema') IS NOT NULL AS is_there";
     const [row] = await this.#run<{ is_there: boolean }>("checking for a WAL", false, text, []);
@@ -235,6 +245,10 @@ export class PostgresSegmentTable {
   /** Returns null if the table does not exist yet. */
   measure(): Promise<TableBloat | null> {
     return this.#pool.run({ name: "measure", mayCommit: false }, readTableBloat);
+  }
+
+  exclusiveLocker(): Promise<number | null> {
+    return this.#pool.run({ name: "exclusiveLocker", mayCommit: false }, readExclusiveLocker);
   }
 
   close(): Promise<void> {

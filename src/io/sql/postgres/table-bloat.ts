@@ -44,6 +44,20 @@ const SELECT_BLOCKER = `
   SELECT kind, id, role, horizon::text, age(horizon) AS "ageTransactions", extract(epoch FROM now() - since)::integer AS "ageSeconds"
   FROM blockers WHERE age(horizon) > 0 ORDER BY "ageTransactions" DESC, is_writer DESC, since LIMIT 1`;
 
+/** A request that still waits blocks appends too, because they queue behind it. */
+const SELECT_EXCLUSIVE_LOCKER = `
+  SELECT pid FROM pg_locks
+  WHERE relation = to_regclass('pico.wal_segments') AND mode = 'AccessExclusiveLock'
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+  ORDER BY granted DESC LIMIT 1`;
+
+/** Returns the id of a process that holds or awaits an exclusive lock on the table, which also makes `readTableBloat` time out. */
+export async function readExclusiveLocker(session: PostgresSession): Promise<number | null> {
+  const operation = { name: "checking the locks on the WAL's table", mayCommit: false };
+  const [row] = await session.query<{ pid: number | null }>(operation, SELECT_EXCLUSIVE_LOCKER);
+  return row?.pid ?? null;
+}
+
 /** Returns null if the table does not exist yet. */
 export async function readTableBloat(session: PostgresSession): Promise<TableBloat | null> {
   const operation = { name: "measuring the WAL's table", mayCommit: false };

@@ -7,6 +7,7 @@
  * - `space.ts`: their free space.
  * - `buckets.ts`: buckets, credentials, and the store's clock.
  * - `database.ts`: the database.
+ * - `database-address.ts`: whether it has moved, or may be a clone.
  * - `metadata.ts`: the snapshot and the command log in it.
  * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
  * - `wal.ts`: the cost of a WAL in a bucket, and the durability of one in Postgres.
@@ -21,6 +22,7 @@ import { automaticRangeWarning } from "../../config/node-id.ts";
 import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../../config/settings.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
+import { checkDatabaseAddress } from "./database-address.ts";
 import { checkDirectories, findHolder } from "./directories.ts";
 import type { Finding } from "./finding.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
@@ -42,6 +44,8 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const mismatch = missing ?? other;
   if (mismatch === null) yield* findings;
   else yield mismatch;
+  const isLogReadable = absence === null && findings.every(({ level }) => level !== "fail");
+  if (isLogReadable) yield* await checkDatabaseAddress(settings, clock);
   yield* await checkWal(settings, clock);
   // No node can be running on a missing database.
   const isRunning = lockDirectory === null && absence === null ? await isNodeOf(settings, clusterIdentity) : holder?.isAlive === true;

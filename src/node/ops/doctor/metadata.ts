@@ -5,6 +5,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import { loadState } from "../../../metadata/log/snapshot-loader.ts";
 import { LogTailer } from "../../../metadata/log/tailer.ts";
+import type { View } from "../../../metadata/state/view.ts";
 import type { Finding } from "./finding.ts";
 
 const WHAT = "command log";
@@ -15,7 +16,9 @@ export async function checkCommandLog(reader: MetadataReader, clock: Clock): Pro
   for (let attempt = 1; ; attempt++) {
     try {
       // Loading and tailing call nothing but the reader's methods.
-      return { level: "ok", what: WHAT, detail: await replay(reader as SqlStore, clock) };
+      const { view, snapshotIndex } = await replayLog(reader as SqlStore, clock);
+      const snapshot = snapshotIndex === 0 ? "no snapshot yet" : `the snapshot at row ${snapshotIndex} loads`;
+      return { level: "ok", what: WHAT, detail: `${snapshot}; the log applies up to row ${view.appliedIndex}` };
     } catch (error) {
       if (isPicoError(error, "fenced_node") && attempt < ATTEMPTS_MAX) continue;
       return { level: "fail", what: WHAT, detail: describeFailure(error) };
@@ -23,14 +26,13 @@ export async function checkCommandLog(reader: MetadataReader, clock: Clock): Pro
   }
 }
 
-async function replay(store: SqlStore, clock: Clock): Promise<string> {
+export async function replayLog(store: SqlStore, clock: Clock): Promise<{ readonly view: View; readonly snapshotIndex: number }> {
   const state = await loadState(store);
   const snapshotIndex = state.appliedIndex;
   const failures: unknown[] = [];
   await new LogTailer({ store, state, clock, onApplied: () => {}, onRead: () => {}, onFatal: (error) => failures.push(error) }).read();
   if (failures.length > 0) throw failures[0];
-  const snapshot = snapshotIndex === 0 ? "no snapshot yet" : `the snapshot at row ${snapshotIndex} loads`;
-  return `${snapshot}; the log applies up to row ${state.appliedIndex}`;
+  return { view: state, snapshotIndex };
 }
 
 function describeFailure(error: unknown): string {

@@ -22,7 +22,7 @@ import {
 
 export interface DispatcherDeps {
   readonly clock: Clock;
-  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly metadata: Pick<Metadata, "registration" | "view" | "catchUp">;
   readonly router: Router;
   readonly local: SegmentHandlers;
   readonly peers: PeerChannel;
@@ -143,6 +143,8 @@ export class Dispatcher {
   /** Handles a message from another node. Rejects with `unavailable` if it does nothing. */
   async #serve({ operation, request, listener, index }: PeerRequest, signal: AbortSignal): Promise<PeerReply> {
     const { metadata, isInUse } = this.deps;
+    // An empty request asks whether a node runs here (`emptyPeerMessage`), and one that has not registered may still refuse to start.
+    if (request.parts.length === 0 && metadata.registration === null) throw unavailable("this node is starting");
     if (index > metadata.view.appliedIndex && !request.parts.every(({ streamId }) => isInUse(streamId))) await metadata.catchUp();
     const results = await this.send(operation, request, listener, signal);
     return { results, index: metadata.view.appliedIndex };

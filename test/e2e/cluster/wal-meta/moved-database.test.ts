@@ -1,6 +1,8 @@
 /** Nodes with `--wal meta` on a database that the cluster knew at another address. */
 import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
+import { systemClock } from "../../../../src/lib/clock.ts";
+import { runChecks } from "../../../../src/node/ops/doctor/doctor.ts";
 import { settingsOf } from "../../../deploy/launch.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
@@ -59,6 +61,17 @@ async function readOnceServed(node: TestNode): Promise<string> {
   return (await node.read("/s")).body.toString();
 }
 
+/** Returns the level of the doctor's line about the address, if it prints one. */
+async function doctorLevel({ dataDirectory }: TestNode, flags: readonly string[]): Promise<string | undefined> {
+  const settings = await settingsOf(["serve", "--data-dir", dataDirectory, ...flags], {});
+  for await (const { what, level } of runChecks(settings, systemClock)) {
+    if (what === "database address") return level;
+    // The later checks would look at the default ports.
+    if (what === "WAL") break;
+  }
+  return undefined;
+}
+
 describeOnPostgres("a database at a new address", (server) => {
   test.concurrent(
     "serves the streams of all crashed nodes once the move is confirmed",
@@ -74,6 +87,39 @@ describeOnPostgres("a database at a new address", (server) => {
       await replacement.start(...flags, ...confirmation);
       expect(await readOnceServed(replacement)).toBe("one;");
       expect(await Bun.file(replacement.logPath).text()).toContain(`"from":"${confirmation[1]}","to":"${confirmation[1]}_copy"`);
+    },
+    TEST_MS,
+  );
+
+  test.concurrent(
+    "lets the crashed nodes start together on their old ports",
+    async () => {
+      await using stage = await startStage(server());
+      const { owner, other, confirmation } = stage;
+      await other.start(...stage.flags(2, stage.originalUrl), "--slots", "0");
+      await Promise.all([owner.process.kill(), other.process.kill()]);
+      const url = await stage.copy();
+      expect(await doctorLevel(owner, stage.flags(1, stage.originalUrl))).toBeUndefined();
+      expect(await doctorLevel(owner, stage.flags(1, url))).toBe("fail");
+      expect(await doctorLevel(owner, [...stage.flags(1, url), ...confirmation])).toBe("warn");
+      await Promise.all([owner.start(...stage.flags(1, url), ...confirmation), other.start(...stage.flags(2, url), ...confirmation)]);
+      expect(await readOnceServed(owner)).toBe("one;");
+    },
+    TEST_MS,
+  );
+
+  test.concurrent(
+    "needs no confirmation after a crash of nodes that each keep their own name for it",
+    async () => {
+      await using stage = await startStage(server());
+      const { owner, other, originalUrl } = stage;
+      const otherFlags = stage.flags(2, originalUrl.replace("127.0.0.1", "localhost"));
+      await other.start(...otherFlags);
+      await Promise.all([owner.process.kill(), other.process.kill()]);
+      await Promise.all([owner.start(...stage.flags(1, originalUrl)), other.start(...otherFlags)]);
+      expect(await readOnceServed(owner)).toBe("one;");
+      expect(await Bun.file(other.logPath).text()).toContain("cannot take over from each other");
+      expect(await doctorLevel(other, otherFlags)).toBe("warn");
     },
     TEST_MS,
   );
