@@ -36,6 +36,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     routing: settings.routing,
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,
+    canDatabaseFailOver: settings.metadata.kind === "postgres",
     databaseMovedFrom: settings.databaseMovedFrom,
     bootstrapToken: settings.auth?.bootstrapToken ?? null,
     isRetentionPaused: settings.isRetentionPaused ?? false,

@@ -66,6 +66,7 @@ import { createComponents, type NodeContext } from "./components.ts";
 import { endRegistration } from "./end-registration.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeDeps } from "./options.ts";
+import { startOutageMarker } from "./outage-marker.ts";
 import { NodeStartup, type StartPhase } from "./startup.ts";
 import { createStoreWatch, fenceSelf } from "./step-down.ts";
 import { StoreMaintenance } from "./store-maintenance.ts";
@@ -432,6 +433,7 @@ export class NodeCore {
     this.streams.start();
     this.#phase = "serving";
     for (const loop of this.#loops) loop.start();
+    startOutageMarker(this.#context);
   }
 
   /** Uploads everything and ends the registration. If this rejects, the caller must call `abandon`. */

@@ -37,6 +37,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly routing?: RoutingMode;
   /** Accept the loss of a previous incarnation's WAL or of the newest data objects. @default false */
   readonly acceptsMissing?: boolean;
+  /** A standby that lacks commands may replace the database (`outage-marker.ts`). @default false */
+  readonly canDatabaseFailOver?: boolean;
   /** The previous address of a database that holds the WALs too (`moved-database.ts`). @default none */
   readonly databaseMovedFrom?: string | undefined;
   /** Stored with the root scope when the node registers. @default none */

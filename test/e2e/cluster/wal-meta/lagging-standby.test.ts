@@ -1,4 +1,4 @@
-/** A node with `--wal meta` whose database loses acknowledged WAL segments. */
+/** A node with `--wal meta` whose database loses acknowledged commands or WAL segments. */
 import { expect, test } from "bun:test";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { eventually } from "../eventually.ts";
@@ -19,6 +19,32 @@ async function append(node: TestNode, name: string, body: string): Promise<void>
     return status === 200;
   });
 }
+
+describeOnPostgres("lost commands", () => {
+  test(
+    "are detected by a node that was stopped before the lagging standby was promoted",
+    async () => {
+      await using postgres = await startReplicatedPostgres("async");
+      await using node = await TestNode.create();
+      const flags = flagsFor(postgres.url);
+      await node.start(...flags);
+      await postgres.detachStandby();
+      const markers = (): string[] => node.files("").filter((path) => /\/marker\/\d{16}$/.test(path));
+      const earlier = markers();
+      await node.create("/unreplicated");
+      await postgres.failOver(async () => {
+        const stopped = node.process.stop();
+        await eventually("a marker is stored", async () => markers().some((path) => !earlier.includes(path)));
+        await node.process.kill();
+        await stopped;
+      });
+      expect((await node.failToStart({ flags })).errors).toContain("its command log lacks");
+      await node.start(...flags, "--accept-missing");
+      expect((await node.read("/unreplicated")).status).toBe(404);
+    },
+    TEST_MS,
+  );
+});
 
 describeOnPostgres("a hole in the WAL", (server) => {
   test(

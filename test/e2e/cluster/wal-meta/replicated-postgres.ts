@@ -10,8 +10,8 @@ export interface ReplicatedPostgres extends AsyncDisposable {
   readonly url: string;
   /** Lets the standby catch up, and then stops the replication, so that it lacks all later commits. */
   detachStandby(): Promise<void>;
-  /** Kills the primary, and promotes the standby. */
-  failOver(): Promise<void>;
+  /** Kills the primary, and promotes the standby once `duringOutage` has resolved. */
+  failOver(duringOutage?: () => Promise<void>): Promise<void>;
 }
 
 export async function startReplicatedPostgres(mode: "sync" | "async" = "sync"): Promise<ReplicatedPostgres> {
@@ -42,8 +42,9 @@ export async function startReplicatedPostgres(mode: "sync" | "async" = "sync"): 
       await standby.halt("SIGINT");
       isDetached = true;
     },
-    async failOver() {
+    async failOver(duringOutage) {
       await primary.halt("SIGKILL");
+      await duringOutage?.();
       if (isDetached) await standby.resume();
       if ((await countRows(standby, "SELECT WHERE pg_promote()")) === 0) throw new Error("the standby was not promoted");
     },
