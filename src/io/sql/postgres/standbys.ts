@@ -10,10 +10,13 @@ const SELECT_SETTING = `SELECT current_setting('synchronous_standby_names') AS s
 const SELECT_REPLICAS = `
   SELECT application_name AS name, slot_type IS NOT DISTINCT FROM 'logical' AS is_logical
   FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid WHERE sync_state IS DISTINCT FROM 'async'`;
+const COUNTED_LIST = /^\s*(?:first|any)?\s*(?<count>\d+)\s*\((?<list>.*)\)\s*$/is;
 
 export interface Standbys {
-  /** Whether commits require a synchronous standby, but nothing that could confirm them is connected. */
+  /** Whether commits require more synchronous standbys than are connected. */
   readonly isLacking: boolean;
+  /** How many standbys must confirm a commit. */
+  readonly requiredCount: number;
   /** Has the remedy. Null if commits wait only for named standbys, or for none. */
   readonly warning: string | null;
 }
@@ -21,14 +24,17 @@ export interface Standbys {
 export async function readStandbys(session: PostgresSession): Promise<Standbys> {
   const operation = { name: "checking the standbys", mayCommit: false };
   const [row] = await session.query<{ setting: string }>(operation, SELECT_SETTING);
-  if (row === undefined) return { isLacking: false, warning: null };
+  if (row === undefined) return { isLacking: false, requiredCount: 0, warning: null };
   const names = parseStandbyNames(row.setting);
+  const requiredCount = Number(COUNTED_LIST.exec(row.setting)?.groups?.count ?? 1);
   const replicas = await session.query<{ name: string; is_logical: boolean }>(operation, SELECT_REPLICAS);
-  if (names.includes("*")) return { isLacking: replicas.length === 0, warning: warningOf(row.setting, "any logical subscriber") };
+  if (names.includes("*")) {
+    return { isLacking: replicas.length < requiredCount, requiredCount, warning: warningOf(row.setting, "any logical subscriber") };
+  }
   const listed = replicas.filter(({ name }) => names.includes(name.toLowerCase()));
   const subscriber = listed.find((replica) => replica.is_logical);
   const warning = subscriber === undefined ? null : warningOf(row.setting, `the logical subscriber ${subscriber.name}`);
-  return { isLacking: listed.length === 0, warning };
+  return { isLacking: listed.length < requiredCount, requiredCount, warning };
 }
 
 function warningOf(setting: string, subscriber: string): string {
@@ -40,7 +46,7 @@ function warningOf(setting: string, subscriber: string): string {
 
 /** Parses `a, b`, `FIRST 1 (a, b)` and `ANY 1 (a, b)`. Returns lower case, because Postgres ignores case even in quoted names. */
 export function parseStandbyNames(setting: string): readonly string[] {
-  const list = /^\s*(?:first|any)?\s*\d+\s*\((.*)\)\s*$/is.exec(setting)?.[1] ?? setting;
+  const list = COUNTED_LIST.exec(setting)?.groups?.list ?? setting;
   const names = Array.from(list.matchAll(/"((?:[^"]|"")*)"|[^\s,]+/g), ([bare, quoted]) => quoted?.replaceAll('""', '"') ?? bare);
   return names.map((name) => name.toLowerCase());
 }

@@ -16,8 +16,6 @@ import { checkCommandLog } from "./metadata.ts";
 
 const WHAT = "database";
 const RESTORE = "keep a copy of the current files and restore a backup made with pico backup";
-const NO_STANDBY =
-  "cannot confirm commits: it requires a synchronous standby, and none is connected; attach one, or clear synchronous_standby_names";
 
 export interface DatabaseCheck {
   readonly findings: readonly Finding[];
@@ -62,7 +60,7 @@ async function checkPostgres(config: PostgresConfig, clock: Clock): Promise<Data
     const standbys = await store.standbys();
     if (standbys.warning !== null) warnings.push(standbys.warning);
     const additional = warnings.map((warning): Finding => ({ level: "warn", what: WHAT, detail: warning }));
-    if (standbys.isLacking) additional.push(fail(`${store.description} ${NO_STANDBY}`));
+    if (standbys.isLacking) additional.push(fail(`${store.description} cannot confirm commits: ${lackOfStandbys(standbys.requiredCount)}`));
     // Without its standby, the database withholds rows that no node may apply yet, so the log cannot be checked.
     else if (version !== null) additional.push(await checkCommandLog(store, clock));
     const absence = version === null ? { what: `the database ${store.description} is empty`, isFileThere: false } : null;
@@ -72,6 +70,12 @@ async function checkPostgres(config: PostgresConfig, clock: Clock): Promise<Data
   } finally {
     await store.close();
   }
+}
+
+function lackOfStandbys(requiredCount: number): string {
+  return requiredCount === 1
+    ? "it requires a synchronous standby, and none is connected; attach one, or clear synchronous_standby_names"
+    : `it requires ${requiredCount} synchronous standbys, and fewer are connected; attach more, or lower the number in synchronous_standby_names`;
 }
 
 function newerSchema(where: string, version: number, versionMax: number): string {

@@ -1,4 +1,4 @@
-/** Checks whether a long transaction bloats the table of a WAL in Postgres. */
+/** Checks whether a long transaction bloats the table of a WAL in Postgres, or a lock blocks it. */
 import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-table.ts";
 import type { TableBloat, VacuumBlocker } from "../../../io/sql/postgres/table-bloat.ts";
 import { messageOf } from "../../../lib/errors.ts";
@@ -19,7 +19,11 @@ export async function checkWalTable(table: PostgresSegmentTable): Promise<readon
     const bloat = await table.measure();
     return bloat === null ? [] : [describeWalTable(bloat)];
   } catch (error) {
-    return [{ level: "warn", what, detail: messageOf(error) }];
+    // If the locks cannot be read either, the first error says why.
+    const locker = await table.exclusiveLocker().catch(() => null);
+    if (locker === null) return [{ level: "warn", what, detail: messageOf(error) }];
+    const detail = `process ${locker} blocks all appends, because it holds or awaits an exclusive lock, as VACUUM FULL does; end it with SELECT pg_terminate_backend(${locker})`;
+    return [{ level: "fail", what, detail }];
   }
 }
 

@@ -100,7 +100,25 @@ describe.skipIf(!isPostgresThere() && process.env.CI === undefined)("a shared da
   );
 
   test(
-    "a logical subscriber is not taken for the standby",
+    "a VACUUM FULL that waits behind a reader is named as what blocks appends",
+    async () => {
+      await using _node = await MemoryNode.start({ wal: settings.wal, clusterId: "vacuum" });
+      await using cleanup = new AsyncDisposableStack();
+      const operator = cleanup.adopt(server.client(), (client) => client.end());
+      const reader = cleanup.adopt(server.client(), (client) => client.end());
+      await reader.unsafe("BEGIN; SELECT count(*) FROM pico.wal_segments");
+      const [session] = await operator`SELECT pg_backend_pid() AS pid`;
+      const vacuum = operator`VACUUM FULL pico.wal_segments`.execute();
+      await eventually("it waits", async () => (await admin`SELECT FROM pg_locks WHERE NOT granted`).length > 0);
+      expect(await tableFinding()).toMatchObject({ level: "fail", detail: expect.stringContaining(`process ${session?.pid} blocks`) });
+      await reader`ROLLBACK`;
+      await vacuum;
+    },
+    TEST_MS,
+  );
+
+  test(
+    "a logical subscriber is not taken for the standby, nor one replica for a quorum",
     async () => {
       await admin`CREATE PUBLICATION orders FOR TABLE orders`;
       await admin`SELECT pg_create_logical_replication_slot('reports', 'pgoutput')`;
@@ -124,6 +142,10 @@ describe.skipIf(!isPostgresThere() && process.env.CI === undefined)("a shared da
         async () => (await admin`SELECT FROM pg_stat_replication WHERE sync_state = 'sync'`).length > 0,
       );
       expect(await warningsAbout("the logical subscriber reports")).toEqual(["database", "WAL"]);
+
+      await setStandbys(server, "2 (db2, reports)");
+      const withoutQuorum = (await checkDatabase(settings.metadata, systemClock)).findings;
+      expect(withoutQuorum).toContainEqual({ level: "fail", what: "database", detail: expect.stringContaining("2 synchronous standbys") });
     },
     TEST_MS,
   );
