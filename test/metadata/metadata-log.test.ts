@@ -273,7 +273,7 @@ test("the error of a fenced node names who took over, if known, and the remedy",
   };
   expect(await errorOf(false, replace)).toBe(
     "a newer process of node 1 (1@11) has taken over from 1@10, which is fenced and will stop: recorded in the command log. " +
-      "Acknowledged data is safe. Remedy: leave this process stopped; if it is meant to be a different node, start it with its own --node-id",
+      "Acknowledged data is safe, unless Postgres has just failed over to an asynchronous standby. Remedy: leave this process stopped; if it is meant to be a different node, start it with its own --node-id",
   );
   expect(await errorOf(false, fence)).toMatch(/^node 2 \(2@10\) has taken over from 1@10, .* Remedy: restart this node, but /);
   expect(await errorOf(true, replace)).toMatch(

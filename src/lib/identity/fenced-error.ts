@@ -2,6 +2,9 @@
 import { type ErrorDetails, PicoError } from "../errors.ts";
 import { formatRegistration, type RegistrationName } from "./registration.ts";
 
+/** A node that is taken over can no longer write the segments again that such a standby lacks. */
+export const TAKEOVER_ASSURANCE = "Acknowledged data is safe, unless Postgres has just failed over to an asynchronous standby";
+
 const SAME_ID_REMEDY = "leave this process stopped; if it is meant to be a different node, start it with its own --node-id";
 const DEFAULT_REMEDY = "restart this node, but leave it stopped if a second process uses its --node-id or pico restore has replaced it";
 
@@ -12,6 +15,6 @@ export function fencedError(self: RegistrationName, by: RegistrationName | null,
   const name = by === null ? "" : ` (${formatRegistration(by)})`;
   const message =
     `${successor}${name} has taken over from ${formatRegistration(self)}, which is fenced and will stop: ${evidence}. ` +
-    `Acknowledged data is safe. Remedy: ${isSameId ? SAME_ID_REMEDY : DEFAULT_REMEDY}`;
+    `${TAKEOVER_ASSURANCE}. Remedy: ${isSameId ? SAME_ID_REMEDY : DEFAULT_REMEDY}`;
   return new PicoError("fenced_node", message, { ...details, by: by === null ? null : formatRegistration(by) });
 }

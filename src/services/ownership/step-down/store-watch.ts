@@ -14,6 +14,7 @@
  */
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { TAKEOVER_ASSURANCE } from "../../../lib/identity/fenced-error.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { HEARTBEAT_POLL_MS } from "../../../lib/limits.ts";
 import type { ObservedNode } from "../../../metadata/membership/heartbeat-monitor.ts";
@@ -138,7 +139,7 @@ export class StoreWatch {
   #stepDownError(peer: RegistrationName): PicoError {
     const message =
       `this node ${this.#problem}. Node ${peer.nodeId} can write, so this node steps down and the others take over its streams. ` +
-      `Acknowledged data is safe. Remedy: ${REMEDY}. Then restart it`;
+      `${TAKEOVER_ASSURANCE}. Remedy: ${REMEDY}. Then restart it`;
     return new PicoError("storage_failed", message, { isStepDown: true });
   }
 }
