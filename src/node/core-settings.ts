@@ -1,16 +1,9 @@
 /** Selects the settings that a node's core needs. */
-import { formatPostgresLocation } from "../io/sql/postgres/config.ts";
-import type { Settings } from "./config/settings.ts";
+import { isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
 
 /** An upload starts after this many WAL segments, which bounds the reads of a takeover. Rows are much quicker to read than objects. */
 const UPLOAD_SEGMENTS: Readonly<Record<Settings["wal"]["kind"], number>> = { local: 0, memory: 1000, s3: 1000, postgres: 5000 };
-
-/** True for `--wal meta`, and for a `--wal` that repeats the address of `--meta-url`. */
-export function isWalInMetadata({ wal, metadata }: Pick<Settings, "wal" | "metadata">): boolean {
-  if (wal.kind !== "postgres" || metadata.kind !== "postgres") return false;
-  return formatPostgresLocation(wal.config) === formatPostgresLocation(metadata.config);
-}
 
 export function coreSettings(settings: Settings): NodeCoreSettings {
   const { parameters } = settings.wal;

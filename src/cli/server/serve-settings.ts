@@ -35,6 +35,7 @@ import {
   defaultWalFor,
   defaultWalId,
   formatListenAddress,
+  isWalInMetadata,
   isWildcardAddress,
   type ListenAddress,
   type MetadataSettings,
@@ -46,7 +47,6 @@ import {
   type WalSettings,
   walFromUri,
 } from "../../node/config/settings.ts";
-import { isWalInMetadata } from "../../node/core-settings.ts";
 import { ROUTING_MODES } from "../../services/ownership/router.ts";
 import { readClusterId } from "../connection/cluster-id.ts";
 import { readZone } from "../connection/zone.ts";

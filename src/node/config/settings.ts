@@ -5,7 +5,7 @@
 
 import { dirname, isAbsolute, join, relative } from "node:path";
 import type { RegistryConfig } from "../../io/registry-connection.ts";
-import type { PostgresConfig } from "../../io/sql/postgres/config.ts";
+import { formatPostgresLocation, type PostgresConfig } from "../../io/sql/postgres/config.ts";
 import type { S3Config } from "../../io/storage/s3/transport/config.ts";
 import type { TlsSettings } from "../../io/tls/sources.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
@@ -326,4 +326,10 @@ export function isWildcardAddress(host: string): boolean {
 function contains(outer: string, inner: string): boolean {
   const path = relative(outer, inner);
   return path === "" || !(path === ".." || path.startsWith("../") || path.startsWith("..\\") || isAbsolute(path));
+}
+
+/** True for `--wal meta`, and for a `--wal` that repeats the address of `--meta-url`. */
+export function isWalInMetadata({ wal, metadata }: Pick<Settings, "wal" | "metadata">): boolean {
+  if (wal.kind !== "postgres" || metadata.kind !== "postgres") return false;
+  return formatPostgresLocation(wal.config) === formatPostgresLocation(metadata.config);
 }

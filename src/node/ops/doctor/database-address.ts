@@ -7,9 +7,8 @@ import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-
 import { systemRandom } from "../../../lib/random.ts";
 import { silentLogger } from "../../../lib/telemetry/log.ts";
 import { openSegmentTable } from "../../backends/postgres-wal.ts";
-import type { Settings } from "../../config/settings.ts";
+import { isWalInMetadata, type Settings } from "../../config/settings.ts";
 import { findOtherAddress, hasHeartbeats, isWalRecorded, MIXED_ADDRESSES_WARNING, possibleCloneError } from "../../core/moved-database.ts";
-import { isWalInMetadata } from "../../core-settings.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";
 
