@@ -7,7 +7,10 @@ import type { ExportFormat, FilesChange } from "../../metadata/commands/file-com
 import type { TableStore } from "./iceberg/table-directory.ts";
 
 /** Where the files go. It follows the contract of `ObjectStore`, but its keys may also contain `=` and `~`. */
-export type FileStore = TableStore;
+export interface FileStore extends TableStore {
+  /** The disk space that files of records may still use. @default no limit */
+  readonly availableBytes?: () => number;
+}
 
 export interface FilesStatus {
   readonly format: ExportFormat;

@@ -45,6 +45,9 @@ const PAGE_RECORDS = 5000;
 const SMALL_FILE_BYTES = 8 * MIB;
 /** Typed columns repeat much of each body, and take more memory to encode. So a file with them ends sooner. */
 const TYPED_FILE_BYTES = 32 * MIB;
+/** A file's records take at most this share of its disk's available space. The file may be larger than they are, and a plan cannot shrink. */
+const SPACE_SHARE_MAX = 1 / 4;
+const LOW_SPACE_RECORD_BYTES_MIN = MIB;
 const UNLIMITED = Number.POSITIVE_INFINITY;
 
 export interface FileWriterDeps {
@@ -102,12 +105,17 @@ export class FileWriter {
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
     const bytesMax = isTyped ? Math.min(this.fileBytes, TYPED_FILE_BYTES) : this.fileBytes;
-    const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.fileBytes };
+    const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
       const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : await this.#sizeToPlan(key, file) };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
     });
+  }
+
+  get #recordBytesMax(): number {
+    const availableBytes = this.deps.store.availableBytes?.() ?? UNLIMITED;
+    return Math.min(this.fileBytes, Math.max(LOW_SPACE_RECORD_BYTES_MIN, Math.floor(availableBytes * SPACE_SHARE_MAX)));
   }
 
   /** The key of a table's file is unique, so its plan needs no size. */

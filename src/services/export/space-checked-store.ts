@@ -8,6 +8,7 @@ export function withSpaceChecks(store: FileStore, space: DiskSpace): FileStore {
     space.write({ content: "files", purpose: "progress", bytes: length }, run);
   return {
     description: store.description,
+    availableBytes: () => space.allowedBytes("files", "data"),
     createStreamed: (key, chunks, digest) =>
       space.write({ content: "files", purpose: "data", bytes: digest.sizeBytes }, () => store.createStreamed(key, chunks, digest)),
     create: (key, bytes) => writeMetadata(bytes, () => store.create(key, bytes)),
