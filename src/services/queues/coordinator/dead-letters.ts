@@ -9,6 +9,7 @@
  * its letters are copied to the source and then discarded there, so an interruption loses none.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
+import { isDiskFull } from "../../../io/disk/disk-space.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
@@ -107,7 +108,9 @@ export class DeadLetters {
         this.failure = null;
       } catch (error) {
         if (!isPicoError(error)) throw error;
-        this.failure = `dead letters cannot be appended to ${this.#name}: ${toRejection(error).message}`;
+        // The remedy for a full disk is to trim the largest streams, and the source is often one of them.
+        const warning = isDiskFull(error) ? `, and deleting or trimming ${state.config.settings.source} would lose them` : "";
+        this.failure = `dead letters cannot be appended to ${this.#name}${warning}: ${toRejection(error).message}`;
       }
       this.#attempt.resolve();
       this.#attempt = Promise.withResolvers();
