@@ -156,5 +156,6 @@ function describeLost({ lostStreams, lostStreamCount }: RestoreReport): readonly
     ...lostStreams.map(({ streamId, records }) => `  stream id ${streamId}: ${formatCount(records, "record")}`),
     ...(more > 0 ? [`  and ${more} more`] : []),
     "their names were only in the lost commands; the count includes streams whose creation was never acknowledged, but not empty streams",
+    "it may also include streams that were deleted shortly before that command",
   ];
 }

@@ -36,6 +36,9 @@ export interface DatabaseLossDeps {
   readonly topics: TopicScenario | null;
 }
 
+/** Whether a restore from that snapshot may report the stream as missing. */
+type MayBeMissing = (streamId: number, snapshotIndex: number) => boolean;
+
 /** Returns once the database is restored, with no node running. */
 export function loseDatabase(deps: DatabaseLossDeps): void {
   const { cluster, checker, stage } = deps;
@@ -82,9 +85,12 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
   cluster.bucket.rejectedPrefix = null;
   // A page of aborted offsets may have been created while the mirror lagged. No reader depends on it until it is mirrored.
   const pageIds = new Set(checker.state.listStreams(ABORTED_PAGES_PREFIX, null, 10_000).map(({ streamId }) => streamId));
+  const newestId = Math.max(0, ...Array.from(checker.state.streams(), ({ streamId }) => streamId));
+  // A snapshot has no trace of the newest streams if they were deleted, so their records in the WAL look like those of lost streams.
+  const mayBeMissing: MayBeMissing = (streamId, snapshotIndex) => pageIds.has(streamId) || (snapshotIndex > 0 && streamId > newestId);
   for (const node of cluster.nodes) {
-    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, pageIds, Math.ceil(prng.magnitude(1, 200)));
-    attempt(deps, node, pageIds, null);
+    for (let cuts = 0; cuts < CUTS_MAX && prng.chance(0.5); cuts++) attempt(deps, node, mayBeMissing, Math.ceil(prng.magnitude(1, 200)));
+    attempt(deps, node, mayBeMissing, null);
   }
   const { nextStreamId, nextObjectId } = checker.state.counters;
   world.check(nextStreamId > lost.nextStreamId && nextObjectId > lost.nextObjectId, () => "ids that were already allocated will be reused");
@@ -94,7 +100,7 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
 function attempt(
   { cluster, checker, stage, options }: DatabaseLossDeps,
   node: SimNode,
-  pageIds: ReadonlySet<number>,
+  mayBeMissing: MayBeMissing,
   points: number | null,
 ): void {
   const { world } = stage;
@@ -124,9 +130,9 @@ function attempt(
     const settings = { clusterId: CLUSTER_ID, nodeId: node.nodeId, isForced: false };
     const report = await restoreDatabase({ store, wal, openDatabase, ...settings, clock, random, log, onProgress });
     world.check(report.problems.length === 0, () => `the restore skipped ${report.problems.join()}`);
-    const lostPages = report.lostStreams.filter(({ streamId }) => pageIds.has(streamId));
+    const expected = report.lostStreams.filter(({ streamId }) => mayBeMissing(streamId, report.snapshotIndex));
     world.check(
-      report.orphanCount >= 0 && report.lostStreamCount === lostPages.length,
+      report.orphanCount >= 0 && report.lostStreamCount === expected.length,
       () => "the restore lost streams that were in the mirror",
     );
     checker.checkSum("the restored state", report.mirroredIndex, report.stateHash);
