@@ -178,6 +178,11 @@ export class Engine {
     return this.#backlog.bytes;
   }
 
+  /** Accepted bytes that the WAL has not confirmed yet. */
+  get undurableBytes(): number {
+    return this.#writer?.stats.undurableBytes ?? 0;
+  }
+
   get stats(): EngineStats {
     const { clock, uploader } = this.#deps;
     const oldestPendingMs = this.#uploads?.oldestPendingMs ?? null;

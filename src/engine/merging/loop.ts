@@ -18,6 +18,7 @@ import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import { type Command, DEDICATED_LEVEL, type Outcome } from "../../metadata/commands/command.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { MissingObject } from "../objects/scan-source.ts";
 import { type DeadFinding, DeadObjectScan } from "./dead-object-scan.ts";
@@ -228,7 +229,9 @@ export class MergeLoop {
   }
 
   #hasSpaceFor(bytes: number): boolean {
-    const { space } = this.#deps;
+    const { space, metadata } = this.#deps;
+    // The inputs would stay until the hold ends, and appends need the space more.
+    if (this.#isSpaceLow && isGcHeld(metadata)) return false;
     return space === undefined || bytes <= space.allowedBytes("objects", "rewrite");
   }
 

@@ -9,7 +9,7 @@
  * - The *margin* is for the small writes that must never fail: commands, markers, the state of queues and groups, and a restart.
  * - Deleted records free their space only once the rest of their object has been copied. The *rewrite* space holds that copy.
  * - The *slack* stays free, so that small writes need not wait for the reserve to shrink.
- * - The backlog is in the WAL already, and takes its size again when it is uploaded.
+ * - The backlog takes its size in the WAL, and again when it is uploaded.
  */
 import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import type { DiskContent, DiskUsage } from "./disk.ts";
@@ -33,16 +33,29 @@ export type WritePurpose =
   /** The state of queues, groups and transactions, and closes. It leaves only the space for commands and markers. */
   | "state";
 
-/** What the node has stored, as far as it decides how much space to hold back. */
+/** What the node has stored, as far as it decides how much space to hold back, and what frees it. */
 export interface SpaceDemand {
   readonly backlogBytes: number;
+  /** The part of the backlog that is not in the WAL yet, so that no measurement shows it. */
+  readonly undurableBytes: number;
   /** The largest backlog since the node started. */
   readonly peakBacklogBytes: number;
   readonly largestObjectBytes: number;
   readonly streamCount: number;
+  readonly isGcHeld: boolean;
+  /** Whether trimmed records are kept for an export. It is only looked up while space is low. */
+  readonly hasUnexportedTrims: boolean;
 }
 
-export const NO_DEMAND: SpaceDemand = { backlogBytes: 0, peakBacklogBytes: 0, largestObjectBytes: 0, streamCount: 0 };
+export const NO_DEMAND: SpaceDemand = {
+  backlogBytes: 0,
+  undurableBytes: 0,
+  peakBacklogBytes: 0,
+  largestObjectBytes: 0,
+  streamCount: 0,
+  isGcHeld: false,
+  hasUnexportedTrims: false,
+};
 
 export interface DiskBudget {
   /** How much each purpose may write. Negative if more than that must be freed first. */
@@ -64,13 +77,15 @@ export function planBudget(contents: ReadonlySet<DiskContent>, usage: DiskUsage,
   const snapshotBytes = contents.has("metadata") ? demand.streamCount * SNAPSHOT_BYTES_PER_STREAM : 0;
   // Rounded, so that the reserve is not resized after every append.
   const rewriteBytes = Math.round((objectBytes + snapshotBytes) / slackBytes) * slackBytes;
-  const leftBytes = unusedBytes - (contents.has("objects") ? demand.backlogBytes : 0);
+  const walBytes = contents.has("wal") ? demand.undurableBytes : 0;
+  const leftBytes = unusedBytes - walBytes - (contents.has("objects") ? demand.backlogBytes : 0);
   const data = leftBytes - marginBytes - rewriteBytes - slackBytes;
   return {
     allowedBytes: {
       data,
       progress: leftBytes - marginBytes / 2 - rewriteBytes,
-      rewrite: leftBytes - marginBytes / 4,
+      // Under a GC hold a rewrite frees nothing, because its inputs stay.
+      rewrite: demand.isGcHeld ? data : leftBytes - marginBytes / 4,
       state: leftBytes - marginBytes / 16,
     },
     slackBytes,

@@ -9,8 +9,9 @@
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { type DiskBudget, planBudget, planReserve, type SpaceDemand, type WritePurpose } from "./budget.ts";
+import { type DiskBudget, NO_DEMAND, planBudget, planReserve, type SpaceDemand, type WritePurpose } from "./budget.ts";
 import type { Disk, DiskUsage } from "./disk.ts";
+import { describeRemedy } from "./remedy.ts";
 
 /** The reserve grows by this much between two measurements. */
 const RESERVE_STEP_BYTES = 16 * MIB;
@@ -42,6 +43,8 @@ export class DiskAccount {
   #spentBytes = 0;
   /** What the writes in progress have yet to write. */
   #claimedBytes = 0;
+  /** As of the last measurement. */
+  #demand = NO_DEMAND;
   #isFull = false;
   #isFailing = false;
   #lastRefresh: Promise<void> = Promise.resolve();
@@ -118,8 +121,7 @@ export class DiskAccount {
   }
 
   get #remedy(): string {
-    if (!this.disk.contents.has("objects")) return "free or add disk space";
-    return "delete or trim streams (pico admin space lists the largest), set a retention, or add disk space";
+    return describeRemedy(this.disk.contents, this.#demand);
   }
 
   /** Resolves after a measurement that began after this call, and after the change of the reserve that follows from it. */
@@ -164,6 +166,7 @@ export class DiskAccount {
     }
     const budget = planBudget(disk.contents, usage, demand);
     this.#measured = { usage, budget };
+    this.#demand = demand;
     this.#noteFullness(budget);
     if (!this.holdsReserve) return;
     const neededBytes = this.#claimedBytes + demand.backlogBytes * this.appendCopies;

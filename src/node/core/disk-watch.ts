@@ -2,6 +2,9 @@
 import type { SpaceDemand } from "../../io/disk/budget.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
+import { isGcHeld } from "../../metadata/log/gc-hold.ts";
+import { firstNeededOffset } from "../../metadata/state/file-export.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { NodeContext } from "./components.ts";
 
@@ -18,10 +21,18 @@ export function createDiskWatch(deps: DiskWatchDeps, collectGarbage: () => void)
   let largest = { index: -1, bytes: 0 };
   const demand = (): SpaceDemand => {
     const { view } = metadata;
-    const { backlogBytes } = engine;
+    const { backlogBytes, undurableBytes } = engine;
     peakBacklogBytes = Math.max(peakBacklogBytes, backlogBytes);
     if (largest.index !== view.appliedIndex) largest = { index: view.appliedIndex, bytes: largestObjectBytes(view) };
-    return { backlogBytes, peakBacklogBytes, largestObjectBytes: largest.bytes, streamCount: view.streamCount };
+    return {
+      backlogBytes,
+      undurableBytes,
+      peakBacklogBytes,
+      largestObjectBytes: largest.bytes,
+      streamCount: view.streamCount,
+      isGcHeld: isGcHeld(metadata),
+      hasUnexportedTrims: space.isLow("objects") && hasUnexportedTrims(view),
+    };
   };
   const round = async (): Promise<void> => {
     space.start(demand);
@@ -38,6 +49,14 @@ export function createDiskWatch(deps: DiskWatchDeps, collectGarbage: () => void)
     round,
     onFatal,
   });
+}
+
+function hasUnexportedTrims(view: View): boolean {
+  for (const streamId of view.streamIdsWithFiles()) {
+    const entry = liveEntry(view, streamId);
+    if (entry !== null && firstNeededOffset(entry) < entry.startOffset) return true;
+  }
+  return false;
 }
 
 function largestObjectBytes(view: View): number {

@@ -66,6 +66,18 @@ test("a burst between two measurements stops at the space that is held back", as
   expect(() => space.checkAppend("state", KIB)).not.toThrow();
 });
 
+test("appends that wait for the WAL still count twice after a measurement", async () => {
+  const demand = { backlogBytes: 0, undurableBytes: 0 };
+  const space = await start(new FakeDisk(1000 * GIB, 100 * MIB), demand);
+  while (!space.isRejectingAppends) {
+    demand.backlogBytes += MIB;
+    demand.undurableBytes += MIB;
+    space.noteAppend(MIB);
+    await space.refresh();
+  }
+  expect(demand.backlogBytes).toBe(40 * MIB);
+});
+
 test("an append that is too large is rejected alone", async () => {
   const space = await start(new FakeDisk(300 * MIB, 50 * MIB));
   expect(() => space.checkAppend("data", 32 * MIB)).toThrow(FULL);
@@ -94,6 +106,15 @@ test("a rewrite gets its space from the reserve, which then takes it back", asyn
   expect(await space.write({ ...write, purpose: "rewrite" }, async () => disk.freeBytes)).toBe(52 * MIB);
   await settle(space);
   expect(disk.freeBytes).toBe(4 * MIB);
+});
+
+test("under a GC hold a rewrite gets nothing from the reserve", async () => {
+  const disk = new FakeDisk(300 * MIB, 200 * MIB);
+  const space = await start(disk, { largestObjectBytes: 48 * MIB, isGcHeld: true });
+  disk.freeBytes = 0;
+  await settle(space);
+  expect(() => space.check({ content: "objects", purpose: "rewrite", bytes: MIB })).toThrow("pico admin gc release");
+  expect(() => space.checkAppend("state", KIB)).not.toThrow();
 });
 
 test("a write that fails gives its space back", async () => {
