@@ -75,6 +75,10 @@ export class LocalWalCopy {
     if (await files.isWrittenSince(number)) return segments;
     // A trimmed or reused file also looks like corruption. That may have happened during the last check, so test for a trim after it.
     if (await this.#mayBeTrimmed(name, number)) return null;
+    // A start on a full disk deletes the parts of the old WAL that it has uploaded, and only that node can replay the rest.
+    if (!isMissing && number <= entry.committedNumber) {
+      throw unavailable("the node has not finished recovering its WAL; start it, and repeat this once it is ready", { cause: failure });
+    }
     throw failure;
   }
 

@@ -63,13 +63,23 @@ export async function backUpToDirectory(deps: CopyDeps, setup: Setup, directory:
     throw unusableLocation(`--to ${directory} is not empty; choose a new or empty directory${hint}`);
   }
   const copy = await copySetup(deps, setup, setupIn(directory, deps.clusterId), options).catch((error: unknown) => {
-    if (!isPicoError(error, "settings") || error.details.fileSystem === undefined) throw error;
-    const message = `--to ${directory} is on a network file system, where a data directory cannot be; add --keep 1 to write an archive`;
-    throw new PicoError("settings", message, error.details, error);
+    throw withRemedy(error, directory);
   });
   // Earlier releases recognize a data directory by all three of its parts.
   await withFileErrors("create", directory, () => durableMkdir(join(directory, "wal")));
   return copy;
+}
+
+function withRemedy(error: unknown, directory: string): unknown {
+  if (isPicoError(error, "storage_full")) {
+    const remedy = `The unfinished copy in ${directory} takes space: delete it and choose another disk, or free space and repeat the command`;
+    return new PicoError("storage_full", `${error.message}. ${remedy}`, error.details, error);
+  }
+  if (isPicoError(error, "settings") && error.details.fileSystem !== undefined) {
+    const message = `--to ${directory} is on a network file system, where a data directory cannot be; add --keep 1 to write an archive`;
+    return new PicoError("settings", message, error.details, error);
+  }
+  return error;
 }
 
 /** Throws `corrupt` if the source lacks data, unless `isForced`. Also throws as `copyInRounds` and `EmptySetup.open` do. */

@@ -117,5 +117,5 @@ test("a destination that is too full for the WAL's records fails the backup", as
   await node.create("/s");
   await node.write("/s", "in the WAL");
   using _ = spyOn(FileObjectStore.prototype, "create").mockImplementation(() => Promise.reject(new PicoError("storage_full", "no space")));
-  expect(await site.backUp()).toMatch(/^1 .*no space/);
+  expect(await site.backUp()).toMatch(/^1 .*no space.*unfinished copy in/);
 });
