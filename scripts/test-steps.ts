@@ -107,6 +107,8 @@ const units: Step = {
 /** It waits for the timeouts of that release. The simulator covers the same recovery in the second tier. */
 const RELEASED_FULL_DISK = "test/e2e/cluster/full-disk/released.test.ts";
 const TOPIC_PROCESSES = "test/e2e/cluster/topics";
+/** Accidents, and the ways back from them. */
+const ACCIDENT_PROCESSES = ["backup", "full-disk", "wal-meta"].map((name) => `test/e2e/cluster/${name}`);
 /** These wait for failovers and other timeouts. In one step with the other real processes, they would outlast the rest of the stage. */
 const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "restore", "transfers", "twin", "upgrade"].map(
   (name) => `test/e2e/cluster/${name}.test.ts`,
@@ -116,9 +118,11 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
 const processes: Stage = [
   bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
   {
-    ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12),
-    ignore: [RELEASED_FULL_DISK, TOPIC_PROCESSES, ...FAILOVER_PROCESSES],
+    ...bunTests("other real processes", ["test/e2e/cluster"], 90, 12),
+    ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES, ...ACCIDENT_PROCESSES],
   },
+  { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 20, 12), ignore: [RELEASED_FULL_DISK] },
+  bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
@@ -154,7 +158,6 @@ const processes: Stage = [
     337,
     5,
   ),
-  bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("client under Node", "test/client/run-node.ts", [], 81, 4),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   typeCheck,
