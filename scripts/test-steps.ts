@@ -86,6 +86,7 @@ const NODE_DIRECTORIES = ["test/node", "test/io/sql", "test/metadata/mirror"];
 const ENGINE_DIRECTORIES = ["test/engine", "test/services/streams", "test/simulation"];
 const PROTOCOL_DIRECTORIES = ["test/api/http", "test/wire"];
 const COMMAND_DIRECTORY = "test/cli";
+const DOCS_DIRECTORY = "test/docs";
 const LISTENER_DIRECTORIES = ["test/api/kafka", "test/api/sqs"];
 
 const units: Step = {
@@ -99,6 +100,7 @@ const units: Step = {
     ...PROTOCOL_DIRECTORIES,
     ...LISTENER_DIRECTORIES,
     COMMAND_DIRECTORY,
+    DOCS_DIRECTORY,
   ],
   passedMin: 1000,
   minutesMax: 8,
@@ -118,10 +120,10 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
 const processes: Stage = [
   bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
   {
-    ...bunTests("other real processes", ["test/e2e/cluster"], 90, 12),
+    ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12),
     ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES, ...ACCIDENT_PROCESSES],
   },
-  { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 20, 12), ignore: [RELEASED_FULL_DISK] },
+  { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 30, 12), ignore: [RELEASED_FULL_DISK] },
   bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
@@ -178,6 +180,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       // Bun takes a path as a prefix, so without the slash it would run `test/client` too.
       bunTests("command line", [`${COMMAND_DIRECTORY}/`], 300, 8),
       bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
+      bunTests("documentation", [DOCS_DIRECTORY], 10, 8),
       bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
       bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
       bunTests("Kafka and SQS", LISTENER_DIRECTORIES, 300, 8),
