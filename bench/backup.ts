@@ -10,6 +10,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { MINIO_BUCKET, startMinio } from "../scripts/minio.ts";
+import { isStreamError } from "../src/client/core/stream-error.ts";
 import { PicoClient } from "../src/client/index.ts";
 import { formatBytes } from "../src/lib/format-count.ts";
 import { MIB } from "../src/lib/limits.ts";
@@ -22,6 +23,8 @@ import { ourServer } from "./lib/subjects.ts";
 
 const STREAMS = ["/a", "/b", "/c", "/d"];
 const SAMPLE_MS = 10;
+const APPEND_ATTEMPTS_MAX = 300;
+const APPEND_RETRY_MS = 200;
 
 interface Bucket extends AsyncDisposable {
   readonly tap: BucketTap;
@@ -88,8 +91,22 @@ async function startBucket(): Promise<Bucket> {
 function fill(count: number): Promise<void> {
   return forEachStream(data, async (client, name) => {
     await client.stream(name).create();
-    for (let at = 0; at < count; at++) await client.stream(name).append(crypto.getRandomValues(new Uint8Array(MIB)));
+    for (let at = 0; at < count; at++) await append(client, name, crypto.getRandomValues(new Uint8Array(MIB)));
   });
+}
+
+/** The uploads fall behind a long fill, and the node then rejects appends until its backlog has space. */
+async function append(client: PicoClient, name: string, body: Uint8Array): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await client.stream(name).append(body);
+      return;
+    } catch (error) {
+      const isRejected = isStreamError(error) && error.code === "unavailable" && !error.isOutcomeUnknown;
+      if (!isRejected || attempt === APPEND_ATTEMPTS_MAX) throw error;
+      await Bun.sleep(APPEND_RETRY_MS);
+    }
+  }
 }
 
 /** Runs a node on the directory meanwhile. */
