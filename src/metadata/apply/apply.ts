@@ -52,6 +52,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   enable_compression: () => done(),
   enable_queues: () => done(),
   enable_version_10: () => done(),
+  enable_version_11: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

@@ -161,6 +161,7 @@ export const COMMANDS = {
   enable_queues: { number: 132, feature: "queues", fields: {} },
   /** Likewise for every feature of its version. */
   enable_version_10: { number: 160, feature: "version10", fields: {} },
+  enable_version_11: { number: 192, feature: "version11", fields: {} },
 
   // Streams.
   create_stream: {

@@ -54,6 +54,8 @@ const FEATURES = {
   search: { version: 10, label: "a search" },
   history: { version: 10, label: "the history of the last hour" },
   viewPermission: { version: 10, label: "tokens that may only view" },
+  version11: { version: 11, label: "the features of command version 11" },
+  thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

@@ -32,7 +32,7 @@ async function start(feature: Feature) {
   return { clock, metadata, registerOlderNode };
 }
 
-describe.each<Feature>(["kafka", "compression", "queues", "tokenLimits", "transactions", "version10"])("%s", (feature) => {
+describe.each<Feature>(["kafka", "compression", "queues", "tokenLimits", "transactions", "version10", "version11"])("%s", (feature) => {
   test("stays off while an older node is live", async () => {
     const { metadata, registerOlderNode } = await start(feature);
     expect(await registerOlderNode()).toBe("live");
