@@ -7,6 +7,7 @@
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isObject, tryParseJson } from "../../lib/json-value.ts";
+import { TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { type Attribute, isAttributeName, isAttributeType, isBinary } from "./message-attributes.ts";
 import { FORBIDDEN_CHARACTER } from "./wire/protocol.ts";
 
@@ -55,10 +56,21 @@ export function fromRecord(record: NewRecord): { readonly body: string; readonly
     const type = typeof declared === "string" && isAttributeType(declared) ? declared : "String";
     attributes.set(name, { name, type: isBinary(type) || textOf(value) !== null ? type : "Binary", value });
   }
+  for (const attribute of tickAttributesOf(record)) attributes.set(attribute.name, attribute);
   const bytes = record.body ?? EMPTY_BYTES;
   const text = textOf(bytes);
   if (text === null) attributes.set(BASE64_ATTRIBUTE.name, BASE64_ATTRIBUTE);
   return { body: text ?? bytes.toBase64(), attributes: [...attributes.values()] };
+}
+
+/** These are the only reserved headers that a worker sees. They are message attributes, because SQS has a fixed set of system attributes. */
+function tickAttributesOf(record: NewRecord): Attribute[] {
+  const schedule = headerText(record, TICK_HEADERS.name) ?? "";
+  const time = headerText(record, TICK_HEADERS.time) ?? "";
+  const attributes: Attribute[] = [];
+  if (schedule !== "") attributes.push({ name: TICK_HEADERS.name, type: "String", value: Buffer.from(schedule) });
+  if (/^\d+$/.test(time)) attributes.push({ name: TICK_HEADERS.time, type: "Number", value: Buffer.from(time) });
+  return attributes;
 }
 
 /** Returns the last header of this name, or null if there is none or it is not text. */

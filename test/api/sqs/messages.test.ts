@@ -180,6 +180,24 @@ describe("the stream of a queue", () => {
     expect((await queue.receive()).map(({ MessageId }) => MessageId)).toEqual(messages.map(({ MessageId }) => MessageId));
   });
 
+  test("delivers a schedule's tick with the schedule's name and the tick's time as attributes", async () => {
+    const queue = await client.createQueue("ticks");
+    const schedule = { everyMs: 100, body: "tick", headers: [{ name: "team", value: "billing" }] };
+    const url = `${node.pico}/_sys/queues/ticks/schedules/digest`;
+    const created = await fetch(url, { method: "PUT", body: JSON.stringify(schedule) });
+    const [firstMs = 0] = ((await created.json()) as { nextTimesMs: number[] }).nextTimesMs;
+    const [tick] = await queue.receive({ WaitTimeSeconds: 20 });
+    await fetch(url, { method: "DELETE" });
+    const [stored] = (await (await fetch(`${node.pico}/ticks?format=json`)).json()) as { headers: { name: string; value: string }[] }[];
+    const time = stored?.headers.find(({ name }) => name === "pico-scheduled-at")?.value ?? "";
+    expect(Number(time)).toBeGreaterThanOrEqual(firstMs);
+    expect(tick?.MessageAttributes).toEqual({
+      team: text("billing"),
+      "pico-schedule": text("digest"),
+      "pico-scheduled-at": text(time, "Number"),
+    });
+  });
+
   test("gives the messages of a response ids that can name the entries of a batch", async () => {
     const queue = await client.createQueue("copies");
     // A send that is repeated during a failover stores the same id twice.
