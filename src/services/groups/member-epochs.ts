@@ -3,6 +3,8 @@
  *
  * A client reports its partitions only when they change, so it would never give up one that was granted and revoked between two of its
  * heartbeats. Its units therefore change only in its own heartbeat, and only once it has received the previous change.
+ *
+ * As in Kafka, a change either revokes or grants. @platformatic/kafka skips records of a partition that it gets while it gives up another.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { unknownMember } from "./classic/admission.ts";
@@ -65,7 +67,8 @@ export function advance(
   // A report omits a unit that the member is still starting to read. If that unit were revoked now, it would seem to be given up.
   const mustWait =
     nowMs < member.handOverSinceMs + stored.sessionTimeoutMs && lost.some((id) => isUnconfirmed(id) && membership.isWanted(id));
-  const assigned = mustWait ? stored.assigned : [...granted];
+  const kept = stored.assigned.filter((streamId) => mustWait || granted.has(streamId));
+  const assigned = lost.length > 0 ? kept : [...granted];
   if (stored.revoked.length === 0 && assigned.join() === stored.assigned.join()) return false;
 
   const revoked = mustWait ? [] : lost.filter((streamId) => mayHold(streamId) || isUnconfirmed(streamId));

@@ -41,6 +41,21 @@ test("a partition moves only after its holder has given it up, and the others st
   expect(await first.listed({ typesFilter: ["classic"] })).toBeUndefined();
 });
 
+test("a member gets a new partition only after it has given up the revoked one", async () => {
+  const fields = (instanceId: string) => ({ serverAssignor: "range", instanceId });
+  const leaving = await memberOf("swap", fields("a"));
+  const staying = await memberOf("swap", fields("b"));
+  await settle(leaving, staying);
+  expect(staying.partitions).toEqual([1]);
+  await leaving.beat({ memberEpoch: -1 });
+  await memberOf("swap", fields("c"));
+  await staying.beat();
+  await staying.beat();
+  expect(staying.partitions).toEqual([]);
+  await staying.report();
+  expect(staying.partitions).toEqual([0]);
+});
+
 test("a partition is not revoked while the member is still starting to read it", async () => {
   const first = await clientOf("starting");
   await first.enter();
@@ -145,6 +160,8 @@ test("a pattern matches whole names, and follows new and deleted topics", async 
   await member.beat();
   expect([member.partitions, (await member.listed())?.groupState]).toEqual([[0, 1], "Stable"]);
   await member.beat({ subscribedTopicRegex: "", subscribedTopicNames: ["left"] });
+  expect(member.partitions).toEqual([]);
+  await member.report();
   expect(member.partitions).toEqual([0, 1, 2]);
 });
 

@@ -52,6 +52,9 @@ export class KafkaMember extends Actor {
     const { epoch, assigned, isSettled } = response.value;
     world.check(epoch >= this.#epoch, () => `the epoch of ${this.name} fell from ${this.#epoch} to ${epoch}`);
     if (epoch > this.#epoch) world.trace.count("kafka member reassigned");
+    const gains = assigned.some((streamId) => !this.#assigned.includes(streamId));
+    const loses = this.#assigned.some((streamId) => !assigned.includes(streamId));
+    world.check(!(gains && loses), () => `${this.name} went from streams ${this.#assigned} to ${assigned} in one step`);
     // An assignment that replaces one which was never applied is acknowledged too.
     this.#mustReport = assigned.join() !== this.#assigned.join() && assigned.join() === [...this.#holding].join();
     [this.#epoch, this.#assigned, this.#safeUntilMs] = [epoch, assigned, sentMs + SESSION_MS / 2];
