@@ -34,6 +34,11 @@ class Counter extends BaseCoordinator<CounterRecord> {
     });
   }
 
+  /** As a timer does, with no request that waits for the write. */
+  incrementInBackground(): void {
+    this.write({ count: ++this.#count });
+  }
+
   start(): void {
     this.isRunning = true;
   }
@@ -120,6 +125,16 @@ test("a failed write ends the coordinator, and the next request loads what is st
   await increment(host);
   await settled(Promise.resolve(append(first, NAME, JSON.stringify({ version: 1, count: 10 }))));
   await expect(increment(host)).rejects.toMatchObject(UNAVAILABLE);
+  expect(await increment(host)).toBe(11);
+});
+
+test("a failed write ends the coordinator even if no request waits for it", async () => {
+  const host = hostOn(first);
+  const counter = await settled(host.get(NAME));
+  await settled(Promise.resolve(append(first, NAME, JSON.stringify({ version: 1, count: 10 }))));
+  counter.incrementInBackground();
+  await nodes.until("the coordinator has ended", () => !counter.isRunning);
+  expect(host.size).toBe(0);
   expect(await increment(host)).toBe(11);
 });
 

@@ -130,6 +130,15 @@ describe("a session", () => {
     expect((await connect().request("Fetch", 12, { sessionId, sessionEpoch: 1 })).errorCode).toBe(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     expect(await consumer.poll()).toEqual([]);
   });
+
+  test("rejects an epoch that has been used already", async () => {
+    using group = new NodeGroup();
+    const { consumer, client } = await start(group);
+    const { sessionId } = consumer;
+    await consumer.poll();
+    expect((await client.request("Fetch", 12, { sessionId, sessionEpoch: 1 })).errorCode).toBe(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
+    expect(await consumer.poll()).toEqual([]);
+  });
 });
 
 describe("a limit is logged and counted", () => {

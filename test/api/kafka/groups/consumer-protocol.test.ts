@@ -117,6 +117,7 @@ test("a commit with an earlier epoch is accepted only for partitions that were h
     "NONE",
     "STALE_MEMBER_EPOCH",
   ]);
+  expect(await first.commit({ 0: 3, 1: 3 }, null, earlier)).toBe("STALE_MEMBER_EPOCH,STALE_MEMBER_EPOCH");
   expect([first.partitions, await second.commit({ 1: 3 }), await first.offsets()]).toEqual([[0, 1], "UNKNOWN_MEMBER_ID", "t/0=2:,t/1=1:"]);
 });
 
