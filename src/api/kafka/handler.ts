@@ -91,10 +91,10 @@ export interface Call {
    */
   readonly signal: AbortSignal;
   /**
-   * A connection runs one request at a time. This lets the next one start before this one has finished, if it is of the same API.
-   * Produce calls it once its appends are submitted. Responses are still sent in order.
+   * A connection runs one request at a time. This lets the next one start before this one has finished, if `mayOverlap` allows it.
+   * Call it once the request has taken effect, and only waits for its write. Responses are still sent in order.
    */
-  startNext(): void;
+  readonly startNext: () => void;
   /** The requests that the connection has started and not yet responded to, including this one. */
   countUnanswered(): number;
   /**

@@ -9,7 +9,7 @@ import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { summarize } from "./describe.ts";
-import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges } from "./group-service.ts";
+import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges, OnApplied } from "./group-service.ts";
 import { type GroupLookup, newMemberId } from "./lookup.ts";
 import { checkCommit, identify } from "./member-epochs.ts";
 
@@ -45,9 +45,9 @@ export class ClassicGroups implements ClassicGroupService {
     return awaitReply<SyncResult>(this.lookup, coordinator, signal, (nowMs, reply) => coordinator.classic.sync(request, nowMs, reply));
   }
 
-  async heartbeat(group: string, claim: ClassicClaim): Promise<void> {
+  async heartbeat(group: string, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
     const coordinator = await this.lookup.ofMember(group, claim.memberId);
-    return coordinator.respond((nowMs) => coordinator.classic.heartbeat(claim, nowMs));
+    return coordinator.respond((nowMs) => coordinator.classic.heartbeat(claim, nowMs), onApplied);
   }
 
   async leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]> {
@@ -66,7 +66,7 @@ export class ClassicGroups implements ClassicGroupService {
     return coordinator.change((nowMs) => leavers.map((leaver) => leave(leaver, nowMs)));
   }
 
-  async commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void> {
+  async commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
     const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
@@ -74,16 +74,20 @@ export class ClassicGroups implements ClassicGroupService {
       if (coordinator.protocol === "consumer") checkCommit(coordinator.membership, claim, changes.offsets);
       else coordinator.classic.checkCommit(claim, nowMs);
       coordinator.changeOffsets(changes);
-    });
+    }, onApplied);
   }
 
-  async offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>> {
+  async offsets(group: string, streamIds: readonly number[] | null, onApplied?: OnApplied): Promise<ReadonlyMap<number, CommittedOffset>> {
     const coordinator = await this.lookup.find(group);
     if (coordinator === null) return new Map();
-    return coordinator.respond(() => committedOffsets(coordinator, streamIds));
+    return coordinator.respond(() => committedOffsets(coordinator, streamIds), onApplied);
   }
 
-  async stableOffsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset | null>> {
+  async stableOffsets(
+    group: string,
+    streamIds: readonly number[] | null,
+    onApplied?: OnApplied,
+  ): Promise<ReadonlyMap<number, CommittedOffset | null>> {
     const coordinator = await this.lookup.find(group);
     if (coordinator === null) return new Map();
     const wanted = streamIds === null ? null : new Set(streamIds);
@@ -91,7 +95,7 @@ export class ClassicGroups implements ClassicGroupService {
       const found: Map<number, CommittedOffset | null> = committedOffsets(coordinator, streamIds);
       for (const [streamId] of coordinator.pending.offsets()) if (wanted?.has(streamId) !== false) found.set(streamId, null);
       return found;
-    });
+    }, onApplied);
   }
 
   async deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>> {

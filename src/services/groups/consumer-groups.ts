@@ -3,7 +3,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Coordinator } from "./coordinator.ts";
-import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState } from "./group-service.ts";
+import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, OnApplied } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
 import type { Member, Profile } from "./membership.ts";
@@ -15,7 +15,7 @@ export class ConsumerGroups implements ConsumerGroupService {
     private readonly lookup: GroupLookup,
   ) {}
 
-  async heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal): Promise<ConsumerState> {
+  async heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal, onApplied?: OnApplied): Promise<ConsumerState> {
     const { memberId, epoch, holding } = request;
     const isJoin = epoch === JOIN_EPOCH;
     const known = isJoin ? null : await this.lookup.ofMember(group, memberId);
@@ -34,7 +34,7 @@ export class ConsumerGroups implements ConsumerGroupService {
       const exists = (streamId: number): boolean => liveEntry(this.metadata.view, streamId) !== null;
       if ((isNew || epoch === member.stored.revision) && advance(membership, member, holding, exists, nowMs)) coordinator.reconcile();
       return { epoch: member.stored.revision, assigned: member.stored.assigned, isSettled: membership.isSettled(member) };
-    });
+    }, onApplied);
   }
 
   async describe(group: string): Promise<ConsumerGroup> {

@@ -31,6 +31,7 @@ import type {
   JoinRequest,
   MemberClaim,
   OffsetChanges,
+  OnApplied,
   UnitCommit,
 } from "./group-service.ts";
 import { AWAY_EPOCH } from "./member-epochs.ts";
@@ -135,6 +136,12 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     this.#timer?.cancel();
     this.#change.resolve();
     this.classic.interrupt(changed(this.log.name));
+  }
+
+  override respond<Result>(request: (nowMs: number) => Result, onApplied?: OnApplied): Promise<Result> {
+    const response = super.respond(request);
+    onApplied?.();
+    return response;
   }
 
   /** Like `respond`, for a request that changes the members. */

@@ -154,21 +154,31 @@ export interface OffsetChanges {
   readonly deletedOffsets: readonly number[];
 }
 
+/**
+ * Called once a request has taken effect in the coordinator's memory, before that is durable. A request that starts after the call is
+ * ordered after this one, and can share its write. It is not called for a request that never reaches a coordinator.
+ */
+export type OnApplied = () => void;
+
 /** Kafka's classic protocol, and the offsets of any Kafka group, by stream id. A wait rejects with `unavailable` if `signal` aborts. */
 export interface ClassicGroupService {
   /** Creates the group if needed. Resolves when the member is in a generation, or has been given an id to join with. */
   join(group: string, request: ClassicJoin, signal: AbortSignal): Promise<JoinResult>;
   /** Resolves when the leader has sent the assignment. */
   sync(group: string, request: ClassicSync, signal: AbortSignal): Promise<SyncResult>;
-  heartbeat(group: string, claim: ClassicClaim): Promise<void>;
+  heartbeat(group: string, claim: ClassicClaim, onApplied?: OnApplied): Promise<void>;
   /** Returns for each member why it could not leave, or null. */
   leave(group: string, leavers: readonly Leaver[]): Promise<readonly (PicoError | null)[]>;
   /** Stores all of the changes or none. With a negative generation, creates the group if needed. */
-  commit(group: string, changes: OffsetChanges, claim: ClassicClaim): Promise<void>;
+  commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void>;
   /** Null means all, which may include deleted streams. An unknown group has no offsets. */
-  offsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset>>;
+  offsets(group: string, streamIds: readonly number[] | null, onApplied?: OnApplied): Promise<ReadonlyMap<number, CommittedOffset>>;
   /** Like `offsets`, with null for each one that an unfinished transaction may yet change. */
-  stableOffsets(group: string, streamIds: readonly number[] | null): Promise<ReadonlyMap<number, CommittedOffset | null>>;
+  stableOffsets(
+    group: string,
+    streamIds: readonly number[] | null,
+    onApplied?: OnApplied,
+  ): Promise<ReadonlyMap<number, CommittedOffset | null>>;
   /** Keeps and returns those that a member subscribes to. Throws `conflict` if the group has members that are not consumers. */
   deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>>;
   /** Null if the group does not exist. */
@@ -204,7 +214,7 @@ export interface ConsumerGroup extends Pick<GroupDescription, "state" | "generat
 
 /** The operations of Kafka's consumer protocol (KIP-848). */
 export interface ConsumerGroupService {
-  heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal): Promise<ConsumerState>;
+  heartbeat(group: string, request: ConsumerHeartbeat, signal: AbortSignal, onApplied?: OnApplied): Promise<ConsumerState>;
   /** Throws `not_found` also for a group of another protocol. */
   describe(group: string): Promise<ConsumerGroup>;
 }
@@ -216,7 +226,7 @@ export interface StagedOffsets extends Omit<PendingCommit, "number"> {
 
 export interface TransactionalOffsetService {
   /** Keeps the offsets pending until their transaction ends. With a negative generation, creates the group if needed. */
-  stage(group: string, staged: StagedOffsets, claim: ClassicClaim): Promise<void>;
+  stage(group: string, staged: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void>;
 }
 
 /** Throws to reject a request for a group that has these streams and topics. */

@@ -7,7 +7,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { ClassicClaim } from "./classic/protocol.ts";
-import { groupOfStream, groupStreamName, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
+import { groupOfStream, groupStreamName, type OnApplied, type StagedOffsets, type TransactionalOffsetService } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import { checkCommit } from "./member-epochs.ts";
 import type { PendingCommit } from "./record-format.ts";
@@ -24,7 +24,7 @@ export class TransactionalOffsets implements TransactionalOffsetService {
 
   constructor(private readonly lookup: GroupLookup) {}
 
-  async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim): Promise<void> {
+  async stage(group: string, { enlist, ...commit }: StagedOffsets, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
     const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     using watch = coordinator.pending.watch(commit.producerId);
@@ -36,7 +36,7 @@ export class TransactionalOffsets implements TransactionalOffsetService {
       if (coordinator.protocol !== "consumer") coordinator.classic.checkTransactionalCommit(claim, nowMs);
       else if (claim.generation >= 0 || claim.memberId !== "") checkCommit(coordinator.membership, claim, commit.offsets);
       coordinator.stageOffsets({ ...commit, number });
-    });
+    }, onApplied);
   }
 
   /** Resolves once the transaction has durably ended in the group. A repeated or older marker changes nothing. */

@@ -60,7 +60,8 @@ export class ConsumerGroupRequests {
       if (!hasFeature(metadata.view, "consumerProtocol"))
         throw new KafkaError("UNSUPPORTED_VERSION", "a node runs an older version; upgrade it, or set group.protocol=classic");
       await enableFeature(metadata, "consumerProtocol", clock);
-      const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, call.client.signal);
+      const { signal, startNext } = call.client;
+      const { epoch, assigned, isSettled } = await call.groups.consumer.heartbeat(group, heartbeat, signal, startNext);
       const isUrgent = !isSettled && PATIENT_CLIENTS.includes(call.client.clientSoftware);
       const intervalMs = Math.min(isUrgent ? UNSETTLED_HEARTBEAT_MS : HEARTBEAT_MS, Math.floor(settings.sessionTimeoutMs / 3));
       // After an error, a client sends all fields, and expects all in return.

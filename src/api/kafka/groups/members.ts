@@ -103,7 +103,7 @@ async function readShares(group: string, assignments: RequestBody<"SyncGroup">["
 
 export async function heartbeat({ body }: KafkaRequest<"Heartbeat">, call: GroupCall): Promise<ResponseBody<"Heartbeat">> {
   try {
-    await call.groups.classic.heartbeat(await call.open(body.groupId), claimOf(body));
+    await call.groups.classic.heartbeat(await call.open(body.groupId), claimOf(body), call.client.startNext);
     return {};
   } catch (error) {
     return { errorCode: call.errorCodeOf(error) };

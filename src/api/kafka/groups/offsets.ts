@@ -6,7 +6,7 @@ import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import type { CommittedOffset, OffsetChanges } from "../../../services/groups/group-service.ts";
+import type { CommittedOffset, OffsetChanges, OnApplied } from "../../../services/groups/group-service.ts";
 import { STALE_EPOCH } from "../../../services/groups/member-epochs.ts";
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/record-format.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -51,7 +51,7 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     const changes = await toChanges(offsets, call);
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
     if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats();
-    if (latest.size > 0) await call.groups.classic.commit(group, changes, claim);
+    if (latest.size > 0) await call.groups.classic.commit(group, changes, claim, call.client.startNext);
     return { topics };
   } catch (error) {
     const isStale = isPicoError(error) && error.details.what === STALE_EPOCH;
@@ -86,10 +86,13 @@ export async function offsetFetch({ body, version }: KafkaRequest<"OffsetFetch">
   const budget = new ResponseSize(call);
   if (version >= 8) {
     const groups: OffsetFetchResponseGroup[] = [];
-    for (const wanted of body.groups) groups.push(await fetchGroup(wanted, body.requireStable, call, budget));
+    for (const wanted of body.groups) {
+      const isLast = wanted === body.groups.at(-1);
+      groups.push(await fetchGroup(wanted, body.requireStable, call, budget, isLast ? call.client.startNext : undefined));
+    }
     return { groups };
   }
-  const { topics, errorCode = NONE } = await fetchGroup(body, body.requireStable, call, budget);
+  const { topics, errorCode = NONE } = await fetchGroup(body, body.requireStable, call, budget, call.client.startNext);
   if (version >= 2 || errorCode === NONE) return { topics, errorCode };
   // Version 1 has no error for the whole group.
   return {
@@ -103,13 +106,15 @@ async function fetchGroup(
   isStable: boolean,
   call: GroupCall,
   budget: ResponseSize,
+  onApplied: OnApplied | undefined,
 ): Promise<OffsetFetchResponseGroup> {
   const { groupId } = wanted;
   let topics: OffsetFetchResponseGroup["topics"];
   try {
     const group = await call.open(groupId, "view");
     const { classic } = call.groups;
-    const read: ReadOffsets = (streamIds) => (isStable ? classic.stableOffsets(group, streamIds) : classic.offsets(group, streamIds));
+    const read: ReadOffsets = (streamIds) =>
+      isStable ? classic.stableOffsets(group, streamIds, onApplied) : classic.offsets(group, streamIds, onApplied);
     topics = await (wanted.topics === null ? fetchAll(read, call) : fetchSome(read, askedPartitions(wanted.topics), call));
   } catch (error) {
     return { groupId, topics: [], errorCode: call.errorCodeOf(error) };

@@ -1,6 +1,7 @@
 /**
  * One client's connection. As in Kafka, its requests take effect in order, and its responses are sent in order. A request starts
- * when the previous one has finished, or earlier if that one allows it (`Call.startNext`), so that pipelined appends share a write.
+ * when the previous one has finished, or earlier if that one allows it (`Call.startNext`), so that pipelined appends and commits share
+ * a write.
  *
  * Any failure closes the connection, after the responses that precede it.
  */
@@ -34,6 +35,7 @@ import { Authentication, type Credentials } from "./authentication.ts";
 import { describeForeignProtocol } from "./foreign-protocol.ts";
 import { Inbox } from "./inbox.ts";
 import { Outbox } from "./outbox.ts";
+import { mayOverlap } from "./pipelining.ts";
 import type { ReadBudget } from "./read-budget.ts";
 import type { ClientSocket, SocketEvents } from "./socket.ts";
 import type { CloseReason, KafkaStats } from "./stats.ts";
@@ -291,7 +293,7 @@ export class Connection implements SocketEvents {
     if (last !== undefined && (!last.allowsNext || this.#slots.length >= PIPELINE_DEPTH_MAX)) return false;
     if (this.#next === null) return this.#takeFrame();
     const { request, frameBytes } = this.#next;
-    if (last !== undefined && last.api !== request.api) return false;
+    if (last !== undefined && !mayOverlap(request.api, this.#slots)) return false;
     if (request.api !== null && this.#isThrottled(request, frameBytes)) return false;
     this.#next = null;
     const slot = this.#addSlot(request.api, frameBytes);
@@ -440,6 +442,7 @@ export class Connection implements SocketEvents {
 
   #complete(slot: Slot, response: Slot["response"]): void {
     slot.response = response;
+    slot.allowsNext = true;
     if (!this.#isAdvancing) this.#wake();
   }
 }

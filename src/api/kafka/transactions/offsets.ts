@@ -30,7 +30,8 @@ export async function txnOffsetCommit(
     if (offsets.length === 0) return { topics };
     const enlistment = { ...producer, epoch: body.producerEpoch, streamIds: [], groups: [group], adds: version >= ADDS_GROUP_VERSION_MIN };
     const staged = { ...producer, offsets, enlist: () => enlist(context.transactions, enlistment, client.grant) };
-    await groupCall.groups.transactional.stage(group, staged, claimOf({ ...body, generationId: body.generationIdOrMemberEpoch }));
+    const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
+    await groupCall.groups.transactional.stage(group, staged, claim, client.startNext);
     return { topics };
   } catch (error) {
     const errorCode = groupCall.errorCodeOf(error, { capacity_exceeded: "INVALID_COMMIT_OFFSET_SIZE" });

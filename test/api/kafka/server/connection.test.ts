@@ -10,6 +10,7 @@ import {
   STALL_MS_MAX,
 } from "../../../../src/api/kafka/limits.ts";
 import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
+import { LARGE_RESPONSES_MAX } from "../../../../src/api/kafka/server/pipelining.ts";
 import { ERROR_CODES, KafkaError } from "../../../../src/api/kafka/wire/errors.ts";
 import type { ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
@@ -55,6 +56,20 @@ test("pipelined appends start together, and their responses go out in order, in 
   held[4]?.resolve(DONE);
   await quiet();
   expect([socket.correlationIds, bodies.bytesInFlight]).toEqual([[1, 2, 3, 4, 5], 0]);
+});
+
+test("few requests with large responses are in progress at once", async () => {
+  let startedCount = 0;
+  const { connect } = fakeListener({
+    OffsetFetch(_, call) {
+      startedCount += 1;
+      call.startNext();
+      return new Promise(() => {});
+    },
+  });
+  connect().receive(...Array.from({ length: 2 * LARGE_RESPONSES_MAX }, (_, id) => frameOf("OffsetFetch", 8, id, {})));
+  await quiet();
+  expect(startedCount).toBe(LARGE_RESPONSES_MAX);
 });
 
 test("the pipeline is bounded, and reading pauses behind it", async () => {
