@@ -8,6 +8,19 @@ const SPAN_SECONDS_MIN = 60;
 const SPAN_SECONDS_MAX = 600;
 const HEIGHT = 168;
 const BINARY_STEPS = Array.from({ length: 44 }, (_, power) => 2 ** power);
+/** From 1 ms to 1,000 days, in the steps of a clock. */
+const DURATION_STEPS = [
+  ...[1, 2, 5, 10, 20, 50, 100, 200, 500],
+  ...[1, 2, 5, 10, 15, 30].map((seconds) => seconds * 1000),
+  ...[1, 2, 5, 10, 15, 30].map((minutes) => minutes * 60_000),
+  ...[1, 2, 3, 6, 12].map((hours) => hours * 3_600_000),
+  ...[1, 2, 5, 10, 20, 50, 100, 200, 500, 1000].map((days) => days * 86_400_000),
+];
+const AXIS_FONT = "11px system-ui, sans-serif";
+const AXIS_GAP = 6;
+/** Most labels fit in this, so most charts line up and do not shift when their values change. */
+const VALUE_AXIS_WIDTH_MIN = 48;
+const ruler = document.createElement("canvas").getContext("2d");
 const cursors = uPlot.sync("activity");
 const shown = new Set();
 
@@ -18,10 +31,11 @@ export function repaintCharts() {
 
 /**
  * Creates a chart with a title and current values. Each of `series` is `{ label, color, value(sample) }`: `color` names a CSS
- * variable, and `value` returns null for a gap. `format` formats values. `isBinary` puts the ticks at powers of two, for bytes.
- * Returns `{ node, show(samples, nowMs, startedAtMs) }`.
+ * variable, and `value` returns null for a gap. `format` formats values. `isBinary` puts the ticks at powers of two, for bytes,
+ * and `isDuration` at round times. Returns `{ node, show(samples, nowMs, startedAtMs) }`.
  */
-export function makeChart({ title, series, format, isBinary = false, spanSecondsMax = SPAN_SECONDS_MAX, signal }) {
+export function makeChart({ title, series, format, isBinary = false, isDuration = false, spanSecondsMax = SPAN_SECONDS_MAX, signal }) {
+  const steps = isBinary ? BINARY_STEPS : isDuration ? DURATION_STEPS : undefined;
   const readouts = series.map(({ label, color }) => {
     const readout = element("output", { class: "chart-figure" }, NO_VALUE);
     const swatch = element("span", { class: "swatch", "data-color": color, "aria-hidden": "true" });
@@ -52,7 +66,7 @@ export function makeChart({ title, series, format, isBinary = false, spanSeconds
   let plot = null;
   const show = (samples, nowMs, startedAtMs) => {
     data = [samples.map(({ atMs }) => atMs / 1000), ...series.map(({ value }) => samples.map(value))];
-    plot ??= openPlot(container, { series, format, isBinary, showReadouts, last: () => data[0].length - 1, signal });
+    plot ??= openPlot(container, { series, format, steps, showReadouts, last: () => data[0].length - 1, signal });
     plot.nowSeconds = nowMs / 1000;
     plot.spanSeconds = Math.min(spanSecondsMax, Math.max(SPAN_SECONDS_MIN, (nowMs - startedAtMs) / 1000));
     plot.setData(data);
@@ -62,14 +76,16 @@ export function makeChart({ title, series, format, isBinary = false, spanSeconds
   return { node, show };
 }
 
-function openPlot(container, { series, format, isBinary, showReadouts, last, signal }) {
+function openPlot(container, { series, format, steps, showReadouts, last, signal }) {
+  // A time is centred on its tick, which may be at either end of the axis.
+  const timeOverhang = Math.ceil(widthOf("00:00:00") / 2) + 1;
   const plot = new uPlot(
     {
       width: Math.max(container.clientWidth, 200),
       height: HEIGHT,
       legend: { show: false },
       cursor: { sync: { key: cursors.key }, drag: { x: false, y: false }, points: { size: 7 } },
-      padding: [8, 26, 0, 0],
+      padding: [8, timeOverhang, 0, 0],
       scales: {
         x: { range: (self) => [self.nowSeconds - self.spanSeconds, self.nowSeconds] },
         y: { range: (_self, _min, max) => [0, max === null || max <= 0 ? 1 : max * 1.12] },
@@ -77,9 +93,9 @@ function openPlot(container, { series, format, isBinary, showReadouts, last, sig
       axes: [
         axis({ size: 26, space: 70, values: (_self, ticks, _axis, _space, step) => ticks.map((at) => clockOf(at, step < 60)) }),
         axis({
-          size: 62,
+          size: (_self, labels) => Math.max(VALUE_AXIS_WIDTH_MIN, ...(labels ?? []).map((label) => widthOf(label) + AXIS_GAP + 1)),
           space: 34,
-          incrs: isBinary ? BINARY_STEPS : undefined,
+          incrs: steps,
           values: (_self, ticks) => ticks.map((value) => (value === 0 ? "0" : format(value))),
         }),
       ],
@@ -111,10 +127,15 @@ function axis(options) {
     stroke: () => colorOf("--muted"),
     grid: { stroke: () => colorOf("--line-soft"), width: 1 },
     ticks: { show: false },
-    font: "11px system-ui, sans-serif",
-    gap: 6,
+    font: AXIS_FONT,
+    gap: AXIS_GAP,
     ...options,
   };
+}
+
+function widthOf(label) {
+  ruler.font = AXIS_FONT;
+  return Math.ceil(ruler.measureText(label).width);
 }
 
 function line(color) {

@@ -43,7 +43,7 @@ export async function send(path, { method = "GET", headers = {}, body, signal, t
 export async function sendForJson(path, options = {}) {
   const { response, text } = await sendForText(path, options);
   try {
-    return { value: JSON.parse(text), headers: response.headers, status: response.status };
+    return { value: JSON.parse(text), text, headers: response.headers, status: response.status };
   } catch {
     throw new RequestError(`the response from ${path} is not JSON`, response.status, null, response.headers);
   }

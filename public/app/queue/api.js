@@ -16,7 +16,7 @@ export async function describeQueue(name, signal) {
   return status === 404 ? null : value;
 }
 
-/** Returns `{ messages, next? }`, oldest first. */
+/** Returns `{ messages, next? }`, oldest first. Done jobs come latest first. */
 export async function listJobs(name, { state, cursor, limit, signal }) {
   return (await sendForJson(`${queuePath(name)}/messages${encodeQuery({ state, cursor, limit })}`, { signal })).value;
 }
@@ -25,9 +25,16 @@ export async function findJob(name, ref, signal) {
   return (await sendForJson(jobPath(name, ref), { signal })).value;
 }
 
-/** Returns the latest events as `{ events }`. */
+/** Returns the latest events. One that has a `value` also has it as `valueJson`, in which numbers keep all their digits. */
 export async function readJobOutput(name, ref, signal) {
-  return (await sendForJson(`${jobPath(name, ref)}/output`, { signal })).value;
+  const { value, text } = await sendForJson(`${jobPath(name, ref)}/output`, { signal });
+  const exact = JSON.parse(text, keepDigits);
+  return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
+}
+
+/** Older browsers give a reviver no context. */
+function keepDigits(_member, value, context) {
+  return typeof value === "number" && context !== undefined ? JSON.rawJSON(context.source) : value;
 }
 
 /** `action` is "cancel" or "retry". Returns `{ changed, previousState }`. */

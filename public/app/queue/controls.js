@@ -1,10 +1,11 @@
-/** The panels that control when a queue's jobs run: its limits with the pause, and its schedules. */
+/** The controls for when a queue's jobs run: its pause, its limits and its schedules. */
 import { openDialog, showToast } from "../dialogs.js";
 import { element, field, renderWhenChanged, setText } from "../dom.js";
-import { formatCount, formatDuration, formatInstant, NO_VALUE } from "../format.js";
+import { formatCount, formatDuration, formatInstant, formatMoment, NO_VALUE } from "../format.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage } from "../requests.js";
 import { deleteSchedule, listSchedules, putSchedule, updateQueue } from "./api.js";
+import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
 
@@ -12,16 +13,32 @@ const button = (label, onclick) => element("button", { type: "button", onclick }
 const numberInput = (value, attributes) => element("input", { type: "number", min: "1", value: String(value ?? ""), ...attributes });
 const numberOf = ({ value }, scale = 1) => (value === "" ? null : Math.round(Number(value) * scale));
 
-/** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`, as does `makeSchedules`. */
+/** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`. The button is hidden while the queue is null. */
+export function makePause(name, refresh) {
+  let isPaused = false;
+  const node = button("Pause", () =>
+    updateQueue(name, { paused: !isPaused })
+      .then(refresh)
+      .catch((error) => showToast(errorMessage(error))),
+  );
+  node.hidden = true;
+  const show = (queue) => {
+    isPaused = queue?.paused === true;
+    node.hidden = queue === null;
+    node.classList.toggle("primary", isPaused);
+    setText(node, isPaused ? "Resume" : "Pause");
+  };
+  return { node, show };
+}
+
+/** Returns `{ node, show(queue) }`. */
 export function makeLimits(name, refresh) {
   let shown = null;
   const summary = element("p");
-  const change = (settings) => updateQueue(name, settings).then(refresh);
-  const pause = button("Pause", () => change({ paused: !shown.paused }).catch((error) => showToast(errorMessage(error))));
-  const edit = button("Change limits", () => openLimits(shown, change));
-  const buttons = element("div", { class: "acts panel-buttons", hidden: true }, pause, edit);
+  const edit = button("Change limits", () => openLimits(shown, (settings) => updateQueue(name, settings).then(refresh)));
+  const buttons = element("div", { class: "acts panel-buttons", hidden: true }, edit);
   const show = (queue) => {
-    const { paused, concurrencyMax, keyConcurrencyMax, rateMax, ratePeriodMs } = queue;
+    const { concurrencyMax, keyConcurrencyMax, rateMax, ratePeriodMs } = queue;
     const limits = [
       concurrencyMax && `${formatCount(concurrencyMax)} at a time`,
       keyConcurrencyMax && `${formatCount(keyConcurrencyMax)} at a time for each key`,
@@ -30,7 +47,6 @@ export function makeLimits(name, refresh) {
     shown = queue;
     buttons.hidden = false;
     setText(summary, limits.length === 0 ? "Workers get jobs as fast as they ask." : `Across all workers: ${limits.join(", ")}.`);
-    setText(pause, paused ? "Resume" : "Pause");
   };
   return { node: element("section", { class: "panel" }, element("h2", {}, "Limits"), buttons, summary), show };
 }
@@ -55,24 +71,26 @@ function openLimits(queue, change) {
   });
 }
 
-export function makeSchedules(name, signal) {
+/** `findJob` shows the job that has a reference. Returns `{ node, show() }`. */
+export function makeSchedules(name, findJob, signal) {
   const body = element("tbody");
-  const panel = tablePanel("Schedules", ["Name", "Timing", "Next", "Last", "Body", "Actions"], body, "schedules");
-  let [cursor, next, loadNumber] = ["", undefined, 0];
+  const panel = tablePanel("Schedules", ["Name", "Last run", "Timing", "Next", "Last tick", "Body", "Actions"], body, "schedules");
+  let rows = [];
+  let cursor = "";
+  let next;
+  let loadNumber = 0;
   const show = async () => {
     const number = ++loadNumber;
     const [{ value: page, reason }] = await Promise.allSettled([listSchedules(name, cursor, signal)]);
     if (signal.aborted || number !== loadNumber) return;
     if (page === undefined) return panel.showEmpty(errorMessage(reason));
     // The times change in place, so that a tick does not take the focus from a button.
-    const definitions = page.schedules.map(({ nextTimesMs: _next, lastAtMs: _last, ...definition }) => definition);
-    renderWhenChanged(body, definitions, () => definitions.map((schedule) => scheduleRow(name, schedule, show)));
-    for (const [at, { nextTimesMs, lastAtMs }] of page.schedules.entries()) {
-      const [, , nextCell, lastCell] = body.rows[at].cells;
-      nextCell.title = nextTimesMs.map((ms) => formatInstant(ms)).join("\n");
-      setText(nextCell, formatInstant(nextTimesMs[0]));
-      setText(lastCell, lastAtMs === null ? NO_VALUE : formatInstant(lastAtMs));
-    }
+    const definitions = page.schedules.map(({ nextTimesMs: _next, lastAtMs: _last, lastRun: _run, ...definition }) => definition);
+    renderWhenChanged(body, definitions, () => {
+      rows = definitions.map((schedule) => makeScheduleRow(name, schedule, { reload: show, findJob }));
+      return rows.map((row) => row.node);
+    });
+    for (const [at, schedule] of page.schedules.entries()) rows[at].showTimes(schedule);
     panel.showEmpty(definitions.length === 0 ? "A schedule sends a job at regular times. This queue has none." : null);
     next = page.next;
     turn.hidden = cursor === "" && next === undefined;
@@ -88,7 +106,8 @@ export function makeSchedules(name, signal) {
   return { node: panel.node, show };
 }
 
-function scheduleRow(queue, schedule, reload) {
+/** Returns `{ node, showTimes(schedule) }`. */
+function makeScheduleRow(queue, schedule, { reload, findJob }) {
   const { name, cron, timeZone, everyMs, body = "binary" } = schedule;
   const edit = button("Edit", () => openSchedule(queue, schedule, reload));
   const remove = button("Delete", () =>
@@ -100,16 +119,46 @@ function scheduleRow(queue, schedule, reload) {
       submit: () => deleteSchedule(queue, name).then(reload),
     }),
   );
-  return element(
+  const lastRun = makeLastRun(findJob);
+  const nextTick = element("td");
+  const lastTick = element("td");
+  const node = element(
     "tr",
     {},
     element("th", { scope: "row", class: "mono wrap" }, name),
+    lastRun.node,
     element("td", { class: "mono" }, cron === undefined ? `every ${formatDuration(everyMs)}` : `${cron} ${timeZone}`),
-    element("td"),
-    element("td"),
+    nextTick,
+    lastTick,
     element("td", { class: "mono wrap" }, (body ?? "").slice(0, PREVIEW_CHARACTERS)),
     element("td", {}, element("div", { class: "acts" }, edit, remove)),
   );
+  const showTimes = (current) => {
+    const { nextTimesMs, lastAtMs } = current;
+    nextTick.title = nextTimesMs.map((ms) => formatInstant(ms)).join("\n");
+    setText(nextTick, formatMoment(nextTimesMs[0], Date.now()));
+    setText(lastTick, lastAtMs === null ? NO_VALUE : formatMoment(lastAtMs, Date.now()));
+    lastRun.show(current.lastRun ?? null);
+  };
+  return { node, showTimes };
+}
+
+/** Returns `{ node, show(lastRun) }` for a cell whose button looks the run's job up. */
+function makeLastRun(findJob) {
+  let ref = null;
+  const outcome = element("span", { class: "tag" });
+  const time = element("span");
+  const open = element("button", { type: "button", class: "last-run", title: "Show this job", onclick: () => findJob(ref) }, outcome, time);
+  const none = element("span", {}, NO_VALUE);
+  const show = (lastRun) => {
+    open.hidden = lastRun === null;
+    none.hidden = lastRun !== null;
+    if (lastRun === null) return;
+    ref = lastRun.ref;
+    showOutcome(outcome, lastRun.outcome);
+    setText(time, formatMoment(lastRun.endedAt, Date.now()));
+  };
+  return { node: element("td", {}, open, none), show };
 }
 
 /** `schedule` is null for a new one. An edit keeps the key and the headers, and the body unless it is changed. */

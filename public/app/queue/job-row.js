@@ -4,26 +4,33 @@ import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { changeJob, readJobOutput } from "./api.js";
+import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
 const TEXT_CHARACTERS_MAX = 20_000;
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
-const DONE = "The queue no longer holds this job. It was acknowledged, cancelled, purged or dropped as a duplicate.";
+const UNKNOWN_END = "The queue no longer holds this job, and does not remember how it ended.";
 
 /** Returns `{ node, show(job, isOpen) }`. */
 export function makeJobRow(name, refresh, signal) {
   let job;
+  const outcome = element("span", { class: "tag", hidden: true });
   const preview = element("span", { class: "job-preview mono" });
   const facts = element("span", { class: "job-facts" });
   const error = element("span", { class: "job-error" });
   const bar = element("progress", { max: 100, hidden: true, "aria-label": "Progress" });
-  const [content, output, buttons] = [element("div"), element("div"), element("div", { class: "acts" })];
+  const buttons = element("div", { class: "acts" });
+  const sections = {
+    body: makeSection("Body"),
+    error: makeSection("Last error"),
+    details: makeSection("Details and headers"),
+    output: makeSection("Latest output"),
+  };
   const details = element(
     "details",
     { ontoggle: () => showDetails() },
-    element("summary", {}, preview, facts, error, bar),
-    content,
-    output,
+    element("summary", {}, outcome, preview, facts, error, bar),
+    Object.values(sections).map(({ node }) => node),
   );
 
   const change = async (action, done) => {
@@ -48,31 +55,50 @@ export function makeJobRow(name, refresh, signal) {
     ].filter(Boolean);
   };
   let isReading = false;
-  const showDetails = async () => {
-    if (details.open) renderWhenChanged(content, [job.state, job.error], () => sectionsOf(job));
-    const mayHaveOutput = job.state === "done" || job.headers?.some((header) => header.name === "pico-output");
-    if (!mayHaveOutput || isReading || !(details.open || job.state === "leased")) return;
+  const showOutput = async () => {
     isReading = true;
-    const { events } = await readJobOutput(name, job.ref, signal).catch((failure) => ({
-      events: [{ type: "unreadable", error: errorMessage(failure) }],
-    }));
+    const events = await readJobOutput(name, job.ref, signal).catch((failure) => [{ type: "unreadable", error: errorMessage(failure) }]);
     isReading = false;
-    const { value } = events.at(-1) ?? {};
-    const percent = value?.percent ?? value;
-    bar.hidden = job.state !== "leased" || typeof percent !== "number";
-    if (!bar.hidden) bar.value = percent;
-    renderWhenChanged(output, events, () => section("Latest output", events.map(eventLine).join("\n")));
+    const percent = job.state === "leased" ? percentOf(events) : null;
+    bar.hidden = percent === null;
+    if (percent !== null) bar.value = percent;
+    sections.output.show(events.map(eventLine).join("\n"));
+  };
+  const showDetails = () => {
+    const isDone = job.state === "done";
+    if (details.open) {
+      sections.body.show(isDone ? "" : indented(bodyOf(job)));
+      sections.error.show(job.error ?? "");
+      sections.details.show(detailsOf(job));
+    }
+    const mayHaveOutput = isDone || job.headers?.some((header) => header.name === "pico-output");
+    if (mayHaveOutput && !isReading && (details.open || job.state === "leased")) void showOutput();
   };
   const show = (current, isOpen) => {
+    const isDone = current.state === "done";
     job = current;
     details.open ||= isOpen;
-    setText(preview, job.state === "done" ? "done" : bodyOf(job).slice(0, PREVIEW_CHARACTERS));
-    setText(facts, job.state === "done" ? DONE : factsOf(job, Date.now()));
+    outcome.hidden = !isDone;
+    showOutcome(outcome, isDone ? (job.outcome ?? "done") : "");
+    setText(preview, isDone ? job.ref : bodyOf(job).slice(0, PREVIEW_CHARACTERS));
+    setText(facts, isDone ? factsOfEnd(job, Date.now()) : factsOf(job, Date.now()));
     setText(error, job.error?.split("\n")[0] ?? "");
+    if (job.state !== "leased") bar.hidden = true;
     renderWhenChanged(buttons, job.state, makeButtons);
-    void showDetails();
+    showDetails();
   };
   return { node: element("div", { class: "job" }, details, buttons), show };
+}
+
+/** The text changes in place, so that its box keeps the focus. A section without text is hidden. */
+function makeSection(title) {
+  const box = element("pre", { class: "record-text", tabindex: "0" });
+  const node = element("div", { hidden: true }, element("h3", {}, title), box);
+  const show = (text) => {
+    node.hidden = text === "";
+    setText(box, text.length <= TEXT_CHARACTERS_MAX ? text : `${text.slice(0, TEXT_CHARACTERS_MAX)}…`);
+  };
+  return { node, show };
 }
 
 function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt }, nowMs) {
@@ -87,20 +113,26 @@ function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt 
   return facts.filter(Boolean).join(" · ");
 }
 
-function sectionsOf(job) {
-  if (job.state === "done") return [];
-  const headers = (job.headers ?? []).map(({ name, value, value_b64: encoded }) => `${name}: ${value ?? encoded ?? ""}`);
-  const lines = [`reference: ${job.ref}`, `state: ${job.state}`, `sent: ${formatInstant(job.timestamp)}`, ...headers];
-  return [
-    ...section("Body", indented(bodyOf(job))),
-    ...section("Last error", job.error ?? ""),
-    ...section("Details and headers", lines.join("\n")),
+function factsOfEnd({ outcome, endedAt, attempts, duplicateOf }, nowMs) {
+  if (outcome === undefined) return UNKNOWN_END;
+  const facts = [
+    `ended ${formatMoment(endedAt, nowMs)}`,
+    attempts > 0 && formatNumberOf(attempts, "attempt"),
+    duplicateOf !== undefined && `duplicate of ${duplicateOf}`,
   ];
+  return facts.filter(Boolean).join(" · ");
 }
 
-function section(title, text) {
-  const shown = text.length <= TEXT_CHARACTERS_MAX ? text : `${text.slice(0, TEXT_CHARACTERS_MAX)}…`;
-  return text === "" ? [] : [element("h3", {}, title), element("pre", { class: "record-text", tabindex: "0" }, shown)];
+function detailsOf({ ref, state, timestamp, endedAt, duplicateOf, headers = [] }) {
+  const lines = [
+    `reference: ${ref}`,
+    `state: ${state}`,
+    timestamp !== undefined && `sent: ${formatInstant(timestamp)}`,
+    endedAt !== undefined && `ended: ${formatInstant(endedAt)}`,
+    duplicateOf !== undefined && `duplicate of: ${duplicateOf}`,
+    ...headers.map(({ name, value, value_b64: encoded }) => `${name}: ${value ?? encoded ?? ""}`),
+  ];
+  return lines.filter(Boolean).join("\n");
 }
 
 function bodyOf({ body, body_b64: encoded, payload }) {
@@ -118,6 +150,18 @@ function indented(text) {
   }
 }
 
-function eventLine({ type, attempt, value, error }) {
-  return `${type}: ${type === "started" ? `attempt ${attempt}` : (error ?? JSON.stringify(value))}`;
+/** Returns the current attempt's latest percentage, or null if it has reported none. A command reports its progress as text. */
+function percentOf(events) {
+  for (const { type, value } of events.toReversed()) {
+    if (type !== "progress") return null;
+    const percent = value?.percent ?? value;
+    if (typeof percent === "number") return Number.isFinite(percent) ? percent : null;
+    if (typeof percent === "string" && /^\s*\d{1,3}(\.\d+)?\s*%?\s*$/.test(percent)) return Number.parseFloat(percent);
+  }
+  return null;
+}
+
+function eventLine({ type, attempt, valueJson, error, outcome }) {
+  if (type === "started") return `started: attempt ${attempt}`;
+  return `${outcome ?? type}: ${error ?? valueJson ?? "null"}`;
 }

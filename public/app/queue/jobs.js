@@ -5,18 +5,24 @@ import { formatCount, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "./api.js";
 import { makeJobRow } from "./job-row.js";
+import { makeFocusedList } from "./list-focus.js";
 
 const PAGE_JOBS = 25;
 const TABS = {
-  ready: ["Ready", "No job waits for a worker."],
-  leased: ["Leased", "No job is running."],
-  delayed: ["Delayed", "No job waits for a delay or a retry."],
-  dead: ["Dead", "None. A job appears here after its last attempt fails."],
+  ready: { label: "Ready", emptyText: "No job waits for a worker." },
+  leased: { label: "Leased", emptyText: "No job is running." },
+  delayed: { label: "Delayed", emptyText: "No job waits for a delay or a retry." },
+  dead: { label: "Dead", emptyText: "None. A job appears here after its last attempt fails." },
+  done: { label: "Finished", emptyText: "None. The latest jobs that succeeded, were cancelled or were duplicates appear here." },
 };
+const NO_HISTORY = "The queue remembers no finished jobs, because its historyMax is 0.";
 
-/** `refresh` reloads the queue after an action. Returns `{ node, show(queue) }`. */
+/** `refresh` reloads the queue after an action. Returns `{ node, show(queue), find(ref) }`. */
 export function makeJobs(name, refresh, signal) {
   let state = null;
+  /** The state of the rows, which differs from `state` while a tab loads. */
+  let shownState = null;
+  let hasHistory = true;
   /** The cursors of the pages up to the one that is shown. */
   let cursors = [""];
   let next;
@@ -25,12 +31,14 @@ export function makeJobs(name, refresh, signal) {
   let loading = null;
 
   const turn = (wanted, pages) => {
-    [state, cursors, search.value] = [wanted, pages, ""];
+    state = wanted;
+    cursors = pages;
+    search.value = "";
     void load();
   };
-  const tabs = Object.keys(TABS).map((each) => [each, button(TABS[each][0], null, () => turn(each, [""]))]);
-  const older = button("Older", null, () => turn(state, cursors.slice(0, -1)));
-  const newer = button("Newer", null, () => turn(state, [...cursors, next]));
+  const tabs = new Map(Object.entries(TABS).map(([each, { label }]) => [each, button(label, null, () => turn(each, [""]))]));
+  const back = button("Older", null, () => turn(state, cursors.slice(0, -1)));
+  const forward = button("Newer", null, () => turn(state, [...cursors, next]));
   const search = element("input", {
     type: "search",
     placeholder: "Find by reference",
@@ -44,26 +52,33 @@ export function makeJobs(name, refresh, signal) {
   const node = element(
     "section",
     { class: "panel job-panel", "aria-label": "Jobs" },
-    element("nav", { class: "tabs", "aria-label": "States" }, ...tabs.map(([, tab]) => tab)),
+    element("nav", { class: "tabs", "aria-label": "States" }, ...tabs.values()),
     element("div", { class: "job-tools" }, search, actions),
     problem,
     list,
     empty,
-    element("div", { class: "acts" }, older, newer),
+    element("div", { class: "acts" }, back, forward),
   );
+  const showRows = makeFocusedList(node, list, () => tabs.get(state), signal);
 
   const render = (page, isSearch) => {
-    next = page.next;
-    rows = new Map(page.messages.map(({ ref }) => [ref, rows.get(ref) ?? makeJobRow(name, refresh, signal)]));
-    for (const job of page.messages) rows.get(job.ref).show(job, isSearch);
-    renderWhenChanged(list, [...rows.keys()], () => Array.from(rows.values(), (row) => row.node));
+    const isLatestFirst = state === "done";
+    const emptyText = state === "done" && !hasHistory ? NO_HISTORY : TABS[state].emptyText;
+    shownState = state;
+    next = page?.next;
+    const jobs = page?.messages ?? [];
+    rows = new Map(jobs.map(({ ref }) => [ref, rows.get(ref) ?? makeJobRow(name, refresh, signal)]));
+    for (const job of jobs) rows.get(job.ref).show(job, isSearch);
     renderWhenChanged(actions, state, () => buttonsForAll(name, state, refresh));
     for (const [each, tab] of tabs) tab.setAttribute("aria-pressed", String(each === state && !isSearch));
-    setText(empty, next === undefined ? TABS[state][1] : "None in this part of the queue.");
-    empty.hidden = isSearch || rows.size > 0;
+    setText(empty, next === undefined ? emptyText : "None in this part of the queue.");
+    setText(back, isLatestFirst ? "Newer" : "Older");
+    setText(forward, isLatestFirst ? "Older" : "Newer");
+    empty.hidden = isSearch || page === undefined || rows.size > 0;
     actions.hidden = isSearch || rows.size === 0;
-    older.hidden = isSearch || cursors.length === 1;
-    newer.hidden = next === undefined;
+    back.hidden = isSearch || cursors.length === 1;
+    forward.hidden = next === undefined;
+    showRows(Array.from(rows.values(), (row) => row.node));
   };
   const load = async () => {
     const ref = search.value.trim();
@@ -77,14 +92,20 @@ export function makeJobs(name, refresh, signal) {
     loading = null;
     setText(problem, page === undefined ? errorMessage(reason) : "");
     if (page?.messages.length === 0 && page.next === undefined && cursors.length > 1) turn(state, [""]);
-    else if (page !== undefined || ref !== "") render(page ?? { messages: [] }, ref !== "");
+    else if (page !== undefined || ref !== "" || state !== shownState) render(page, ref !== "");
   };
   const show = (queue) => {
     state ??= ["dead", "leased", "ready", "delayed"].find((each) => queue[each] > 0) ?? "ready";
-    for (const [each, tab] of tabs) setText(tab, `${TABS[each][0]} (${formatCount(queue[each])})`);
+    hasHistory = queue.historyMax !== 0;
+    for (const [each, tab] of tabs) if (each !== "done") setText(tab, `${TABS[each].label} (${formatCount(queue[each])})`);
     if (loading === null) void load();
   };
-  return { node, show };
+  const find = (ref) => {
+    search.value = ref;
+    search.focus();
+    void load();
+  };
+  return { node, show, find };
 }
 
 function button(label, kind, onclick) {
@@ -92,6 +113,7 @@ function button(label, kind, onclick) {
 }
 
 function buttonsForAll(name, state, refresh) {
+  if (state === "done") return [];
   const noun = state === "dead" ? "dead letter" : `${state} job`;
   const submitting = (done, act) => async () => {
     showToast(`${done} ${formatNumberOf(await act(), noun)}`);

@@ -56,7 +56,8 @@ export function formatOldest({ oldestAgeMs }) {
 
 function nameCell({ item, summary }) {
   const link = element("a", { class: "stream-name mono", href: queueHref(item) }, item);
-  return summary?.stalled ? [link, " ", element("span", { class: "tag", "data-state": "bad" }, "stalled")] : link;
+  const tag = (text, state) => [" ", element("span", { class: "tag", "data-state": state }, text)];
+  return [link, ...(summary?.paused ? tag("paused", "warn") : []), ...(summary?.stalled ? tag("stalled", "bad") : [])];
 }
 
 function emptyState({ prefix, cursor }) {

@@ -1,4 +1,4 @@
-/** The page for one work queue: its counts, depth and age over time, and jobs, refreshed on each poll of the node feed. */
+/** The page for one work queue: its counts, its charts, its jobs and its schedules, refreshed on each poll of the node feed. */
 import { makeChart } from "../charts.js";
 import { confirmByName, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
@@ -8,9 +8,13 @@ import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
-import { makeLimits, makeSchedules } from "./controls.js";
+import { makeLimits, makePause, makeSchedules } from "./controls.js";
 import { makeJobs } from "./jobs.js";
 import { formatOldest } from "./list-page.js";
+import { makeOutcomeRates } from "./outcomes.js";
+
+/** The columns of the nodes' samples. */
+const HISTORY_FIELDS = ["ready", "leased", "delayed", "oldestAgeMs", "succeededPerMinute", "failedPerMinute"];
 
 export function showQueue(root, { name }, { feed, signal }) {
   const tags = element("p", { class: "tags" });
@@ -19,24 +23,27 @@ export function showQueue(root, { name }, { feed, signal }) {
   const tiles = element("div", { class: "tiles small-tiles" }, statTiles(null));
   const charts = makeCharts(signal);
   const jobs = makeJobs(name, () => refresh(), signal);
-  const [limits, schedules] = [makeLimits(name, () => refresh()), makeSchedules(name, signal)];
+  const pause = makePause(name, () => refresh());
+  const limits = makeLimits(name, () => refresh());
+  const schedules = makeSchedules(name, jobs.find, signal);
+  const purge = purgePanel(name, () => refresh());
   const chartRow = element(
     "div",
-    { class: "panels" },
+    { class: "panels queue-charts" },
     charts.map(({ node }) => node),
   );
-  const present = element("div", { class: "panel-column" }, warnings, tiles, jobs.node, chartRow, limits.node, schedules.node);
+  const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, schedules.node, limits.node, purge);
   const missing = missingPanel();
-  const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
-  root.append(queueHead(name, tags, purge), problem, present, missing);
+  root.append(queueHead(name, tags, pause.node), problem, present, missing);
 
-  const plot = plotHistory({ kind: "queue", name }, ["ready", "leased", "delayed", "oldestAgeMs"], charts, { feed, signal });
+  const plot = plotHistory({ kind: "queue", name }, HISTORY_FIELDS, charts, { feed, signal });
+  const ratesOf = makeOutcomeRates();
   const show = (queue) => {
     present.hidden = queue === null;
-    purge.hidden = queue === null;
+    pause.show(queue);
     missing.hidden = queue !== null;
     renderWhenChanged(tags, queue?.updatedAtMs ?? null, () => (queue === null ? [] : settingTags(queue)));
-    plot(queue);
+    plot(queue && { ...queue, ...ratesOf(queue, performance.now()) });
     if (queue === null) return;
     limits.show(queue);
     void schedules.show();
@@ -68,13 +75,18 @@ export function showQueue(root, { name }, { feed, signal }) {
 
 function makeCharts(signal) {
   const line = (label, color, member) => ({ label, color, value: (sample) => sample[member] ?? null });
-  const chart = (title, series, format) => makeChart({ title, series, format, spanSecondsMax: Number.POSITIVE_INFINITY, signal });
+  const chart = (options) => makeChart({ ...options, spanSecondsMax: Number.POSITIVE_INFINITY, signal });
   const states = [
     line("ready", "--series-append", "ready"),
     line("leased", "--series-read", "leased"),
     line("delayed", "--series-p50", "delayed"),
   ];
-  return [chart("Depth", states, formatCompact), chart("Age", [line("oldest message", "--series-p99", "oldestAgeMs")], formatDuration)];
+  const outcomes = [line("succeeded", "--good", "succeededPerMinute"), line("failed", "--bad", "failedPerMinute")];
+  return [
+    chart({ title: "Depth", series: states, format: formatCompact }),
+    chart({ title: "Age", series: [line("oldest message", "--series-p99", "oldestAgeMs")], format: formatDuration, isDuration: true }),
+    chart({ title: "Attempts per minute", series: outcomes, format: formatCompact }),
+  ];
 }
 
 function queueHead(name, tags, button) {
@@ -84,13 +96,14 @@ function queueHead(name, tags, button) {
   return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, button));
 }
 
-function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs }) {
+function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax }) {
   const texts = [
     ordered && "ordered by key",
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),
     backoffMs === 0 ? "no backoff" : `backoff ${formatDuration(backoffMs)} to ${formatDuration(backoffMaxMs)}`,
     delayMs > 0 && `delay ${formatDuration(delayMs)}`,
+    historyMax !== undefined && (historyMax === 0 ? "no history" : `history of ${formatNumberOf(historyMax, "job")}`),
   ];
   return [
     element("a", { class: "tag mono", href: streamHref(source), title: "The source" }, source),
@@ -117,6 +130,17 @@ function statTiles(queue) {
     statTile("Dead", formatCount(queue?.dead)),
     statTile("Oldest", queue === null ? NO_VALUE : formatOldest(queue)),
   ];
+}
+
+function purgePanel(name, refresh) {
+  const purge = element("button", { type: "button", class: "danger", onclick: () => openPurge(name, refresh) }, "Purge");
+  return element(
+    "section",
+    { class: "panel" },
+    element("h2", {}, "Discard all jobs"),
+    element("div", { class: "acts panel-buttons" }, purge),
+    element("p", {}, "A purge permanently discards the ready, leased and delayed jobs. The dead letters stay."),
+  );
 }
 
 function openPurge(name, refresh) {

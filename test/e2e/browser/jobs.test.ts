@@ -1,0 +1,125 @@
+/** What a queue's page shows of running and finished jobs, and how it behaves while they change. */
+import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import type { Page } from "playwright-core";
+import { PicoClient } from "../../../src/client/index.ts";
+import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+const HOUR_MS = 3_600_000;
+
+/** Lists the text that is drawn on a canvas in `drawnLabels`, and the text that does not fit on it in `cutLabels`. */
+const RECORD_LABELS = `{
+  Object.assign(globalThis, { drawnLabels: [], cutLabels: [] });
+  const { fillText } = CanvasRenderingContext2D.prototype;
+  CanvasRenderingContext2D.prototype.fillText = function (text, x, y) {
+    const { actualBoundingBoxLeft, actualBoundingBoxRight } = this.measureText(text);
+    drawnLabels.push(text);
+    if (x - actualBoundingBoxLeft < 0 || x + actualBoundingBoxRight > this.canvas.width) cutLabels.push(text);
+    fillText.call(this, text, x, y);
+  };
+}`;
+
+describeInBrowser("the jobs of a queue", () => {
+  let dashboard: Dashboard;
+
+  beforeAll(async () => {
+    dashboard = await Dashboard.start();
+  }, TEST_MS_MAX);
+
+  afterEach(() => dashboard.closePages(), TEST_MS_MAX);
+  afterAll(() => dashboard[Symbol.asyncDispose](), TEST_MS_MAX);
+
+  async function createQueue(name: string) {
+    const queue = new PicoClient({ url: dashboard.picoUrl }).queue(name);
+    await queue.create({ leaseMs: HOUR_MS });
+    return queue;
+  }
+
+  /** `members` is JSON text, so that numbers keep their digits. */
+  async function report(queue: string, { ref, receipt }: { ref: string; receipt: string }, members: string): Promise<void> {
+    const url = `${dashboard.picoUrl}/_sys/queues/${queue}/messages/${ref}/output`;
+    const response = await fetch(url, { method: "POST", body: `{"receipt":"${receipt}",${members}}` });
+    expect(response.status).toBe(200);
+  }
+
+  const rowOf = (page: Page, text: string) => page.locator(".job", { hasText: text });
+  const focusedText = (page: Page) => page.evaluate<string>("document.activeElement.textContent");
+
+  test(
+    "the focus stays on a job while others come and go, and passes to the next one when it leaves",
+    async () => {
+      const queue = await createQueue("focus");
+      for (const body of ["first", "second", "third"]) await queue.send(body);
+      const page = await dashboard.open("#/queues/focus");
+      await rowOf(page, "second").locator("summary").focus();
+      await queue.send("fourth");
+      await queue.receive({ max: 1 });
+      await Promise.all([rowOf(page, "fourth").waitFor(), rowOf(page, "first").waitFor({ state: "detached" })]);
+      expect(await focusedText(page)).toStartWith('"second"');
+
+      await page.keyboard.press("Tab");
+      await page.keyboard.press("Enter");
+      await page.getByRole("button", { name: "Remove the job" }).press("Enter");
+      await until(page, "document.activeElement.matches('summary') && document.activeElement.textContent.includes('third')");
+      await queue.receive({ max: 10 });
+      await page.getByText("No job waits for a worker.").waitFor();
+      expect(await focusedText(page)).toStartWith("Ready");
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "the bar shows progress that is a number, a text or an object, and the open output keeps the focus",
+    async () => {
+      const queue = await createQueue("progress");
+      await queue.send("render", { output: true });
+      const [job] = await queue.receive({ max: 1 });
+      if (job === undefined) throw new Error("no job is ready");
+      const page = await dashboard.open("#/queues/progress");
+      const barShows = (percent: number) => page.locator(`progress[value="${percent}"]`).waitFor();
+      await report("progress", job, `"progress":["50"]`);
+      await barShows(50);
+      await rowOf(page, "render").locator("summary").click();
+      await page.getByText('progress: "50"').focus();
+      await report("progress", job, `"progress":[{"percent":60}]`);
+      await barShows(60);
+      await report("progress", job, `"progress":[70,${JSON.stringify(HOSTILE)}]`);
+      await barShows(70);
+      expect(await focusedText(page)).toEndWith(`progress: ${JSON.stringify(HOSTILE)}`);
+      expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "Pause is on the first screen and Purge is not, and the list marks a paused queue",
+    async () => {
+      await createQueue("pausing");
+      const page = await dashboard.open("#/queues/pausing");
+      await page.locator(".page-head").getByRole("button", { name: "Pause" }).click();
+      await page.locator(".page-head").getByRole("button", { name: "Resume" }).waitFor();
+      expect((await page.getByRole("button", { name: "Purge" }).boundingBox())?.y).toBeGreaterThan(page.viewportSize()?.height ?? 0);
+      await page.getByLabel("Path").getByRole("link", { name: "Queues" }).click();
+      await page.getByRole("rowheader", { name: "pausing paused" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "an axis is as wide as its longest label",
+    async () => {
+      const context = await dashboard.newContext({ viewport: { width: 390, height: 844 } });
+      await context.addInitScript({ content: RECORD_LABELS });
+      const page = await dashboard.open("#/queues", context);
+      await page.evaluate(`Promise.all([import("/app/charts.js"), import("/app/format.js")]).then(([{ makeChart }, { formatDuration }]) => {
+        const series = [{ label: "age", color: "--series-p99", value: (sample) => sample.ageMs }];
+        const chart = makeChart({ title: "Age", series, format: formatDuration, signal: new AbortController().signal });
+        document.querySelector("main").append(chart.node);
+        chart.show([{ atMs: 0, ageMs: 0 }, { atMs: 60000, ageMs: 1200000 }], 60000, 0);
+      })`);
+      await until(page, "drawnLabels.includes('16 min 40 s')");
+      expect(await page.evaluate<string[]>("cutLabels")).toEqual([]);
+    },
+    TEST_MS_MAX,
+  );
+});
