@@ -27,12 +27,14 @@ export const REQUEST_BODIES_BYTES_MAX = 256 * MIB;
 export const PRODUCER_ID_BYTES_MAX = 1024;
 /** `Stream-Seq`, in bytes of UTF-8. */
 export const STREAM_SEQ_BYTES_MAX = 1024;
-/**
- * Producer slots per stream. A producer uses one slot per `PRODUCER_SLOT_BYTES` of its id. When no slot is free, producers
- * that have been idle for `PRODUCER_IDLE_MS` are evicted.
- */
+/** Producer slots per stream. A producer uses one slot per `PRODUCER_SLOT_BYTES` of its id. When no slot is free, idle producers are evicted. */
 export const PRODUCERS_MAX = 10_000;
 export const PRODUCER_SLOT_BYTES = 64;
+/** Further slots, which only the server's own producers may take. */
+export const SERVER_PRODUCERS_RESERVED = 1000;
+/** No producer is evicted this soon after its last append, because it may still retry that. */
+export const PRODUCER_RETRY_MS = 10 * 60_000;
+/** After this long, any producer may be evicted. */
 export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
 /** Kafka's idempotent producers per stream. A new one evicts those that have been idle this long, and at the limit the longest idle. */
 export const KAFKA_PRODUCERS_MAX = 10_000;

@@ -8,8 +8,8 @@
  * - States passed in or returned are never mutated. Each producer map is copied at most once between two `state` calls.
  */
 import { PicoError } from "../../lib/errors.ts";
-import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../lib/limits.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
+import { evictionsFor, producerSlots } from "./producer-slots.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { withKafkaState, withTransactions } from "./tail-state-format.ts";
 import {
@@ -136,10 +136,7 @@ export class TailFold {
     return this.#producerSlots + this.#kafkaProducers.size;
   }
 
-  /**
-   * Whether the producer can be tracked at `nowMs`: either slots are free, or evicting producers that have been idle for
-   * `PRODUCER_IDLE_MS` frees enough. If not, the stream's owner rejects the append.
-   */
+  /** Whether the producer can be tracked at `nowMs`, if necessary by evicting others. If not, the stream's owner rejects the append. */
   hasProducerCapacity(producerId: string, nowMs: number): boolean {
     return this.#evictionsFor(producerId, nowMs) !== null;
   }
@@ -211,41 +208,9 @@ export class TailFold {
     this.#ownProducers.set(stamp.producerId, partitionCount === undefined ? state : { ...state, partitionCount });
   }
 
-  /**
-   * Chooses the producers to evict for a new one: the longest idle, and no more than needed, so that a wrong clock costs
-   * only a few producers. Returns null if too few have been idle long enough.
-   */
   #evictionsFor(producerId: string, nowMs: number): Iterable<string> | null {
-    if (this.#producers.has(producerId)) return [];
-    const slots = producerSlots([producerId]);
-    const evicted = new Set<string>();
-    // An older way of counting may have left the stream over the limit. Then free only the slots that this producer needs.
-    for (let missing = Math.min(slots, this.#producerSlots + slots - PRODUCERS_MAX); missing > 0; ) {
-      const oldest = longestIdle(this.#producers, evicted);
-      if (nowMs - oldest.lastUsedMs < PRODUCER_IDLE_MS) return null;
-      evicted.add(oldest.producerId);
-      missing -= producerSlots([oldest.producerId]);
-    }
-    return evicted;
+    return evictionsFor({ producers: this.#producers, usedSlots: this.#producerSlots }, producerId, nowMs);
   }
-}
-
-function longestIdle(
-  producers: ReadonlyMap<string, ProducerState>,
-  evicted: ReadonlySet<string>,
-): { readonly producerId: string; readonly lastUsedMs: number } {
-  let oldest = { producerId: "", lastUsedMs: Number.POSITIVE_INFINITY };
-  for (const [producerId, { lastUsedMs }] of producers) {
-    if (lastUsedMs < oldest.lastUsedMs && !evicted.has(producerId)) oldest = { producerId, lastUsedMs };
-  }
-  return oldest;
-}
-
-/** Counts the slots that these producers use, out of `PRODUCERS_MAX`. A long id uses several. */
-export function producerSlots(producerIds: Iterable<string>): number {
-  let slots = 0;
-  for (const id of producerIds) slots += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_SLOT_BYTES));
-  return slots;
 }
 
 function notConsecutive(streamId: number, problem: string): PicoError {

@@ -52,6 +52,7 @@ import {
   SCRUB_AGE_SECONDS_MIN,
   SEGMENT_BYTES_DEFAULT,
   SEGMENT_BYTES_MAX,
+  SERVER_PRODUCERS_RESERVED,
   SSE_HEARTBEAT_MS,
   TRANSFER_TIMEOUT_MS,
   TRANSFERS_PROPOSED_MAX,
@@ -74,6 +75,9 @@ import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../../services/streams/se
 import { FAILOVER_TIMEOUT_MS_MIN, UPLOAD_BYTES_DEFAULT } from "../config/limits.ts";
 import { END_NOTICE_MS } from "./end-registration.ts";
 
+/** In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length. */
+const PRODUCER_TABLE_BYTES_MAX = (PRODUCERS_MAX + SERVER_PRODUCERS_RESERVED) * (PRODUCER_SLOT_BYTES + 24);
+
 /** Asserts the relations. Called at startup and by a test. */
 export function assertLimitsAgree(): void {
   assert(PAGE_BYTES_DEFAULT <= PAGE_BYTES_MAX, "a default page fits the largest page");
@@ -85,8 +89,7 @@ export function assertLimitsAgree(): void {
     "the largest JSON array of one-digit values, which grows by half when stored, fits a segment",
   );
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
-  // In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length.
-  assert(PRODUCERS_MAX * (PRODUCER_SLOT_BYTES + 24) < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
+  assert(PRODUCER_TABLE_BYTES_MAX < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
   assert(REQUEST_BYTES_MAX < BACKLOG_BYTES_DEFAULT, "one maximal entry fits the backlog");
   assert(UPLOAD_BYTES_DEFAULT < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
   assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover timeout is at least the minimum");
@@ -150,7 +153,7 @@ export function assertLimitsAgree(): void {
     "an orphan is older than any write that may still be in flight",
   );
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
-  assert(PRODUCERS_MAX * (PRODUCER_SLOT_BYTES + 24) + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
+  assert(PRODUCER_TABLE_BYTES_MAX + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
   assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading the largest record leaves capacity for other reads");
   assert(PAGE_BYTES_MAX <= READ_AHEAD_STEP_BYTES, "a step of read-ahead holds the largest page");
   assert(READ_AHEAD_STEP_BYTES * 2 <= READ_AHEAD_BYTES_MAX, "several steps of read-ahead can be in flight");

@@ -6,7 +6,13 @@ import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/e
 import { decodeWalEntries, encodeWalEntry, type WalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { PRODUCER_IDLE_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import {
+  PRODUCER_IDLE_MS,
+  PRODUCER_RETRY_MS,
+  PRODUCER_SLOT_BYTES,
+  PRODUCERS_MAX,
+  SERVER_PRODUCERS_RESERVED,
+} from "../../../src/lib/limits.ts";
 import { plainRecord, RandomRecords, readable, stored } from "../records/record-fixtures.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
@@ -233,8 +239,8 @@ describe("folding entries", () => {
     test("a new producer is accepted once the longest-idle one has been idle long enough", () => {
       const fold = new TailFold(full);
       expect(fold.hasProducerCapacity("p3", 0)).toBe(true);
-      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS)).toBe(false);
-      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS + 1)).toBe(true);
+      expect(fold.hasProducerCapacity("new", PRODUCER_RETRY_MS)).toBe(false);
+      expect(fold.hasProducerCapacity("new", PRODUCER_RETRY_MS + 1)).toBe(true);
       const oneLess = { ...full, producers: new Map([...producers].slice(1)) };
       expect(new TailFold(oneLess).hasProducerCapacity("new", 0)).toBe(true);
     });
@@ -249,24 +255,42 @@ describe("folding entries", () => {
     test("a long id evicts as many producers as it needs slots, and is rejected unless all were idle long enough", () => {
       const producer = { producerId: "n".repeat(PRODUCER_SLOT_BYTES * 10 + 1), producerEpoch: 0n, seq: 0n };
       const fold = new TailFold(full);
-      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_IDLE_MS + 1)).toBe(false);
-      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_IDLE_MS + 2)).toBe(true);
-      fold.apply({ ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_IDLE_MS + 2, producer });
+      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_RETRY_MS + 1)).toBe(false);
+      expect(fold.hasProducerCapacity(producer.producerId, PRODUCER_RETRY_MS + 2)).toBe(true);
+      fold.apply({ ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_RETRY_MS + 2, producer });
       const gone = [...producers.keys()].filter((id) => !fold.producers.has(id));
       expect(gone).toEqual(["p998", "p999", ...Array.from({ length: 9 }, (_, i) => `p${i + 1}999`)]);
       expect(fold.producerSlots).toBe(PRODUCERS_MAX);
     });
 
+    test("the ids of the pico command are kept for a week", () => {
+      const fold = new TailFold({ ...full, producers: new Map(Array.from(producers, ([id, state]) => [`pico-import-${id}`, state])) });
+      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS)).toBe(false);
+      expect(fold.hasProducerCapacity("new", PRODUCER_IDLE_MS + 1)).toBe(true);
+    });
+
+    test("the server's reserve is bounded", () => {
+      const withReserved = (count: number) => {
+        const reserved = Array.from(
+          { length: count },
+          (_, i) => [`pico-queue-${i}`, { producerEpoch: 0n, lastSeq: 0n, lastUsedMs: 0 }] as const,
+        );
+        return new TailFold({ ...full, producers: new Map([...producers, ...reserved]) });
+      };
+      expect(withReserved(SERVER_PRODUCERS_RESERVED - 1).hasProducerCapacity("pico-schedules-1", 1000)).toBe(true);
+      expect(withReserved(SERVER_PRODUCERS_RESERVED).hasProducerCapacity("pico-schedules-1", 1000)).toBe(false);
+    });
+
     test("a producer that the owner accepted over the limit is tracked without evicting another", () => {
       const producer = { producerId: "new", producerEpoch: 0n, seq: 0n };
-      const { producers: all } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_IDLE_MS, producer });
+      const { producers: all } = applyEntry(full, { ...head({ nextOffset: 0 }), baseOffset: 0, timestampMs: PRODUCER_RETRY_MS, producer });
       expect(all.size).toBe(PRODUCERS_MAX + 1);
       const fold = new TailFold({ ...full, producers: all });
-      expect(fold.hasProducerCapacity("next", PRODUCER_IDLE_MS)).toBe(false);
+      expect(fold.hasProducerCapacity("next", PRODUCER_RETRY_MS)).toBe(false);
       fold.apply({
         ...head({ nextOffset: 0 }),
         baseOffset: 0,
-        timestampMs: PRODUCER_IDLE_MS + 1,
+        timestampMs: PRODUCER_RETRY_MS + 1,
         producer: { ...producer, producerId: "next" },
       });
       expect(fold.producerSlots).toBe(PRODUCERS_MAX + 1);

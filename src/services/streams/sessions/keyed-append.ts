@@ -6,7 +6,7 @@
  * the range, so the segment also remembers where. A retry then writes exactly the records that are missing.
  */
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
-import { producerSlots } from "../../../engine/records/tail-fold.ts";
+import { producerSlots } from "../../../engine/records/producer-slots.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { closedAt, PicoError } from "../../../lib/errors.ts";
 import type { HashRange } from "../../../lib/key-hash.ts";

@@ -20,7 +20,7 @@ import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-
 import { mayHaveAborted, type TransactionChange } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
+import { PRODUCER_RETRY_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -325,7 +325,7 @@ export class StreamSession implements AppendState {
     };
   }
 
-  /** At the producer limit, a new producer is accepted only if it can evict producers that have long been idle. */
+  /** At the producer limit, a new producer is accepted only if it can evict idle ones. */
   #hasProducerCapacity(producer: ProducerStamp | null, nowMs: number): boolean {
     return producer === null || this.tail.hasProducerCapacity(producer.producerId, nowMs);
   }
@@ -442,7 +442,7 @@ export class StreamSession implements AppendState {
 function tooManyProducers(): PicoError {
   return new PicoError(
     "capacity_exceeded",
-    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes), and too few have been idle for 7 days: use fewer or shorter producer ids`,
+    `the stream has reached its limit of ${PRODUCERS_MAX} producers (a long id counts once per ${PRODUCER_SLOT_BYTES} bytes), and all were used recently: retry in ${PRODUCER_RETRY_MS / 60_000} minutes, and use fewer or shorter producer ids`,
     { limit: PRODUCERS_MAX },
   );
 }

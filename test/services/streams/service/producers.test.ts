@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { MIB, PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../../src/lib/limits.ts";
+import { MIB, PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../../src/lib/limits.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { gate } from "../../../support/gated-wal.ts";
@@ -30,16 +30,34 @@ describe("producers of a stream", () => {
     }
   });
 
-  test("at the limit, only producers that have been idle for 7 days are evicted", async () => {
+  test("at the limit, a new producer replaces one that can no longer be retrying", async () => {
     const clock = new ManualClock();
     const node = await settled(new TestNode({ clock }).start(1));
     await fullStream(node);
-    clock.stepWall(PRODUCER_IDLE_MS - 1);
+    clock.stepWall(PRODUCER_RETRY_MS - 1);
     await settled(node.append("/a", "kept busy", stamp("p0", 1n)));
     expect(await codeOf(() => settled(node.append("/a", "too early", stamp("late", 0n))))).toBe("capacity_exceeded");
     clock.stepWall(1);
     expect(await settled(node.append("/a", "in time", stamp("late", 0n)))).toMatchObject({ kind: "appended" });
     expect(await settled(node.append("/a", "kept busy", stamp("p0", 1n)))).toMatchObject({ kind: "duplicate" });
+  });
+
+  test("one-off ids are forgotten before a quiet service and an import, also when the WAL is replayed", async () => {
+    const clock = new ManualClock();
+    let node = await settled(new TestNode({ clock }).start(1));
+    await settled(node.create("/a"));
+    await settled(node.append("/a", "file", stamp("pico-import-1", 0n)));
+    for (let seq = 0n; seq < 50n; seq++) await settled(node.append("/a", "event", stamp("service", seq)));
+    clock.stepWall(6 * PRODUCER_RETRY_MS);
+    await settled(Promise.all(Array.from({ length: PRODUCERS_MAX - 2 }, (_, i) => node.append("/a", "x", stamp(`p${i}`, 0n)))));
+    clock.stepWall(PRODUCER_RETRY_MS);
+    for (const id of ["first", "second"]) await settled(node.append("/a", "new", stamp(id, 0n)));
+    node = await settled(node.restart());
+    expect(await settled(node.append("/a", "file", stamp("pico-import-1", 0n)))).toMatchObject({ kind: "duplicate" });
+    expect(await settled(node.append("/a", "event", stamp("service", 50n)))).toMatchObject({ kind: "appended" });
+    expect(await settled(node.append("/a", "new", stamp("first", 0n)))).toMatchObject({ kind: "duplicate" });
+    expect(await codeOf(() => settled(node.append("/a", "x", stamp("p1", 1n))))).toBe("bad_request");
+    expect(await settled(node.append("/a", "x", stamp("p2", 1n)))).toMatchObject({ kind: "appended" });
   });
 
   test("long ids reach the limit sooner, so the first append after an upload, which carries all of them, stays below 1 MiB", async () => {
