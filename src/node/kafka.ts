@@ -2,6 +2,7 @@
 import type { StartGate } from "../api/http/pipeline/start-gate.ts";
 import { bindError } from "../api/http/server/listener.ts";
 import { Brokers } from "../api/kafka/brokers.ts";
+import { TopicList } from "../api/kafka/cluster/topic-list.ts";
 import type { KafkaContext } from "../api/kafka/handler.ts";
 import { Notices } from "../api/kafka/notices.ts";
 import { Partitions } from "../api/kafka/partitions.ts";
@@ -70,6 +71,8 @@ function createContext(
   const { settings, core, log, work, stopping, stats } = deps;
   const { metadata, router, gate, liveness } = core;
   const notices = new Notices(systemClock, log);
+  const partitions = new Partitions({ metadata, router, gate });
+  const brokers = new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) });
   return {
     clock: systemClock,
     random: systemRandom,
@@ -93,8 +96,9 @@ function createContext(
     files: core.files,
     transactions: core.transactions,
     enlist: partitionEnlister(core.transactions),
-    partitions: new Partitions({ metadata, router, gate }),
-    brokers: new Brokers({ clock: systemClock, metadata, router, liveness, notices, addressOf: (node) => core.kafkaAddressOf(node) }),
+    partitions,
+    brokers,
+    topicList: new TopicList({ clock: systemClock, metadata, notices, work, partitions, brokers, peers: core.peers }),
     work,
     stopping,
     onServerError: (code) => stats.onServerError(code),

@@ -17,6 +17,7 @@ import type { StreamService } from "../../services/streams/stream-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import type { Transactions } from "../../services/transactions/transactions.ts";
 import type { Brokers } from "./brokers.ts";
+import type { ChangedNames } from "./changed-names.ts";
 import type { FailureReporter } from "./error-mapping.ts";
 import type { Notices } from "./notices.ts";
 import type { Partitions } from "./partitions.ts";
@@ -46,6 +47,12 @@ export interface FetchStats {
   readonly limitCounts: Record<"sessions" | "live_reads" | "partitions" | "time", number>;
 }
 
+export interface TopicListing {
+  /** Returns the Kafka names of the topics that the client may see, sorted. Logs a warning if it leaves any out. */
+  list(grant: Grant | null): Promise<string[]>;
+  readonly changes: ChangedNames;
+}
+
 /** One for each listener. A table of handlers is built from it once. */
 export interface KafkaContext extends FailureReporter {
   readonly clock: Clock;
@@ -64,6 +71,7 @@ export interface KafkaContext extends FailureReporter {
   readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
+  readonly topicList: TopicListing;
   readonly engine: Pick<Engine, "cache" | "prefetch" | "walBudgetWaitMs" | "isBusy">;
   /** Runs costly work in slices. Shared by all listeners of the node. */
   readonly work: WorkQueue;

@@ -31,10 +31,9 @@ export const FETCH_SESSION_PARTITIONS_MAX = 500_000;
 /** What the connections of waiting requests hold together. Small requests may wait beyond it. */
 export const WAITING_BYTES_MAX = 64 * MIB;
 
-/** A request for all topics ends at whichever of these it reaches first. Names without a Kafka name are scanned too. */
+/** What a list of all topics may have. `cluster/topic-choice.ts` decides which topics a longer one keeps. */
 export const LISTED_TOPICS_MAX = 10_000;
 export const LISTED_PARTITIONS_MAX = 100_000;
-export const SCANNED_NAMES_MAX = 100_000;
 /** The partitions in one DescribeTopicPartitions response, as in Kafka. */
 export const PAGE_PARTITIONS_MAX = 2000;
 /** The topics or resources that one request may name. */

@@ -25,8 +25,8 @@ export const LANE_JOBS_MAX = {
   largeList: 256,
   admin: 256,
   search: 64,
-  /** A Kafka connection has at most one of these. */
-  pattern: Number.POSITIVE_INFINITY,
+  /** Scans of all topics' names. A Kafka connection has at most one. */
+  topicScan: Number.POSITIVE_INFINITY,
   /** The budget for responses already bounds these, and a response that has begun cannot be rejected. */
   page: Number.POSITIVE_INFINITY,
 } as const;
@@ -49,7 +49,7 @@ interface Entry {
 export class WorkQueue {
   /** Runnable jobs. The lane whose turn is next comes first; an empty lane is absent. */
   readonly #runnable = new Map<Lane, Set<Entry>>();
-  readonly #counts: Record<Lane, number> = { parse: 0, largeParse: 0, list: 0, largeList: 0, admin: 0, search: 0, pattern: 0, page: 0 };
+  readonly #counts: Record<Lane, number> = { parse: 0, largeParse: 0, list: 0, largeList: 0, admin: 0, search: 0, topicScan: 0, page: 0 };
   #isScheduled = false;
   #scheduledMs = 0;
 

@@ -55,6 +55,7 @@ const FEATURES = {
   history: { version: 10, label: "the history of the last hour" },
   viewPermission: { version: 10, label: "tokens that may only view" },
   version11: { version: 11, label: "the features of command version 11" },
+  topicsInUse: { version: 11, label: "asking another node which topics are in use" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

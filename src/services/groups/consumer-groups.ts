@@ -7,6 +7,7 @@ import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerSt
 import type { GroupLookup } from "./lookup.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
 import type { Member, Profile } from "./membership.ts";
+import { fitMatches } from "./pattern-matches.ts";
 import type { StoredMember } from "./record-format.ts";
 
 export class ConsumerGroups implements ConsumerGroupService {
@@ -30,7 +31,8 @@ export class ConsumerGroups implements ConsumerGroupService {
       const before = membership.members.get(memberId)?.stored;
       // A repeated join may be a late copy of the first, so it must not free the units that the member is reading.
       const isNew = isJoin && (before?.kafka === undefined || before.revision === AWAY_EPOCH || before.revoked.length > 0);
-      const member = (isNew ? join : renew)(coordinator, { ...request, pattern }, matches, nowMs);
+      const fitting = fitMatches(this.metadata.view, membership, request, matches);
+      const member = (isNew ? join : renew)(coordinator, { ...request, pattern }, fitting, nowMs);
       const exists = (streamId: number): boolean => liveEntry(this.metadata.view, streamId) !== null;
       if ((isNew || epoch === member.stored.revision) && advance(membership, member, holding, exists, nowMs)) coordinator.reconcile();
       return { epoch: member.stored.revision, assigned: member.stored.assigned, isSettled: membership.isSettled(member) };

@@ -198,6 +198,8 @@ export interface ConsumerHeartbeat extends Leaver, Pick<JoinRequest, "clientId" 
   readonly holding: ReadonlySet<number> | null;
   /** Returns the streams and topics that match a pattern now, and that the member may read. */
   readonly match: (pattern: string) => Promise<readonly string[]>;
+  /** Called if the group has no room for some of them. */
+  readonly onMatchesLeftOut?: (count: number) => void;
 }
 
 export interface ConsumerState {

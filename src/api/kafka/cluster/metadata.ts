@@ -6,11 +6,12 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { runInline, type Steps, takeTurn } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
+import { LISTED_PARTITIONS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { isInternalTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
@@ -26,7 +27,7 @@ import { CONCURRENT_CHANGES_MAX, checkCount } from "./each-topic.ts";
 import { clusterOperations, OPERATIONS_OMITTED, topicOperations } from "./permissions.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import type { TopicIds } from "./topic-ids.ts";
-import { awaitFreshView, FIND_PERMISSIONS, listTopics, topicNameById } from "./topic-lookup.ts";
+import { awaitFreshView, FIND_PERMISSIONS, scanTopics, topicNameById } from "./topic-lookup.ts";
 
 /** A request for more topics runs in the work queue. */
 const INLINE_TOPICS_MAX = 16;
@@ -51,7 +52,7 @@ export class ClusterMetadata {
     // Version 0 has no null list.
     const named = version === 0 && body.topics?.length === 0 ? null : body.topics;
     const mayCreate = body.allowAutoTopicCreation && context.settings.createsTopics;
-    const wanted = named === null ? await this.#listAll(grant) : await this.#prepare(named, grant, mayCreate);
+    const wanted = named === null ? await context.topicList.list(grant) : await this.#prepare(named, grant, mayCreate);
     const brokers = context.brokers.list();
     const operations = body.includeTopicAuthorizedOperations ? topicOperations(grant) : OPERATIONS_OMITTED;
     const steps = this.#describeAll(wanted, grant, brokers, operations);
@@ -77,7 +78,8 @@ export class ClusterMetadata {
       return { topics: topics.map(({ name }) => ({ name, errorCode: ERROR_CODES.INVALID_REQUEST, topicId: ZERO_UUID, partitions: [] })) };
     }
     await awaitFreshView(this.context);
-    const names = (named.size > 0 ? [...named] : await this.#listAll(grant)).filter((name) => name >= (cursor?.topicName ?? "")).sort();
+    const wanted = named.size > 0 ? [...named] : await this.#listFrom(cursor?.topicName ?? null, grant);
+    const names = wanted.filter((name) => name >= (cursor?.topicName ?? "")).sort();
     const brokers = this.context.brokers.list();
     const operations = topicOperations(grant);
     const described: DescribeTopicPartitionsResponseTopic[] = [];
@@ -116,14 +118,13 @@ export class ClusterMetadata {
     };
   }
 
-  async #listAll(grant: Grant | null): Promise<readonly string[]> {
-    const { work, metadata, notices } = this.context;
-    const { topics, isComplete } = await work.run("page", listTopics(metadata.view, grant));
-    if (!isComplete) {
-      const message =
-        "a Kafka client asked for all topics and got only the first; name its topics, or give it a token with a narrower scope";
-      notices.warn(message, { listed: topics.length, limit: LISTED_TOPICS_MAX });
-    }
+  /** Returns the topics from `first` on, and more than fit a page if there are that many. */
+  async #listFrom(first: string | null, grant: Grant | null): Promise<string[]> {
+    const { work, metadata } = this.context;
+    const from = first === null ? null : kafkaRootOf(grant?.namePrefix ?? null) + first.replaceAll(".", "/");
+    const topics: string[] = [];
+    const add = (_entry: unknown, topic: string): boolean => topics.push(topic) <= 2 * PAGE_PARTITIONS_MAX;
+    await work.run("topicScan", scanTopics(metadata.view, grant, add, from));
     return topics;
   }
 

@@ -6,9 +6,9 @@ import { settlesWithin } from "../../../lib/clock.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import { entriesByName, type NamedEntry } from "../../../services/streams/listing/list.ts";
+import { NameCursor, rangesOf } from "../../../services/streams/listing/catalog.ts";
+import type { NamedEntry } from "../../../services/streams/listing/list.ts";
 import type { KafkaContext } from "../handler.ts";
-import { LISTED_PARTITIONS_MAX, LISTED_TOPICS_MAX, SCANNED_NAMES_MAX } from "../limits.ts";
 import { allowsAny } from "../partitions.ts";
 import { topicNameOf } from "../topic-names.ts";
 import { KafkaError } from "../wire/errors.ts";
@@ -18,7 +18,7 @@ import type { TopicIds } from "./topic-ids.ts";
 /** Every client must find a topic's leaders before it can do anything with it. */
 export const FIND_PERMISSIONS: readonly Permission[] = ["head", "view", "list", "append", "create", "delete", "trim"];
 
-const SCAN_PAGE_NAMES = 100;
+const SCAN_STEP_NAMES = 100;
 /** Clients need their leaders even while the database is not responding. */
 const REFRESH_MS_MAX = 1000;
 
@@ -32,51 +32,42 @@ export function awaitFreshView({ clock, metadata }: Pick<KafkaContext, "clock" |
 export function topicNameById(view: View, ids: TopicIds, uuid: Uuid, grant: Grant | null): string {
   const id = ids.streamIdOf(uuid);
   const entry = id === null ? null : (view.topics.byId(id) ?? view.streamById(id));
-  const topic = entry !== null && isVisible(entry, grant) ? topicNameOf(entry.name, grant) : null;
+  const topic = entry === null ? null : visibleTopicOf(entry, grant);
   if (topic === null) throw new KafkaError("UNKNOWN_TOPIC_ID", `no topic has the id ${uuid}`);
   return topic;
 }
 
-export interface TopicList {
-  /** Kafka names. */
-  readonly topics: readonly string[];
-  readonly isComplete: boolean;
+export function entryNamed(view: View, name: string): NamedEntry | null {
+  return view.topics.byName(name) ?? view.streamByName(name);
 }
 
-/** Scans only what the grant covers, so a narrow token has a complete list however many other streams there are. */
-export function* listTopics(view: View, grant: Grant | null): Steps<TopicList> {
-  const topics = new Set<string>();
-  let partitionCount = 0;
+/** Returns the Kafka name, or null if the entry has none or the client may not see it. */
+export function visibleTopicOf(entry: NamedEntry, grant: Grant | null): string | null {
+  return isVisible(entry, grant) ? topicNameOf(entry.name, grant) : null;
+}
+
+/**
+ * Visits the topics that the client may see, in the order of their names, until `visit` returns false. Starts at the absolute name
+ * `from`, if given. Examines only the names that the grant covers, and returns their number.
+ */
+export function* scanTopics(
+  view: View,
+  grant: Grant | null,
+  visit: (entry: NamedEntry, topic: string) => unknown,
+  from: string | null = null,
+): Steps<number> {
+  if (grant !== null && !allowsAny(grant, FIND_PERMISSIONS)) return 0;
+  const allowed = grant === null || grant.coversAllStreams ? [{ prefix: "/" }] : grant.scope.streams;
+  const names = new NameCursor(view, rangesOf(allowed, "/"), from === null ? null : { path: from, isFolder: false });
+  const first = from === null ? null : entryNamed(view, from);
   let scannedCount = 0;
-  for (const entry of coveredEntries(view, grant)) {
-    const topic = isVisible(entry, grant) ? topicNameOf(entry.name, grant) : null;
-    const isNew = topic !== null && !topics.has(topic);
-    if (isNew) partitionCount += "active" in entry ? entry.active.length : 1;
+  for (let entry = first ?? names.next(); entry !== null; entry = names.next()) {
+    const topic = visibleTopicOf(entry, grant);
+    if (topic !== null && visit(entry, topic) === false) break;
     scannedCount += 1;
-    if (scannedCount > SCANNED_NAMES_MAX || partitionCount > LISTED_PARTITIONS_MAX || (isNew && topics.size === LISTED_TOPICS_MAX)) {
-      return { topics: [...topics], isComplete: false };
-    }
-    if (isNew) topics.add(topic);
-    if (scannedCount % SCAN_PAGE_NAMES === 0) yield;
+    if (scannedCount % SCAN_STEP_NAMES === 0) yield;
   }
-  return { topics: [...topics], isComplete: true };
-}
-
-function* coveredEntries(view: View, grant: Grant | null): Generator<NamedEntry> {
-  if (grant !== null && !allowsAny(grant, FIND_PERMISSIONS)) return;
-  for (const matcher of grant === null || grant.coversAllStreams ? [{ prefix: "/" }] : grant.scope.streams) {
-    if ("exact" in matcher) {
-      const entry = view.topics.byName(matcher.exact) ?? view.streamByName(matcher.exact);
-      if (entry !== null) yield entry;
-      continue;
-    }
-    for (let after: string | null = null, isLast = false; !isLast; ) {
-      const entries = entriesByName(view, matcher.prefix, after, SCAN_PAGE_NAMES);
-      yield* entries;
-      after = entries.at(-1)?.name ?? null;
-      isLast = entries.length < SCAN_PAGE_NAMES;
-    }
-  }
+  return scannedCount;
 }
 
 function isVisible(entry: NamedEntry, grant: Grant | null): boolean {

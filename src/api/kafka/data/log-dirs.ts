@@ -4,7 +4,7 @@ import { takeTurn } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { checkCount } from "../cluster/each-topic.ts";
 import { DESCRIBE_PERMISSIONS } from "../cluster/permissions.ts";
-import { awaitFreshView, listTopics } from "../cluster/topic-lookup.ts";
+import { awaitFreshView } from "../cluster/topic-lookup.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -64,8 +64,8 @@ async function findPartitions(
     }
   };
   if (topics === null) {
-    const listed = await context.work.run("page", listTopics(context.metadata.view, grant));
-    return listed.topics.flatMap((topic) => streamIdsOf(topic).map((streamId, partitionIndex) => ({ topic, partitionIndex, streamId })));
+    const listed = await context.topicList.list(grant);
+    return listed.flatMap((topic) => streamIdsOf(topic).map((streamId, partitionIndex) => ({ topic, partitionIndex, streamId })));
   }
   checkCount(topics);
   checkPartitionCount(topics, ({ partitions }) => partitions);

@@ -32,6 +32,7 @@ const UNSETTLED_HEARTBEAT_MS = 500;
  */
 const PATIENT_CLIENTS = ["apache-kafka-java", "kgo"];
 const CONSUMER_MEMBER_TYPE = 1;
+const PATTERN_TOO_WIDE = "a Kafka consumer's pattern matches more topics than its group can have; narrow it, or use several groups";
 
 const HEARTBEAT_ERRORS: ErrorOverrides = {
   illegal_generation: "FENCED_MEMBER_EPOCH",
@@ -93,6 +94,7 @@ export class ConsumerGroupRequests {
       pattern: body.subscribedTopicRegex,
       holding: body.topicPartitions && this.#streamIdsOf(body.topicPartitions),
       match: (pattern) => this.#patterns.match(pattern, grant),
+      onMatchesLeftOut: (leftOut) => this.context.notices.warn(PATTERN_TOO_WIDE, { group: body.groupId, leftOut }),
     };
   }
 

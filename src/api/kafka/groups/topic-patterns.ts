@@ -1,13 +1,15 @@
 /** Finds the topics that match a consumer's pattern. The syntax is RE2's, as in Kafka, and a match takes linear time. */
 import type { RE2JS } from "re2js";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
+import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
-import { listTopics } from "../cluster/topic-lookup.ts";
+import { TopicChoice } from "../cluster/topic-choice.ts";
+import { entryNamed, scanTopics, visibleTopicOf } from "../cluster/topic-lookup.ts";
 import type { KafkaContext } from "../handler.ts";
-import { streamNameOf } from "../topic-names.ts";
 import { KafkaError } from "../wire/errors.ts";
 
 /** In characters, and in instructions once it is compiled. */
@@ -17,52 +19,70 @@ const TURN_TOPICS = 32;
 /** A scan that has started may hold 8 MiB of the engine's states. */
 const INTERLEAVED_SCANS_MAX = 8;
 const CACHED_PATTERNS_MAX = 1000;
-/** While streams come and go, a pattern is matched again at most this often. */
+/** While streams come and go, a pattern's matches are brought up to date at most this often. */
 const REFRESH_MS = 2000;
+
+interface Matches {
+  /** Absolute names, the most needed first. */
+  readonly names: readonly string[];
+  /** That of `ChangedNames` when they were found. */
+  readonly position: number;
+  readonly atMs: number;
+}
 
 export class TopicPatterns {
   /** By the token's scope and the pattern. */
-  readonly #matches = new Map<string, Promise<readonly string[]>>();
-  #clearedAtMs = Number.NEGATIVE_INFINITY;
-  #isOutdated = false;
+  readonly #matches = new LruMap<string, Promise<Matches>>(CACHED_PATTERNS_MAX);
   #scanCount = 0;
 
-  constructor(private readonly context: KafkaContext) {
-    onOwnershipEvent(context.metadata, (event) => {
-      this.#isOutdated ||= event.type === "layout_changed" && event.name.startsWith("/");
-    });
-  }
+  constructor(private readonly context: Pick<KafkaContext, "clock" | "metadata" | "work" | "topicList">) {}
 
-  /** Returns the absolute names of the matches that the token covers. Rejects with `INVALID_REGULAR_EXPRESSION`. */
+  /**
+   * Returns the absolute names of all matches that the token covers. If a group cannot have that many, the first are those to keep.
+   * Rejects with `INVALID_REGULAR_EXPRESSION`.
+   */
   async match(pattern: string, grant: Grant | null): Promise<readonly string[]> {
+    const { clock, work, topicList } = this.context;
     checkCompileCost(pattern);
     const { RE2JS: engine } = await import("re2js");
-    const nowMs = this.context.clock.monotonicMs();
-    if (this.#matches.size > CACHED_PATTERNS_MAX || (this.#isOutdated && nowMs >= this.#clearedAtMs + REFRESH_MS)) {
-      this.#matches.clear();
-      [this.#clearedAtMs, this.#isOutdated] = [nowMs, false];
-    }
     const key = JSON.stringify([grant?.scope, pattern]);
-    const matches = this.#matches.get(key) ?? this.context.work.run("pattern", this.#scan(engine, pattern, grant));
+    const refresh = (earlier: Matches | null): MaybePromise<Matches> => {
+      const isCurrent = earlier?.position === topicList.changes.position;
+      if (earlier !== null && (isCurrent || clock.monotonicMs() < earlier.atMs + REFRESH_MS)) return earlier;
+      return work.run("topicScan", this.#find(engine, pattern, grant, earlier));
+    };
+    const matches = (this.#matches.get(key) ?? Promise.resolve(null)).then(refresh);
     this.#matches.set(key, matches);
-    return matches;
+    return (await matches).names;
   }
 
-  *#scan(engine: typeof RE2JS, pattern: string, grant: Grant | null): Job<string[]> {
+  /** Tests only the names that have changed since the earlier matches, as long as those are known. */
+  *#find(engine: typeof RE2JS, pattern: string, grant: Grant | null, earlier: Matches | null): Job<Matches> {
+    const { clock, metadata, topicList } = this.context;
     const compiled = compile(engine, pattern);
-    const { topics, isComplete } = yield* listTopics(this.context.metadata.view, grant);
-    if (!isComplete)
-      this.context.notices.warn("a Kafka consumer's pattern saw only the first topics; narrow its token's scope", { pattern });
-    const names: string[] = [];
+    const { position } = topicList.changes;
+    const changed = earlier === null ? null : topicList.changes.since(earlier.position);
+    const candidates = [...(changed ?? [])];
+    if (changed === null) yield* scanTopics(metadata.view, grant, ({ name }) => candidates.push(name));
+    const names = new Set(changed === null ? [] : earlier?.names);
     this.#scanCount += 1;
-    for (const [at, topic] of topics.entries()) {
-      if (compiled.testExact(topic)) names.push(streamNameOf(topic, grant));
+    for (const [at, name] of candidates.entries()) {
+      const entry = entryNamed(metadata.view, name);
+      const topic = entry === null ? null : visibleTopicOf(entry, grant);
+      if (topic !== null && compiled.testExact(topic)) names.add(name);
+      else names.delete(name);
       // A promise sends the job to the back of its lane, so that a slow pattern does not hold up the others.
       yield at % TURN_TOPICS === 0 && this.#scanCount < INTERLEAVED_SCANS_MAX ? Promise.resolve() : undefined;
     }
     this.#scanCount -= 1;
-    return names;
+    return { names: mostNeededFirst(names), position, atMs: clock.monotonicMs() };
   }
+}
+
+function mostNeededFirst(names: ReadonlySet<string>): string[] {
+  const choice = new TopicChoice();
+  for (const name of [...names].sort()) choice.add(name, false);
+  return [...new Set([...choice.choose(GROUP_UNITS_MAX), ...names])];
 }
 
 /** Compiling cannot be interrupted. It writes out each counted repetition, and folds the case of each character in a class. */

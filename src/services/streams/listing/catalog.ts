@@ -105,7 +105,7 @@ interface NameRange {
 }
 
 /** Returns the parts of `prefix` that the matchers allow, in order of their first names. They may overlap. */
-function rangesOf(allowed: readonly Matcher[], prefix: string): NameRange[] {
+export function rangesOf(allowed: readonly Matcher[], prefix: string): NameRange[] {
   const ranges = allowed.flatMap((matcher): NameRange[] => {
     if ("exact" in matcher) return matcher.exact.startsWith(prefix) ? [{ prefix: matcher.exact, isExact: true }] : [];
     if (matcher.prefix.startsWith(prefix)) return [{ prefix: matcher.prefix, isExact: false }];
@@ -115,7 +115,7 @@ function rangesOf(allowed: readonly Matcher[], prefix: string): NameRange[] {
 }
 
 /** Iterates over the entries in some ranges, in byte order. It holds no iterator, so the view may change between calls. */
-class NameCursor {
+export class NameCursor {
   #after: string | null = null;
   #rangeIndex = 0;
   /** In descending order. */

@@ -1,12 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { brokerIdOf } from "../../../../src/api/kafka/brokers.ts";
-import { listTopics } from "../../../../src/api/kafka/cluster/topic-lookup.ts";
-import { LISTED_TOPICS_MAX, SCANNED_NAMES_MAX } from "../../../../src/api/kafka/limits.ts";
 import { streamNameOf, topicNameOf } from "../../../../src/api/kafka/topic-names.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { runInline } from "../../../../src/lib/async/work-queue.ts";
 import { NODE_ID_MAX, NODE_ID_MIN } from "../../../../src/lib/limits.ts";
-import type { View } from "../../../../src/metadata/state/view.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
@@ -39,18 +35,6 @@ test("names map one to one, and some streams have none", () => {
 test("broker ids are never negative", () => {
   expect([0, 7, NODE_ID_MAX, -1].map(brokerIdOf)).toEqual([0, 7, NODE_ID_MAX, 1_000_000_001]);
   expect(brokerIdOf(NODE_ID_MIN)).toBeGreaterThanOrEqual(0);
-});
-
-test.each([
-  ["", LISTED_TOPICS_MAX, LISTED_TOPICS_MAX],
-  [".log", 0, SCANNED_NAMES_MAX],
-])("a list of endless streams with the suffix %j is bounded", (suffix, listed, scannedMax) => {
-  let scanned = 0;
-  const listStreams = (_prefix: string, _after: string | null, limit: number) =>
-    Array.from({ length: limit }, () => ({ name: `/s${scanned++}${suffix}`, isDeleted: false }));
-  const { topics, isComplete } = runInline(listTopics({ listStreams, topics: { list: () => [] } } as unknown as View, null));
-  expect([topics.length, isComplete]).toEqual([listed, false]);
-  expect(scanned).toBeLessThan(scannedMax + 1000);
 });
 
 test("a topic is created on first use, and both HTTP protocols read its records", async () => {

@@ -1,0 +1,95 @@
+/**
+ * Chooses the topics that a list keeps if it cannot have all. A node may hold a stream for each chat and each job beside a few ordinary
+ * topics, so the first names in order would be the wrong ones.
+ */
+import { parseRef } from "../../../wire/jobs.ts";
+
+/** The topics in use leave this part of the room to the others, or a consumer of many would never see a new one. */
+const UNUSED_SHARE_MIN = 1 / 10;
+const OUTPUT_FOLDER = "/output/";
+
+/** Sorts stream names by how much a list needs them. Add them in byte order. */
+export class TopicChoice {
+  readonly #used: string[] = [];
+  readonly #unused: string[] = [];
+  readonly #jobOutputs: string[] = [];
+
+  get size(): number {
+    return this.#used.length + this.#unused.length + this.#jobOutputs.length;
+  }
+
+  add(name: string, isUsed: boolean): void {
+    if (isUsed) this.#used.push(name);
+    else if (isJobOutput(name)) this.#jobOutputs.push(name);
+    else this.#unused.push(name);
+  }
+
+  /** Returns at most `room` names: those in use, then the others, and job output last. */
+  choose(room: number): string[] {
+    const reserved = Math.min(this.#unused.length, Math.floor(room * UNUSED_SHARE_MIN));
+    const used = shareAmongPrefixes(this.#used, room - reserved);
+    const unused = shareAmongPrefixes(this.#unused, room - used.length);
+    const jobOutputs = shareAmongPrefixes(this.#jobOutputs, room - used.length - unused.length);
+    return used.concat(unused, jobOutputs);
+  }
+}
+
+function isJobOutput(name: string): boolean {
+  const folderAt = name.lastIndexOf(OUTPUT_FOLDER);
+  return folderAt >= 0 && parseRef(name.slice(folderAt + OUTPUT_FOLDER.length)) !== null;
+}
+
+interface Range {
+  readonly from: number;
+  readonly to: number;
+}
+
+/**
+ * Returns at most `room` of the sorted names. Wherever the names branch, each branch gets an equal share, and passes what it does not
+ * need on to the larger ones. So only the most crowded prefixes lose names, whether they end in a slash, a dash or a letter.
+ */
+function shareAmongPrefixes(names: readonly string[], room: number): string[] {
+  const chosen: string[] = [];
+  const take = (range: Range, share: number): void => {
+    if (share === 0) return;
+    if (sizeOf(range) <= share || share === 1) {
+      for (const name of names.slice(range.from, Math.min(range.to, range.from + share))) chosen.push(name);
+      return;
+    }
+    const branches = branchesOf(names, range).sort((left, right) => sizeOf(left) - sizeOf(right));
+    let shareLeft = share;
+    for (const [at, branch] of branches.entries()) {
+      const branchShare = Math.min(sizeOf(branch), Math.ceil(shareLeft / (branches.length - at)));
+      take(branch, branchShare);
+      shareLeft -= branchShare;
+    }
+  };
+  take({ from: 0, to: names.length }, room);
+  return chosen;
+}
+
+function sizeOf({ from, to }: Range): number {
+  return to - from;
+}
+
+/** Divides two or more distinct names by the first character in which any of them differ. */
+function branchesOf(names: readonly string[], { from, to }: Range): Range[] {
+  const first = names[from] ?? "";
+  const last = names[to - 1] ?? "";
+  let depth = 0;
+  while (depth < first.length && first[depth] === last[depth]) depth += 1;
+  const branches: Range[] = [];
+  for (let start = from; start < to; ) {
+    const character = names[start]?.[depth];
+    let low = start + 1;
+    let high = to;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (names[middle]?.[depth] === character) low = middle + 1;
+      else high = middle;
+    }
+    branches.push({ from: start, to: low });
+    start = low;
+  }
+  return branches;
+}
