@@ -89,8 +89,8 @@ export {
 export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { PicoClient, type PicoListOptions } from "./pico-client.ts";
 export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
-export { JobError, type JobStatus, PicoJob } from "./queue/job.ts";
-export { DeadLetter, PermanentError, QueueMessage, QueueRecord, RetryLaterError } from "./queue/message.ts";
+export { JobError, type JobStatus, PicoJob, type ResultOptions } from "./queue/job.ts";
+export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/message.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
 export type { QueueSchedule, ScheduleOptions } from "./queue/schedules.ts";

@@ -17,7 +17,9 @@ export function isPortableJson(text: string): boolean {
 
 /** JavaScript writes such an escape for a text that was cut inside an emoji. */
 export function hasHalfSurrogate(text: string): boolean {
-  return SURROGATE_ESCAPE.test(text) && text.matchAll(ESCAPES).some(([{ length }]) => length === SINGLE_ESCAPE_LENGTH);
+  if (!SURROGATE_ESCAPE.test(text)) return false;
+  for (const [{ length }] of text.matchAll(ESCAPES)) if (length === SINGLE_ESCAPE_LENGTH) return true;
+  return false;
 }
 
 /** Whether the text is one JSON value that is not nested too deeply. */

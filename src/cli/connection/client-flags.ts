@@ -64,8 +64,9 @@ export async function readClientSettings(values: FlagValues, self: ProgramProces
   return { protocol, endpoint, ...(await readAccess(values, self, profile, { listener: "stream", endpoint })) };
 }
 
-export function readRetryMs(values: FlagValues): number {
-  return (readSeconds(values, "--retry-sec", RETRY_SECONDS_MAX) ?? RETRY_SECONDS_DEFAULT) * 1000;
+export function readRetryMs(values: FlagValues, defaultMs = RETRY_SECONDS_DEFAULT * 1000): number {
+  const seconds = readSeconds(values, "--retry-sec", RETRY_SECONDS_MAX);
+  return seconds === null ? defaultMs : seconds * 1000;
 }
 
 /** Without `notice`, requests are not retried. */

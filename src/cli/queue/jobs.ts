@@ -49,15 +49,43 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
   forOneJob("retry", "run a delayed job now, or redrive a dead letter", "Any other job stays as it is.", async (job, { self }) => {
     self.errors.write(`retried=${await job.retry()}\n`);
   }),
-  forOneJob("result", "wait for a job's result", "Prints it as JSON, and the progress on stderr.", async (job, { self }) => {
-    const result = await job.result({ onProgress: (value) => self.errors.write(`${JSON.stringify(value)}\n`) }).catch((error: unknown) => {
-      throw error instanceof JobError ? new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`) : error;
-    });
-    await printLines(self, [JSON.stringify(result)]);
-  }),
+  {
+    ...forOneJob("result", "wait for a job's result", "", printResult, OFFSET_MAX),
+    description: [
+      "Prints it as JSON, and the progress on stderr.",
+      "The exit code is 0 if the job succeeded. If it left no result, a note on stderr says so, and stdout stays empty. The exit code " +
+        "is 1 if the job is dead, or was cancelled, purged or dropped as a duplicate.",
+    ],
+    flags: [{ ...RETRY_FLAG, defaultText: "no limit" }],
+  },
 ];
 
-function forOneJob(name: string, summary: string, text: string, use: (job: PicoJob, call: CommandCall) => unknown): CommandDefinition {
+async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
+  try {
+    const json = await job.result<string>({ parse: compactJson, onProgress: (report) => self.errors.write(`${report}\n`) });
+    await printLines(self, [json]);
+  } catch (error) {
+    if (!(error instanceof JobError)) throw error;
+    throw new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`);
+  }
+}
+
+/** Returns the JSON as `JSON.stringify` would print its value, except that each number keeps its digits. */
+function compactJson(json: string): string {
+  const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+  const keepDigits = (_: string, value: unknown, context?: { readonly source: string }): unknown =>
+    typeof value === "number" && context !== undefined ? rawJSON(context.source) : value;
+  return JSON.stringify(JSON.parse(json, keepDigits));
+}
+
+/** `retryMs` replaces the default of `--retry-sec`. */
+function forOneJob(
+  name: string,
+  summary: string,
+  text: string,
+  use: (job: PicoJob, call: CommandCall) => unknown,
+  retryMs?: number,
+): CommandDefinition {
   return {
     name,
     summary,
@@ -67,7 +95,7 @@ function forOneJob(name: string, summary: string, text: string, use: (job: PicoJ
     isClient: true,
     examples: [{ line: `pico queue ${name} emails "$ref"`, description: summary }],
     run(call) {
-      const notice = new OutageNotice(call.self, readRetryMs(call.values));
+      const notice = new OutageNotice(call.self, readRetryMs(call.values, retryMs));
       return withQueue(call, async ({ queue }) => use(queue.job(call.operands[1] ?? ""), call), notice);
     },
   };

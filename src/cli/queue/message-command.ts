@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import type { PicoClient } from "../../client/pico-client.ts";
 import { errorWithoutStack } from "../../client/queue/error-text.ts";
-import { PermanentError, type QueueMessage } from "../../client/queue/message.ts";
+import { PermanentError, type QueueMessage, SnoozeError } from "../../client/queue/message.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
@@ -17,6 +17,8 @@ import type { ProgramProcess } from "../framework/program-process.ts";
 
 /** EX_DATAERR of `sysexits.h`: the input is wrong, so a retry cannot help. */
 export const EXIT_CODE_REJECT = 65;
+/** EX_TEMPFAIL of `sysexits.h`. It snoozes only if the worker has a delay for that, and is otherwise a failure like any other. */
+export const EXIT_CODE_SNOOZE = 75;
 const ERROR_TAIL_CHARACTERS = 500;
 /** The time between SIGTERM and SIGKILL. */
 const END_GRACE_MS = 5000;
@@ -38,6 +40,7 @@ export class MessageCommand {
     private readonly self: ProgramProcess,
     private readonly program: string,
     private readonly programArguments: readonly string[],
+    private readonly snoozeMs: number | null,
   ) {}
 
   get runningCount(): number {
@@ -68,6 +71,7 @@ export class MessageCommand {
     });
     const exit = await exited;
     if (exit === 0) return lastLine;
+    if (exit === EXIT_CODE_SNOOZE && this.snoozeMs !== null) throw new SnoozeError(this.snoozeMs);
     const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
     throw exit === EXIT_CODE_REJECT ? new PermanentError(text) : (inputFailure ?? errorWithoutStack(text));
   }

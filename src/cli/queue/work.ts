@@ -1,7 +1,7 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
 import type { QueueMessage } from "../../client/queue/message.ts";
-import { WORK_CONCURRENCY_MAX } from "../../client/queue/work-options.ts";
+import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/work-options.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
@@ -11,7 +11,7 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
-import { EXIT_CODE_REJECT, MessageCommand } from "./message-command.ts";
+import { EXIT_CODE_REJECT, EXIT_CODE_SNOOZE, MessageCommand } from "./message-command.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { readDuration } from "./setting-flags.ts";
 
@@ -23,6 +23,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
       "PICO_MESSAGE_REF, PICO_MESSAGE_ATTEMPT, and PICO_MESSAGE_KEY if the key is text.",
     `Exit code 0 acknowledges the message, and ${EXIT_CODE_REJECT} makes it a dead letter at once. After any other, it is retried. The ` +
       "end of the command's stderr becomes the error of a dead letter.",
+    `With --snooze, exit code ${EXIT_CODE_SNOOZE} means "not yet": the message returns after that delay, and the attempt does not count.`,
     "If a job was sent with --output, each line of stdout is a report of progress, and the last one is also its result.",
     "The first Ctrl-C or SIGTERM lets the running commands finish. A second one ends them, and their messages are retried.",
   ],
@@ -31,6 +32,7 @@ export const QUEUE_WORK_COMMAND: CommandDefinition = {
     { ...defineCallFlag("--concurrency", "NUMBER", "commands that run at a time", 1), short: "-c" },
     { ...defineCallFlag("--then", "QUEUE", "a queue of lower priority to work off too; may be repeated", null), isRepeatable: true },
     defineCallFlag("--timeout", "DURATION", "end a command after this long, and retry its message", "no limit"),
+    defineCallFlag("--snooze", "DURATION", `deliver a message again this long after exit code ${EXIT_CODE_SNOOZE}, up to 30d`, null),
     defineCallFlag("--lease", "DURATION", "how long messages wait if this worker dies", "the queue's lease"),
     defineCallFlag("--until-empty", null, "exit once the queue has no ready, leased or delayed message", null),
     { ...RETRY_FLAG, defaultText: "no limit" },
@@ -49,9 +51,10 @@ async function work(call: CommandCall): Promise<number> {
   const concurrency = values.number("--concurrency", 1, WORK_CONCURRENCY_MAX) ?? 1;
   const timeoutMs = readDuration(values, "--timeout", 1, QUEUE_DELAY_MS_MAX);
   const leaseMs = readDuration(values, "--lease", QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
-  const notice = new OutageNotice(self, values.text(RETRY_FLAG.flag) === null ? OFFSET_MAX : readRetryMs(values));
+  const snoozeMs = readDuration(values, "--snooze", 0, QUEUE_DELAY_MS_MAX) ?? null;
+  const notice = new OutageNotice(self, readRetryMs(values, OFFSET_MAX));
   const queues = [queueName, ...values.list("--then").map(({ text }) => text)];
-  const command = new MessageCommand(self, findProgram(call, program), programArguments);
+  const command = new MessageCommand(self, findProgram(call, program), programArguments, snoozeMs);
   const stopping = new AbortController();
   let exitCode = 0;
   self.onStopSignal(() => {
@@ -64,7 +67,7 @@ async function work(call: CommandCall): Promise<number> {
   const onError = (error: unknown, message: QueueMessage | null): void => {
     // The program cannot be started, which would use up the attempts of every message.
     if (error instanceof PicoError) throw error;
-    if (message !== null) printNote(self, `attempt ${message.attempt} of message ${message.label} failed: ${messageOf(error)}`);
+    if (message !== null) printNote(self, `${headingOf(error, message)}: ${messageOf(error)}`);
   };
   const options = {
     concurrency,

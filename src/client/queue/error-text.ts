@@ -7,8 +7,8 @@ const DEPTH_MAX = 4;
 const AGGREGATED_MAX = 3;
 /** A long message leaves this much of a dead letter's error to the stack. */
 const STACK_CHARACTERS_MIN = 300;
-/** A handler throws these to choose an outcome, so their names and stacks explain nothing. */
-const VERDICTS: readonly unknown[] = ["PermanentError", "RetryLaterError"];
+/** These choose an outcome or carry a warning, so their names and stacks explain nothing. */
+const VERDICTS: readonly unknown[] = ["PermanentError", "RetryLaterError", "JobWarning"];
 /** A line of a stack in Bun, Node and Chrome, or in Firefox and Safari. */
 const FRAME = /^\s+at |^[^@]*@.*:\d+$/;
 
@@ -33,7 +33,8 @@ export function errorText(error: unknown, depth = 0): string {
 
 /** Returns the text for a dead letter: that of `errorText`, and then the frames of the stack. */
 export function errorReport(error: unknown): string {
-  const [text, frames] = [errorText(error), framesOf(error)];
+  const text = errorText(error);
+  const frames = framesOf(error);
   return frames.length === 0 ? text : [text.slice(0, QUEUE_ERROR_CHARACTERS_MAX - STACK_CHARACTERS_MIN), ...frames].join("\n");
 }
 
@@ -58,6 +59,7 @@ function describeInstance(value: object): string {
   return value instanceof Response ? `a response with status ${value.status}` : messageOf(value);
 }
 
-function withBigInts(_: string, value: unknown): unknown {
+/** A replacer for `JSON.stringify`, which throws for a bigint. As a number, it would be rounded by a reader's `JSON.parse`. */
+export function withBigInts(_: string, value: unknown): unknown {
   return typeof value === "bigint" ? String(value) : value;
 }

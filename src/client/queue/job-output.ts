@@ -1,55 +1,235 @@
-/** Runs the handler of a job that has output. One request is in flight at a time, and the reports that arrive meanwhile share the next. */
-import { utf8Decoder } from "../../lib/bytes.ts";
+/**
+ * Writes the output of one delivery of a job: its start, its reports and its result.
+ *
+ * - One request is in flight at a time, and what arrives meanwhile shares the next. So events keep their order.
+ * - A request is retried like an acknowledgement, unless the server rejects it for a reason that no retry changes.
+ * - The first request also reports the start, so a short job needs only one.
+ */
+import { utf8Encoder } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/limits.ts";
-import { encodeJson } from "../core/json-input.ts";
-import { errorText, errorWithoutStack } from "./error-text.ts";
-import { QueueMessage } from "./message.ts";
-import type { QueueRoutes } from "./routes.ts";
-import type { QueueHandler } from "./work-options.ts";
+import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import { isStreamError, StreamError, type StreamErrorCode } from "../core/stream-error.ts";
+import { endsWithin } from "./ends-within.ts";
+import { errorText, withBigInts } from "./error-text.ts";
+import { JobWarning, type QueueMessage } from "./message.ts";
+import type { Outages } from "./outages.ts";
+import type { QueueRoutes, ReportStatus } from "./routes.ts";
 
 const BATCH_REPORTS = 1000;
+const BATCH_BYTES = MIB;
+/** The server's limit for a body, less room for the other members. A runtime may mistake a 413 for a broken connection, and so retry it. */
+const VALUE_BYTES_MAX = 4 * MIB - 256;
+/** A handler that has written nothing for this long gets a request that only reports its start. */
+const START_DELAY_MS = 100;
+/** A later attempt runs after this long, even if the server has not said whether an earlier one left a result. */
+const START_WAIT_MS_MAX = 10_000;
+/** While a request takes longer than this, nothing but the acknowledgement waits for the output. */
+const STALL_MS = 2000;
+/** Beyond this many unwritten bytes, a report waits even then, so that the handler cannot fill the memory. */
+const UNWRITTEN_BYTES_MAX = 8 * MIB;
+/** Any other failure may pass, and must not cost the job its result. */
+const REJECTIONS: readonly StreamErrorCode[] = [
+  "bad_request",
+  "schema_violation",
+  "permission_denied",
+  "not_found",
+  "gone",
+  "conflict",
+  "closed",
+  "method_not_allowed",
+  "payload_too_large",
+];
 
-export async function runWithOutput(
-  routes: QueueRoutes,
-  message: QueueMessage,
-  handler: QueueHandler,
-  onError: (error: Error) => void,
-): Promise<void> {
-  let [seq, batchBytes, lastProblem] = [0, 0, ""];
-  let batch: unknown[] = [];
-  let written: Promise<unknown> = Promise.resolve();
-  const fail = (cause: unknown): void => {
-    const problem = `the job goes on, but its output cannot be written: ${errorText(cause)}`;
-    if (problem !== lastProblem) onError(errorWithoutStack(problem, { cause }));
-    lastProblem = problem;
-  };
-  const write = async (content: { progress?: unknown[]; result?: unknown }): Promise<unknown> => {
-    if (content.progress === batch) batch = [];
-    const body = { receipt: message.receipt, seq: seq++, ...content };
-    // The request's own encoding would turn a `Map` or `NaN` into something else.
-    if ("result" in content) encodeJson(content.result);
-    const { status } = await routes.repeat("POST", `/messages/${message.ref}/output`, undefined, body, 0);
-    if (status === "stale") QueueMessage.abort(message, errorWithoutStack("the job was cancelled, or its lease was lost"));
-    return status;
-  };
-  const add = async (value: unknown): Promise<void> => {
-    const bytes = encodeJson(value);
-    if (batch.length % BATCH_REPORTS === 0 || batchBytes + bytes.length > MIB) {
-      const progress: unknown[] = [];
-      [batch, batchBytes] = [progress, 0];
-      written = written.then(() => write({ progress })).catch(fail);
+/** `rejected` means that it can never be stored, and `abandoned` that the retries have ended. */
+export type Written = { readonly status: ReportStatus | "rejected" } | { readonly status: "abandoned"; readonly error: unknown };
+
+/** The values are JSON text. */
+interface Batch {
+  readonly progress: string[];
+  result: string | null;
+  bytes: number;
+}
+
+export interface JobOutputDeps {
+  readonly clock: ClientClock;
+  readonly routes: QueueRoutes;
+  readonly outages: Outages;
+  readonly onWarning: (warning: JobWarning) => void;
+  /** Called if the server says that the lease is over. */
+  readonly onStale: () => void;
+}
+
+export class JobOutput {
+  readonly #closing = new AbortController();
+  /** The calls of `flush` that a stall resolves. */
+  readonly #flushes = new Set<() => void>();
+  /** The last batch, until its request starts. */
+  #open: Batch | null = null;
+  /** Resolves once the last batch has been written. It never rejects. */
+  #written: Promise<Written> = Promise.resolve({ status: "running" });
+  #unwrittenBytes = 0;
+  #nextSeq = 0;
+  #startTimer: ClientTimer | null = null;
+  #hasBatches = false;
+  #isStartStored = false;
+  #isStalled = false;
+  #takesReports = true;
+  #lastProblem = "";
+
+  constructor(
+    private readonly deps: JobOutputDeps,
+    private readonly message: QueueMessage,
+  ) {}
+
+  get unwrittenBytes(): number {
+    return this.#unwrittenBytes;
+  }
+
+  /** Reports the start now, unless it is on its way. */
+  start(): void {
+    if (!this.#hasBatches) this.#batchFor(0);
+  }
+
+  startSoon(): void {
+    this.#startTimer = this.deps.clock.schedule(START_DELAY_MS, () => this.start());
+  }
+
+  /** Reports the start, and returns what the server says about the job, or `running` if it does not say. */
+  async startAndWait(): Promise<ReportStatus> {
+    this.start();
+    if (!(await endsWithin(this.deps.clock, START_WAIT_MS_MAX, () => this.#written))) return "running";
+    const { status } = await this.#written;
+    return status === "finished" || status === "stale" ? status : "running";
+  }
+
+  async report(value: unknown): Promise<void> {
+    const text = this.#takesReports ? this.#encode(value, "goes on") : null;
+    if (text === null) return;
+    this.#batchFor(text.bytes).progress.push(text.json);
+    await (this.#unwrittenBytes > UNWRITTEN_BYTES_MAX ? this.#written : this.flush());
+  }
+
+  /** Writes the result after the reports. It lasts as long as any outage. */
+  async finish(result: unknown): Promise<Written> {
+    this.#takesReports = false;
+    const text = this.#encode(result, "succeeded");
+    if (text === null) {
+      this.start();
+      await this.flush();
+      return { status: "rejected" };
     }
-    // A copy, because the handler may change the value before it is sent.
-    batch.push(JSON.parse(utf8Decoder.decode(bytes)));
-    batchBytes += bytes.length;
-    await written;
-  };
-  message.report = (value) => add(value).catch(fail);
-  const status = await write({}).catch(fail);
-  if (status === "finished") return;
-  if (status === "stale") throw message.signal.reason;
-  const result = await (async () => handler(message))().finally(() => written);
-  // The handler may have returned early, and an acknowledgement would leave the job without a result.
-  if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
-  await write({ result: result ?? null }).catch(fail);
+    this.#batchFor(text.bytes).result = text.json;
+    return this.#written;
+  }
+
+  /** Resolves once all that has been reported is written, or as soon as a request stalls. */
+  async flush(): Promise<void> {
+    if (this.#isStalled) return;
+    await new Promise<void>((resolve) => {
+      this.#flushes.add(resolve);
+      void this.#written.then(() => {
+        this.#flushes.delete(resolve);
+        resolve();
+      });
+    });
+  }
+
+  /** Gives up what has not been written. */
+  close(): void {
+    this.#takesReports = false;
+    this.#startTimer?.cancel();
+    this.#closing.abort();
+  }
+
+  /** Returns null, after a warning, if the value cannot be stored. */
+  #encode(value: unknown, job: "goes on" | "succeeded"): { readonly json: string; readonly bytes: number } | null {
+    try {
+      const json = JSON.stringify(value, withBigInts) ?? "null";
+      const bytes = utf8Encoder.encode(json).length;
+      if (bytes <= VALUE_BYTES_MAX) return { json, bytes };
+      throw new StreamError("payload_too_large", `the value has ${bytes} bytes, and the limit is 4 MiB; store it as a payload instead`);
+    } catch (error) {
+      this.#warn(job, error);
+      return null;
+    }
+  }
+
+  /** Returns the batch that takes a value of this size, and counts the value. */
+  #batchFor(bytes: number): Batch {
+    const open = this.#open;
+    const hasRoom = open !== null && open.progress.length < BATCH_REPORTS && open.bytes + bytes <= BATCH_BYTES;
+    const batch = hasRoom ? open : this.#addBatch();
+    batch.bytes += bytes;
+    this.#unwrittenBytes += bytes;
+    return batch;
+  }
+
+  #addBatch(): Batch {
+    const batch: Batch = { progress: [], result: null, bytes: 0 };
+    this.#startTimer?.cancel();
+    this.#hasBatches = true;
+    this.#open = batch;
+    this.#written = this.#written.then(() => this.#write(batch));
+    return batch;
+  }
+
+  async #write(batch: Batch): Promise<Written> {
+    const { clock, outages, onStale } = this.deps;
+    const { signal } = this.#closing;
+    if (this.#open === batch) this.#open = null;
+    const stallTimer = clock.schedule(STALL_MS, () => this.#stall());
+    const body = this.#bodyOf(batch);
+    try {
+      signal.throwIfAborted();
+      const status = await outages.repeat(() => this.#send(body), signal);
+      this.#isStartStored = true;
+      if (status === "stale") onStale();
+      return { status };
+    } catch (error) {
+      const hasResult = batch.result !== null;
+      if (isRejection(error)) {
+        this.#warn(hasResult ? "succeeded" : "goes on", error);
+        return { status: "rejected" };
+      }
+      if (!hasResult && !signal.aborted) this.#warn("goes on", error);
+      return { status: "abandoned", error };
+    } finally {
+      stallTimer.cancel();
+      this.#isStalled = false;
+      this.#unwrittenBytes -= batch.bytes;
+    }
+  }
+
+  #bodyOf({ progress, result }: Batch): string {
+    const members = [`"receipt":${JSON.stringify(this.message.receipt)}`, `"seq":${this.#nextSeq++}`];
+    if (progress.length > 0) members.push(`"progress":[${progress.join(",")}]`);
+    if (result !== null) members.push(`"result":${result}`);
+    return `{${members.join(",")}}`;
+  }
+
+  async #send(body: string): Promise<ReportStatus> {
+    try {
+      return await this.deps.routes.writeOutput(this.message.ref, body, !this.#isStartStored, this.#closing.signal);
+    } catch (error) {
+      throw isStreamError(error) && !isRejection(error) ? error.with({}, { isRetryable: true }) : error;
+    }
+  }
+
+  #stall(): void {
+    this.#isStalled = true;
+    for (const resolve of this.#flushes) resolve();
+    this.#flushes.clear();
+  }
+
+  /** The same problem is reported once, however many requests it fails. */
+  #warn(job: "goes on" | "succeeded", cause: unknown): void {
+    const problem = errorText(cause);
+    if (problem === this.#lastProblem) return;
+    this.#lastProblem = problem;
+    this.deps.onWarning(new JobWarning(`the job ${job}, but its output cannot be written: ${problem}`, { cause }));
+  }
+}
+
+function isRejection(error: unknown): boolean {
+  return isStreamError(error) && REJECTIONS.includes(error.code);
 }

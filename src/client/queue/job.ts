@@ -1,16 +1,24 @@
 /** One job of a queue, as its sender or an operator sees it. */
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { splitJsonArray } from "../../lib/json-elements.ts";
+import { membersOf } from "../../lib/json-text.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
-import { type JobEnd, type JobEvent, type JobState, parseRef } from "../../wire/jobs.ts";
+import { type JobEnd, type JobState, parseRef } from "../../wire/jobs.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
-import { queryOf } from "../core/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
+import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
 import { QueueRecord } from "./message.ts";
 import type { QueueRoutes } from "./routes.ts";
 
-const WAIT_MS = 20_000;
+export interface ResultOptions extends CallOptions {
+  /** Gets every report from the first on. */
+  readonly onProgress?: (value: unknown) => unknown;
+  /** Turns the JSON text of a report or the result into its value. The default rounds numbers beyond 2^53. @default JSON.parse */
+  readonly parse?: (json: string) => unknown;
+}
 
 export interface JobStatus<Value = unknown> {
   readonly ref: string;
@@ -38,11 +46,13 @@ export class JobError extends Error {
 /** A handle to one job, returned by `PicoQueue.job`. */
 export class PicoJob<Value = unknown> {
   readonly #routes: QueueRoutes;
+  readonly #ref: string;
   readonly #path: string;
 
   constructor(routes: QueueRoutes, ref: string) {
     if (parseRef(ref) === null) throw invalidInput(`invalid reference ${JSON.stringify(ref)}: expected one from a send or a list of jobs`);
     this.#routes = routes;
+    this.#ref = ref;
     this.#path = `/messages/${ref}`;
   }
 
@@ -60,16 +70,19 @@ export class PicoJob<Value = unknown> {
     return (await this.#routes.repeat("POST", `${this.#path}/retry`, onlySignal("retry", options))).changed === true;
   }
 
-  /** Waits for what the handler returns, or rejects with `JobError`. `onProgress` gets every report from the first on. */
-  async result<Result = unknown>(options: CallOptions & { readonly onProgress?: (value: unknown) => unknown } = {}): Promise<Result> {
-    checkOptionNames("result", options, ["onProgress", "signal"]);
-    const { onProgress, signal } = options;
+  /** Waits for what the handler returns, or rejects with `JobError`. It outlasts any outage, unless the client's `retry` sets a limit. */
+  async result<Result = unknown>(options: ResultOptions = {}): Promise<Result> {
+    checkOptionNames("result", options, ["onProgress", "parse", "signal"]);
+    const { onProgress, parse = JSON.parse, signal } = options;
     for (let from = 0; ; ) {
-      const query = queryOf({ from: onProgress && from, waitMs: WAIT_MS });
-      const page = await this.#routes.repeat("GET", `${this.#path}/output${query}`, signal, undefined, WAIT_MS);
-      for (const event of readObjects(page, "events") as JobEvent[]) if (event.type === "progress") await onProgress?.(event.value);
+      const body = await this.#routes.waitForOutput(this.#ref, onProgress && from, signal);
+      const page = readDocument(body);
+      const texts = membersOf(utf8Decoder.decode(body));
+      if (onProgress !== undefined && readObjects(page, "events").length > 0) {
+        for (const json of reportsIn(texts.get("events") ?? "")) await onProgress(parse(json));
+      }
       const end = page.end as JobEnd | undefined;
-      if (end?.type === "result") return end.value as Result;
+      if (end?.type === "result") return parse(membersOf(texts.get("end") ?? "").get("value") ?? "null") as Result;
       if (end !== undefined) throw new JobError(end);
       from = readInteger(page, "next");
     }
@@ -85,4 +98,12 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
   const { ref, state, attempts = 0, error = null } = item as unknown as JobStatus;
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
   return { ref, state, attempts, dueAtMs: readOptionalInteger(item, "dueAt"), error, message: message && Object.assign(message, { ref }) };
+}
+
+/** Takes the JSON text of an array of events, and returns that of each report in it. */
+function reportsIn(events: string): string[] {
+  return splitJsonArray(utf8Encoder.encode(events))
+    .map((event) => membersOf(utf8Decoder.decode(event)))
+    .filter((members) => members.get("type") === '"progress"')
+    .map((members) => members.get("value") ?? "null");
 }

@@ -7,7 +7,7 @@
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import { errorWithoutStack } from "./error-text.ts";
-import { QueueMessage } from "./message.ts";
+import { JobWarning, QueueMessage } from "./message.ts";
 import type { QueueSettlement } from "./routes.ts";
 import { WORK_CONCURRENCY_MAX } from "./work-options.ts";
 
@@ -27,8 +27,12 @@ interface Lease {
   startedAtMs: number;
   /** True while an extension is on its way, and for good once the server has refused one. */
   isExtending: boolean;
-  isRunning: boolean;
-  isLost: boolean;
+  /** `writing` lasts from the end of the handler until the job's output is stored, and `settling` until the queue has the outcome. */
+  phase: "running" | "writing" | "settling";
+  /** Whether the server has said that the lease is over. */
+  isRefused: boolean;
+  /** Why it was lost. A lease that the server ends before its time belongs to a job that was `removed`. */
+  loss: "expired" | "removed" | null;
 }
 
 export interface LeasesDeps {
@@ -53,7 +57,7 @@ export class Leases {
 
   add(message: QueueMessage): void {
     const startedAtMs = this.deps.clock.monotonicMs();
-    this.#byReceipt.set(message.receipt, { message, startedAtMs, isExtending: false, isRunning: true, isLost: false });
+    this.#byReceipt.set(message.receipt, { message, startedAtMs, isExtending: false, phase: "running", isRefused: false, loss: null });
     this.#checkWithin(message.leaseMs / CHECKS_PER_LEASE);
   }
 
@@ -65,13 +69,32 @@ export class Leases {
     return false;
   }
 
+  isRefused({ receipt }: QueueMessage): boolean {
+    return this.#byReceipt.get(receipt)?.isRefused === true;
+  }
+
+  isRemoved({ receipt }: QueueMessage): boolean {
+    return this.#byReceipt.get(receipt)?.loss === "removed";
+  }
+
+  /** Call it if the outcome has to wait for the job's output. A loss of the lease then no longer aborts the message's signal. */
+  endHandler({ receipt }: QueueMessage): void {
+    const lease = this.#byReceipt.get(receipt);
+    if (lease !== undefined) this.#moveTo(lease, "writing");
+  }
+
   /** Call it when the outcome is known. */
   finish(message: QueueMessage, isSuccess: boolean): void {
     const lease = this.#byReceipt.get(message.receipt);
     if (lease === undefined) return;
-    lease.isRunning = false;
+    this.#moveTo(lease, "settling");
     if (isSuccess && !QueueMessage.isInterrupted(message)) this.#successes.set(identityOf(message), message.attempt);
-    if (this.deps.clock.monotonicMs() >= lease.startedAtMs + message.leaseMs) this.#lose(lease, EXPIRED);
+  }
+
+  /** Call it if the server has refused the job's output because of its receipt. */
+  noteStale({ receipt }: QueueMessage): void {
+    const lease = this.#byReceipt.get(receipt);
+    if (lease !== undefined && lease.phase !== "settling") this.#noteRefusal(lease);
   }
 
   /** Takes the response to a request that was sent at `sentAtMs`. In a repeat, an acknowledgement may be stale because it has worked. */
@@ -80,30 +103,55 @@ export class Leases {
       const lease = this.#byReceipt.get(receipt);
       if (lease === undefined) continue;
       if (!stale.has(receipt)) Object.assign(lease, { startedAtMs: sentAtMs, isExtending: false });
-      else if (lease.isRunning) this.#lose(lease, LOST);
+      else if (lease.phase !== "settling") this.#noteRefusal(lease);
     }
     for (const receipt of ack) {
       const lease = this.#byReceipt.get(receipt);
       if (lease === undefined) continue;
       if (!stale.has(receipt)) this.#successes.delete(identityOf(lease.message));
-      else if (!isRepeat) this.#lose(lease, LOST);
+      else if (!isRepeat) this.#noteRefusal(lease);
     }
   }
 
   /** Call it once the request with these outcomes has succeeded or been given up. */
-  remove({ ack = [], release = [], retry = [], reject = [] }: QueueSettlement): void {
+  remove({ ack = [], release = [], retry = [], reject = [], snooze = [] }: QueueSettlement): void {
     for (const receipt of [...ack, ...release]) this.#byReceipt.delete(receipt);
-    for (const { receipt } of [...retry, ...reject]) this.#byReceipt.delete(receipt);
+    for (const { receipt } of [...retry, ...reject, ...snooze]) this.#byReceipt.delete(receipt);
   }
 
-  #lose(lease: Lease, reason: string): void {
-    if (lease.isLost) return;
-    const { message } = lease;
-    lease.isLost = true;
-    if (lease.isRunning) QueueMessage.abort(message, errorWithoutStack(reason));
-    const effect = reason === LOST ? "the message was removed, or may run again" : "the message may run again";
-    const remedy = `if a handler blocks the event loop, raise leaseMs above ${message.leaseMs}`;
-    this.deps.onLost(errorWithoutStack(`${reason}: ${effect}; ${remedy}`), message);
+  /** Lets the lease expire without an outcome. */
+  forget({ receipt }: QueueMessage): void {
+    this.#byReceipt.delete(receipt);
+  }
+
+  /** A handler that has blocked the event loop ends before the timer can notice that its lease ran out. */
+  #moveTo(lease: Lease, phase: "writing" | "settling"): void {
+    const wasRunning = lease.phase === "running";
+    lease.phase = phase;
+    if (wasRunning && this.#hasRunOut(lease)) this.#expire(lease, EXPIRED);
+  }
+
+  #hasRunOut({ startedAtMs, message }: Lease): boolean {
+    return this.deps.clock.monotonicMs() >= startedAtMs + message.leaseMs;
+  }
+
+  #noteRefusal(lease: Lease): void {
+    lease.isRefused = true;
+    if (this.#hasRunOut(lease)) this.#expire(lease, LOST);
+    else this.#lose(lease, "removed", LOST, new JobWarning(`${LOST} before its end, probably because the job was cancelled or purged`));
+  }
+
+  #expire(lease: Lease, reason: string): void {
+    if (lease.loss !== null) return;
+    const remedy = `if a handler blocks the event loop, raise leaseMs above ${lease.message.leaseMs}`;
+    this.#lose(lease, "expired", reason, errorWithoutStack(`${reason}: the message may run again; ${remedy}`));
+  }
+
+  #lose(lease: Lease, loss: "expired" | "removed", reason: string, report: Error): void {
+    if (lease.loss !== null) return;
+    lease.loss = loss;
+    if (lease.phase === "running") QueueMessage.abort(lease.message, errorWithoutStack(reason));
+    this.deps.onLost(report, lease.message);
   }
 
   close(): void {
@@ -125,7 +173,7 @@ export class Leases {
       const { message, startedAtMs } = lease;
       const { leaseMs } = message;
       this.#checkWithin(leaseMs / CHECKS_PER_LEASE);
-      if (lease.isRunning && nowMs >= startedAtMs + leaseMs) this.#lose(lease, EXPIRED);
+      if (lease.phase === "running" && nowMs >= startedAtMs + leaseMs) this.#expire(lease, EXPIRED);
       if (lease.isExtending || nowMs < startedAtMs + leaseMs * EXTEND_SHARE) continue;
       lease.isExtending = true;
       this.deps.extend({ receipt, leaseMs });

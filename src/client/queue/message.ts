@@ -1,7 +1,9 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
 
-import { utf8Decoder } from "../../lib/bytes.ts";
+import { decodeUtf8 } from "../../lib/bytes.ts";
 import { JOB_HEADERS } from "../../wire/jobs.ts";
+import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
 import { PicoRecord } from "../pico/records.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
@@ -46,6 +48,10 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     readonly isAlone: boolean = false,
     /** True if the later messages of its key wait for this one. */
     readonly isOrdered: boolean = false,
+    /** True if it counts against the queue's `keyConcurrencyMax`. */
+    readonly holdsKey: boolean = false,
+    /** True if it counts against the queue's `concurrencyMax`. */
+    readonly holdsSlot: boolean = false,
   ) {
     super(record, segment);
   }
@@ -59,10 +65,13 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
   /** Whether the job was sent with `output`. */
   get hasOutput(): boolean {
-    return this.headers.some(({ name, value }) => name === JOB_HEADERS.output && utf8Decoder.decode(value ?? undefined) === "true");
+    return this.headers.some(({ name, value }) => name === JOB_HEADERS.output && value !== null && decodeUtf8(value) === "true");
   }
 
-  /** In `work`, appends a JSON value to the job's output if it has one. Resolves once that is durable or has gone to `onError`. */
+  /**
+   * In `work`, appends a value to the job's output if it has one, encoded as by `JSON.stringify`. Resolves once that is durable or has
+   * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later.
+   */
   async report(_value: unknown): Promise<void> {}
 
   /** Used by `work`. */
@@ -107,4 +116,24 @@ export class RetryLaterError extends Error {
   ) {
     super(message);
   }
+}
+
+/** Thrown by a handler to run the job again after `delayMs`, which is at most 30 days. The attempt does not count, and is not a failure. */
+export class SnoozeError extends Error {
+  override readonly name = "SnoozeError";
+  readonly delayMs: number;
+
+  /** Throws `bad_request` unless `delayMs` is a number. One that is out of range, such as the time until a past date, is clamped. */
+  constructor(delayMs: number) {
+    if (typeof delayMs !== "number" || Number.isNaN(delayMs)) {
+      throw invalidInput(`the delay of a snooze is ${describeValue(delayMs)}; call new SnoozeError(milliseconds)`);
+    }
+    super(`the job is snoozed for ${delayMs} ms`);
+    this.delayMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
+  }
+}
+
+/** Passed to a worker's `onError` for what is not a failed attempt, such as a job that was cancelled or a result that cannot be stored. */
+export class JobWarning extends Error {
+  override readonly name = "JobWarning";
 }

@@ -171,9 +171,15 @@ export class PicoQueue<Value = unknown> {
   /**
    * Reports what became of received messages, and resolves once that is durable. `stale` has the receipts that had no effect, because
    * the message has been settled or delivered again. After a lost response, that includes those that the first attempt settled.
+   * `snooze` is sent last, so the other lists take effect even if a server that is being upgraded rejects it.
    */
   async settle(settlement: QueueSettlement, { signal }: CallOptions = {}): Promise<{ readonly stale: readonly string[] }> {
-    return { stale: await this.#transport.repeat(() => this.#routes.settle(settlement, signal), signal) };
+    const send = (lists: QueueSettlement) => this.#transport.repeat(() => this.#routes.settle(lists, signal), signal);
+    const { snooze = [], ...others } = settlement;
+    if (snooze.length === 0) return { stale: await send(others) };
+    // During an upgrade, the server rejects a request with `snooze` as a whole.
+    const stale = Object.keys(others).length === 0 ? [] : await send(others);
+    return { stale: [...stale, ...(await send({ snooze }))] };
   }
 
   /** Yields the dead letters, oldest first. Pages are fetched on demand. */

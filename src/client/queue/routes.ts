@@ -1,4 +1,4 @@
-/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` but `repeat` makes one attempt. */
+/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` but `repeat` and `waitForOutput` makes one attempt. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
@@ -14,10 +14,15 @@ import { DeadLetter, QueueMessage } from "./message.ts";
 export const QUEUES_PATH = "/_sys/queues";
 /** The time for a receive or settle, apart from its wait. It is well below the default lease, so that one retry can still extend it. */
 const EXCHANGE_MS_MAX = 10_000;
+const SLOW_UPLOAD_BYTES_PER_MS = 20;
+const OUTPUT_WAIT_MS = 20_000;
 /** The largest message and the rest of its page, if JSON needs six bytes for each of theirs. */
 const RESPONSE_BYTES_MAX = 7 * REQUEST_BYTES_MAX;
 /** Short pauses, so that requests resume soon after a failover. The limit on time ends the retries. */
 export const FAILOVER_RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: 1000 };
+
+/** `finished` means that the job has a result, and `stale` that the receipt's lease is over. */
+export type ReportStatus = "running" | "finished" | "stale";
 
 type Signal = AbortSignal | undefined;
 
@@ -38,6 +43,10 @@ export interface QueueStatus extends QueueSettings {
   readonly oldestAgeMs: number;
   /** Messages that were removed from the source before they were settled. */
   readonly lost: number;
+  /** Jobs that have succeeded so far. Absent if the server is too old. */
+  readonly succeeded?: number;
+  /** Attempts that have failed so far. Absent if the server is too old. */
+  readonly failed?: number;
   /** Why the queue cannot take new messages or store dead letters, or null if it can. */
   readonly stalled: string | null;
   /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */
@@ -57,6 +66,8 @@ export interface QueueSettlement {
   readonly reject?: readonly { readonly receipt: string; readonly error?: string }[];
   /** Messages that were not attempted. Each is ready again at once, and the attempt does not count. */
   readonly release?: readonly string[];
+  /** Like `release`, but each is ready again only after its delay, of up to 30 days. */
+  readonly snooze?: readonly { readonly receipt: string; readonly delayMs: number }[];
   /** Messages that need more time, counted from this call. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
 }
@@ -146,15 +157,32 @@ export class QueueRoutes {
     await this.#transport.attempt(this.#request("DELETE", route, signal));
   }
 
-  /** Retries through a failover. A request with `waitMs` does not compete with the program's own calls of `fetch`. */
-  async repeat(method: HttpRequest["method"], route: string, signal: Signal, document?: object, waitMs?: number): Promise<JsonObject> {
-    const timing = { timeoutMs: (waitMs ?? 0) + this.#transport.timeoutMs, isUrgent: waitMs !== undefined };
-    for (const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry }); ; ) {
-      const response = await this.#call({ ...this.#request(method, route, signal, document), ...timing }).catch((error) =>
-        budget.again(error, signal),
-      );
-      if (response) return response;
-    }
+  /** `json` is the body. With `isStart`, the request also reports that the attempt has started. */
+  async writeOutput(ref: string, json: string, isStart: boolean, signal: Signal): Promise<ReportStatus> {
+    const route = `/messages/${ref}/output${isStart ? "?started=true" : ""}`;
+    // As short as an acknowledgement's unless the body is large, because a worker that is stopping waits for it.
+    const timeoutMs = Math.min(EXCHANGE_MS_MAX + json.length / SLOW_UPLOAD_BYTES_PER_MS, this.#transport.timeoutMs);
+    const { status } = await this.#call({ ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true });
+    if (status === "running" || status === "finished" || status === "stale") return status;
+    throw malformed("status is not running, finished or stale");
+  }
+
+  /**
+   * Returns a page of a job's output as JSON text. It retries for as long as an outage lasts, unless the client's options set a limit,
+   * and does not compete with the program's own calls of `fetch`.
+   */
+  async waitForOutput(ref: string, from: number | undefined, signal: Signal): Promise<Uint8Array> {
+    const route = `/messages/${ref}/output${queryOf({ from, waitMs: OUTPUT_WAIT_MS })}`;
+    const request = { ...this.#request("GET", route, signal), timeoutMs: OUTPUT_WAIT_MS + this.#transport.timeoutMs, isUrgent: true };
+    const retry = { ...FAILOVER_RETRY, totalMs: Number.POSITIVE_INFINITY, ...this.#transport.retry };
+    const { body } = await this.#transport.repeat(() => this.#transport.attempt(request), signal, retry);
+    return body;
+  }
+
+  /** Retries through a failover. */
+  repeat(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<JsonObject> {
+    const request = this.#request(method, route, signal, document);
+    return this.#transport.repeat(() => this.#call(request), signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
   }
 
   get #exchangeMs(): number {
@@ -162,14 +190,17 @@ export class QueueRoutes {
   }
 
   #request(method: HttpRequest["method"], route: string, signal: Signal, document?: object): HttpRequest {
-    const content =
-      document === undefined ? {} : { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(JSON.stringify(document)) };
+    const content = document === undefined ? {} : jsonContent(JSON.stringify(document));
     return { method, path: this.#path + route, ...content, isRepeatable: true, responseBytesMax: RESPONSE_BYTES_MAX, signal };
   }
 
   async #call(request: HttpRequest): Promise<JsonObject> {
     return readDocument((await this.#transport.attempt(request)).body);
   }
+}
+
+function jsonContent(json: string): Pick<HttpRequest, "headers" | "body"> {
+  return { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(json) };
 }
 
 /** As elsewhere in the client, the leading slash of a name is optional. */
@@ -203,6 +234,8 @@ function readMessage(item: JsonObject): QueueMessage {
     readInteger(item, "leaseMs"),
     item.alone === true,
     item.ordered === true,
+    item.holdsKey === true,
+    item.holdsSlot === true,
   );
 }
 

@@ -6,7 +6,7 @@ import { checkOptionNames } from "../core/option-names.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { checkInteger } from "../group/options.ts";
 import { errorText } from "./error-text.ts";
-import type { QueueMessage } from "./message.ts";
+import { JobWarning, type QueueMessage } from "./message.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */
@@ -27,8 +27,8 @@ export interface WorkOptions<Value = unknown> {
   /** If this worker dies, its messages wait this many milliseconds at most. @default the queue's `leaseMs` */
   readonly leaseMs?: number;
   /**
-   * Called when a handler fails or a lease is lost, and with a null message when an outage begins. If it throws, the worker stops and
-   * rejects.
+   * Called when a handler fails or a lease runs out, with a `JobWarning` for what is not a failure, and with a null message when an outage
+   * begins. If it throws, the worker stops and rejects.
    * @default prints one line with `console.warn`
    */
   readonly onError?: (error: unknown, message: QueueMessage<Value> | null) => void;
@@ -49,8 +49,7 @@ export function toWorkSettings(queue: string, options: WorkOptions, clientRetry:
   checkInteger("leaseMs", leaseMs, QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
   const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
   const warn = (error: unknown, message: QueueMessage | null): void => {
-    const what = message === null ? "retrying" : `attempt ${message.attempt} of message ${message.label} failed`;
-    printWarning(`queue ${queue}: ${what}: ${errorText(error)}`);
+    printWarning(`queue ${queue}: ${message === null ? "retrying" : headingOf(error, message)}: ${errorText(error)}`);
   };
   return {
     ...options,
@@ -59,4 +58,9 @@ export function toWorkSettings(queue: string, options: WorkOptions, clientRetry:
     onError: options.onError ?? warn,
     retry: { ...unlimited, ...clientRetry, ...options.retry },
   };
+}
+
+/** Returns what precedes the error in a line of a log. */
+export function headingOf(error: unknown, { attempt, label }: QueueMessage): string {
+  return error instanceof JobWarning ? `message ${label}` : `attempt ${attempt} of message ${label} failed`;
 }

@@ -1,5 +1,5 @@
 /**
- * The loop behind `work`.
+ * The loop behind `work`. It exchanges messages and outcomes with the queue, and `Attempts` runs the handlers.
  *
  * - It never prefetches: it asks for as many messages as it has free slots, and starts each at once. So a message never waits behind a
  *   slow one while another worker is idle.
@@ -11,17 +11,18 @@
 
 import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { isStreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { afterMicrotasks } from "./after-microtasks.ts";
-import { errorReport, errorWithoutStack } from "./error-text.ts";
+import { Attempts } from "./attempts.ts";
 import { Isolation } from "./isolation.ts";
-import { runWithOutput } from "./job-output.ts";
+import { JobOutput } from "./job-output.ts";
 import { Leases } from "./leases.ts";
-import { PermanentError, QueueMessage, RetryLaterError } from "./message.ts";
+import type { QueueMessage } from "./message.ts";
+import { Outages } from "./outages.ts";
 import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
 import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
+import { Snoozes } from "./snoozes.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll and the extensions, this stays below a browser's six connections per host. */
@@ -32,11 +33,8 @@ const EMPTY_POLL_MS_MIN = 10;
 const EMPTY_POLL_MS_MAX = 1000;
 /** How long a stop waits for the server to end the poll, before it closes the connection. */
 const INTERRUPT_MS_MAX = 2000;
-/** How long a stop retries its last outcomes. The leases then expire, and the messages are delivered again. */
-const STOP_RETRY_MS = 10_000;
-/** A handler that has timed out keeps its key for one more lease, within these bounds. `pico queue work` kills a command sooner. */
-const KEY_HOLD_MS_MIN = 10_000;
-const KEY_HOLD_MS_MAX = 60_000;
+/** Output that fails for a shorter time delays no job, and is not reported. */
+const OUTPUT_QUIET_MS = 2000;
 
 interface Poll {
   /** The `receiverId` by which an exchange ends it. */
@@ -51,10 +49,13 @@ export class QueueWorker {
   readonly #transport: Transport;
   readonly #clock: ClientClock;
   readonly #routes: QueueRoutes | PriorityRoutes;
-  readonly #handler: QueueHandler;
   readonly #settings: WorkSettings;
   readonly #leases: Leases;
   readonly #isolation: Isolation;
+  readonly #attempts: Attempts;
+  readonly #outages: Outages;
+  /** Output can fail while receives succeed, because creating its stream needs the database. */
+  readonly #outputOutages: Outages;
   readonly #outcomes = new Outcomes();
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
@@ -65,7 +66,6 @@ export class QueueWorker {
   #isInterrupting = false;
   #emptyPollMs = EMPTY_POLL_MS_MIN;
   #isPumpDue = false;
-  #isInOutage = false;
   #stoppedAtMs: number | null = null;
   #failure: { readonly reason: unknown } | null = null;
   #finish: () => void = () => {};
@@ -75,7 +75,6 @@ export class QueueWorker {
     this.#transport = transport;
     this.#clock = clock;
     this.#routes = routes;
-    this.#handler = handler;
     this.#settings = settings;
     this.#freeSlots = settings.concurrency;
     this.#leases = new Leases({
@@ -87,6 +86,46 @@ export class QueueWorker {
       onLost: (error, message) => this.#report(error, message),
     });
     this.#isolation = new Isolation(clock, () => this.#schedulePump());
+    this.#outages = this.#createOutages(0);
+    this.#outputOutages = this.#createOutages(OUTPUT_QUIET_MS);
+    this.#attempts = this.#createAttempts(handler);
+  }
+
+  #createOutages(quietMs: number): Outages {
+    return new Outages({
+      transport: this.#transport,
+      retry: this.#settings.retry,
+      stoppedAtMs: () => this.#stoppedAtMs,
+      quietMs,
+      onOutage: (error) => this.#report(error, null),
+    });
+  }
+
+  #createAttempts(handler: QueueHandler): Attempts {
+    const shared = {
+      clock: this.#clock,
+      leases: this.#leases,
+      isStopped: () => this.#stoppedAtMs !== null,
+      onChange: () => this.#schedulePump(),
+    };
+    const snoozes = new Snoozes({
+      ...shared,
+      routes: this.#routes,
+      release: ({ receipt }) => this.#outcomes.release(receipt),
+      onWarning: (warning, message) => this.#report(warning, message),
+    });
+    return new Attempts({
+      ...shared,
+      handler,
+      timeoutMs: this.#settings.timeoutMs,
+      outcomes: this.#outcomes,
+      snoozes,
+      isolation: this.#isolation,
+      openOutput: (message) => this.#openOutput(message),
+      freeSlot: () => this.#freeSlot(),
+      onError: (error, message) => this.#report(error, message),
+      onAbandoned: (error) => this.#fail(error),
+    });
   }
 
   /** Resolves after a stop, once every handler has ended and its outcome is durable. */
@@ -141,7 +180,8 @@ export class QueueWorker {
   }
 
   get #wantedSlots(): number {
-    return this.#stoppedAtMs === null && !this.#isolation.isPaused ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
+    const mayReceive = this.#stoppedAtMs === null && !this.#isolation.isPaused && !this.#attempts.isBacklogged;
+    return mayReceive ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
   }
 
   #takeSlots(): number {
@@ -180,18 +220,19 @@ export class QueueWorker {
   async #send(outcomes: SettleRequest, slots: number): Promise<void> {
     const hasOutcomes = Object.keys(outcomes).some((name) => name !== "interrupt");
     let attempts = 0;
+    const attempt = async (): Promise<Received> => {
+      const sentAtMs = this.#clock.monotonicMs();
+      const isRepeat = ++attempts > 1;
+      // The receiving half may be what failed.
+      const result =
+        slots > 0 && this.#stoppedAtMs === null && !isRepeat
+          ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
+          : { messages: [], stale: await this.#routes.settle(outcomes) };
+      this.#leases.confirm(outcomes, new Set(result.stale), sentAtMs, isRepeat);
+      return result;
+    };
     try {
-      const received = await this.#repeat(async () => {
-        const sentAtMs = this.#clock.monotonicMs();
-        const isRepeat = ++attempts > 1;
-        // The receiving half may be what failed.
-        const result =
-          slots > 0 && this.#stoppedAtMs === null && !isRepeat
-            ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
-            : { messages: [], stale: await this.#routes.settle(outcomes) };
-        this.#leases.confirm(outcomes, new Set(result.stale), sentAtMs, isRepeat);
-        return result;
-      }, hasOutcomes);
+      const received = await (hasOutcomes ? this.#outages.repeat(attempt) : this.#outages.repeatUntilStop(attempt));
       if (received !== null) this.#start(received);
     } catch (error) {
       this.#fail(error);
@@ -207,11 +248,13 @@ export class QueueWorker {
     this.#poll = poll;
     try {
       const request = { max: poll.slots, waitMs: untilEmpty ? this.#emptyPollMs : POLL_MS, leaseMs, receiverId: id };
-      const received = await this.#repeat(async () => (this.#stoppedAtMs === null ? this.#routes.receive(request, signal) : null), false);
+      const received = await this.#outages.repeatUntilStop(async () =>
+        this.#stoppedAtMs === null ? this.#routes.receive(request, signal) : null,
+      );
       if (received !== null) this.#start(received);
       this.#emptyPollMs = Math.min(2 * this.#emptyPollMs, EMPTY_POLL_MS_MAX);
       if (untilEmpty && this.#isIdle && this.#stoppedAtMs === null) {
-        const status = await this.#repeat(() => this.#routes.describe(signal), false);
+        const status = await this.#outages.repeatUntilStop(() => this.#routes.describe(signal));
         if (status !== null && status.ready + status.leased + status.delayed === 0) this.#stoppedAtMs ??= this.#clock.monotonicMs();
       }
     } catch (error) {
@@ -223,92 +266,36 @@ export class QueueWorker {
     this.#schedulePump();
   }
 
-  /** Retries through an outage. After a stop, returns null instead unless the request `hasOutcomes`. */
-  async #repeat<T>(attempt: () => Promise<T>, hasOutcomes: boolean): Promise<T | null> {
-    const budget = this.#transport.budget(this.#settings.retry);
-    for (let firstFailureMs: number | null = null; ; ) {
-      try {
-        const result = await attempt();
-        this.#isInOutage = false;
-        return result;
-      } catch (error) {
-        const nowMs = this.#clock.monotonicMs();
-        firstFailureMs ??= nowMs;
-        if (this.#stoppedAtMs !== null && !hasOutcomes) return null;
-        if (this.#stoppedAtMs !== null && nowMs > Math.max(this.#stoppedAtMs, firstFailureMs) + STOP_RETRY_MS) throw error;
-        await budget.again(error);
-        if (!this.#isInOutage && isStreamError(error)) this.#report(error, null);
-        this.#isInOutage = true;
-      }
-    }
-  }
-
   #start({ messages }: Received): void {
     // All leases run from now, even if the first handler blocks the others.
     for (const message of messages) this.#leases.add(message);
     for (const message of messages) {
-      if (this.#leases.hasSucceeded(message)) this.#succeed(message);
-      else if (this.#stoppedAtMs === null && this.#isolation.enter(message)) void this.#handle(message);
-      else {
+      if (this.#attempts.settleRepeat(message)) continue;
+      if (this.#stoppedAtMs === null && this.#isolation.enter(message)) {
+        this.#freeSlots -= 1;
+        void this.#attempts.run(message);
+      } else {
         this.#leases.finish(message, false);
         this.#outcomes.release(message.receipt);
       }
     }
   }
 
-  /** A handler that times out loses its slot even if it never returns, or else a few hung ones would end all work. */
-  async #handle(message: QueueMessage): Promise<void> {
-    const { receipt, leaseMs, isOrdered } = message;
-    const { timeoutMs } = this.#settings;
-    const routes = "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes;
-    let running: unknown;
-    const run = (): unknown => {
-      const onError = (error: Error): void => this.#report(error, message);
-      running = Promise.resolve(message.hasOutput ? runWithOutput(routes, message, this.#handler, onError) : this.#handler(message));
-      return running;
+  #openOutput(message: QueueMessage): JobOutput {
+    const deps = {
+      clock: this.#clock,
+      routes: "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes,
+      outages: this.#outputOutages,
+      onWarning: (warning: Error) => this.#report(warning, message),
+      onStale: () => this.#leases.noteStale(message),
     };
-    this.#freeSlots -= 1;
-    try {
-      if (timeoutMs === undefined) await run();
-      else if (await this.#endsWithin(timeoutMs, run)) await running;
-      else {
-        const error = errorWithoutStack(`the handler timed out after ${timeoutMs} ms`);
-        QueueMessage.abort(message, error);
-        throw error;
-      }
-      this.#succeed(message);
-      this.#freeSlot(message);
-    } catch (error) {
-      this.#report(error, message);
-      this.#freeSlot(message);
-      if (isOrdered) await this.#endsWithin(Math.min(Math.max(leaseMs, KEY_HOLD_MS_MIN), KEY_HOLD_MS_MAX), () => running);
-      this.#leases.finish(message, false);
-      if (error instanceof PermanentError) this.#outcomes.reject(receipt, errorReport(error));
-      else this.#outcomes.retry(receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined);
-      this.#schedulePump();
-    }
+    return new JobOutput(deps, message);
   }
 
-  #succeed(message: QueueMessage): void {
-    this.#leases.finish(message, true);
-    this.#outcomes.ack(message.receipt);
-  }
-
-  #freeSlot(message: QueueMessage): void {
-    this.#isolation.leave(message);
+  #freeSlot(): void {
     this.#emptyPollMs = EMPTY_POLL_MS_MIN;
     this.#freeSlots += 1;
     this.#schedulePump();
-  }
-
-  /** Resolves with whether the result of `start` settles in time. Rejects only if `start` itself throws. */
-  #endsWithin(timeoutMs: number, start: () => unknown): Promise<boolean> {
-    let timer: ClientTimer | undefined;
-    return new Promise<boolean>((resolve) => {
-      const end = () => resolve(true);
-      timer = this.#clock.schedule(timeoutMs, () => resolve(false));
-      Promise.resolve(start()).then(end, end);
-    }).finally(() => timer?.cancel());
   }
 
   #report(error: unknown, message: QueueMessage | null): void {

@@ -1,0 +1,202 @@
+/**
+ * Takes each delivery from the start of its handler to its outcome.
+ *
+ * Invariants:
+ * - A job with output is acknowledged only after its result is stored, or has been rejected for good. Its lease is kept until then.
+ * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
+ * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
+ */
+import { MIB } from "../../lib/limits.ts";
+import type { ClientClock } from "../core/environment.ts";
+import { endsWithin } from "./ends-within.ts";
+import { errorReport, errorWithoutStack } from "./error-text.ts";
+import type { Isolation } from "./isolation.ts";
+import type { JobOutput, Written } from "./job-output.ts";
+import type { Leases } from "./leases.ts";
+import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "./message.ts";
+import type { Outcomes } from "./outcomes.ts";
+import type { Snoozes } from "./snoozes.ts";
+import type { QueueHandler } from "./work-options.ts";
+
+/** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */
+const HOLD_MS_MIN = 10_000;
+const HOLD_MS_MAX = 60_000;
+/** A result keeps its slot this long. Most are stored sooner, and their acknowledgements then share a request with the next receive. */
+const RESULT_SLOT_MS = 100;
+/** The worker receives nothing while this many finished jobs wait for the server, or while they have this size with their results. */
+const WAITING_JOBS_MAX = 1000;
+const WAITING_BYTES_MAX = 64 * MIB;
+
+export interface AttemptsDeps {
+  readonly clock: ClientClock;
+  readonly handler: QueueHandler;
+  readonly timeoutMs: number | undefined;
+  readonly leases: Leases;
+  readonly outcomes: Outcomes;
+  readonly snoozes: Snoozes;
+  readonly isolation: Isolation;
+  readonly openOutput: (message: QueueMessage) => JobOutput;
+  readonly isStopped: () => boolean;
+  /** Called once for each call of `run`. */
+  readonly freeSlot: () => void;
+  /** Called when a delivery has its outcome. */
+  readonly onChange: () => void;
+  readonly onError: (error: unknown, message: QueueMessage) => void;
+  /** Called if the retries of a result have ended, which ends the worker as it does for an acknowledgement. */
+  readonly onAbandoned: (error: unknown) => void;
+}
+
+export class Attempts {
+  /** The results that have given up their slots, by the references of their jobs. */
+  readonly #waitingResults = new Map<string, Promise<Written>>();
+  #waitingBytes = 0;
+
+  constructor(private readonly deps: AttemptsDeps) {}
+
+  get isBacklogged(): boolean {
+    return this.#waitingResults.size + this.deps.snoozes.count >= WAITING_JOBS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX;
+  }
+
+  /** Settles a delivery without running it, if an earlier attempt has succeeded in this worker. Returns false if none has. */
+  settleRepeat(message: QueueMessage): boolean {
+    const { leases, outcomes, onChange } = this.deps;
+    if (leases.hasSucceeded(message)) {
+      this.#acknowledge(message);
+      return true;
+    }
+    const writing = this.#waitingResults.get(message.ref);
+    if (writing === undefined) return false;
+    leases.endHandler(message);
+    void writing.then(({ status }) => {
+      if (status === "stale" || status === "abandoned") {
+        leases.finish(message, false);
+        outcomes.release(message.receipt);
+      } else this.#acknowledge(message);
+      onChange();
+    });
+    return true;
+  }
+
+  /** Call it with a slot, for a message that has entered the isolation. It never rejects. */
+  async run(message: QueueMessage): Promise<void> {
+    const { clock, handler, timeoutMs, isolation, onChange } = this.deps;
+    const output = message.hasOutput ? this.deps.openOutput(message) : null;
+    let running: unknown;
+    const runHandler = (): unknown => {
+      running = Promise.resolve(handler(message));
+      return running;
+    };
+    try {
+      if (output !== null && (await this.#begin(message, output)) === "finished") this.#succeed(message);
+      else {
+        if (timeoutMs === undefined) runHandler();
+        else if (!(await endsWithin(clock, timeoutMs, runHandler))) throw timeOut(message, timeoutMs);
+        const result = await running;
+        if (output === null) this.#succeed(message);
+        // The handler may have returned early, and what it returned is then not the job's result.
+        else if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
+        else await this.#succeedWith(result, message, output);
+      }
+    } catch (error) {
+      await this.#fail(error, message, output, running);
+    }
+    output?.close();
+    isolation.leave(message);
+    onChange();
+  }
+
+  /** Returns `finished` if an earlier attempt has stored a result. Only a later attempt waits to learn that. */
+  async #begin(message: QueueMessage, output: JobOutput): Promise<"running" | "finished"> {
+    message.report = (value) => output.report(value);
+    if (message.attempt === 1) {
+      output.startSoon();
+      return "running";
+    }
+    const status = await output.startAndWait();
+    if (status === "stale") throw message.signal.reason;
+    return status;
+  }
+
+  #succeed(message: QueueMessage): void {
+    this.#acknowledge(message);
+    this.deps.freeSlot();
+  }
+
+  async #succeedWith(result: unknown, message: QueueMessage, output: JobOutput): Promise<void> {
+    const { clock, leases, freeSlot } = this.deps;
+    leases.endHandler(message);
+    const writing = output.finish(result);
+    // If other results wait, this one will too.
+    const isPrompt = this.#waitingResults.size === 0 && (await endsWithin(clock, RESULT_SLOT_MS, () => writing));
+    if (!isPrompt) await this.#waitWithoutSlot(message, writing, output.unwrittenBytes + (message.body?.length ?? 0));
+    this.#settleResult(message, await writing);
+    if (isPrompt) freeSlot();
+  }
+
+  async #waitWithoutSlot(message: QueueMessage, writing: Promise<Written>, bytes: number): Promise<void> {
+    this.#waitingResults.set(message.ref, writing);
+    this.#waitingBytes += bytes;
+    this.deps.freeSlot();
+    await writing;
+    this.#waitingResults.delete(message.ref);
+    this.#waitingBytes -= bytes;
+  }
+
+  #settleResult(message: QueueMessage, written: Written): void {
+    const { leases, outcomes, onAbandoned } = this.deps;
+    if (written.status === "abandoned") {
+      leases.forget(message);
+      onAbandoned(written.error);
+    } else if (written.status === "stale") {
+      leases.finish(message, false);
+      outcomes.retry(message.receipt, "the lease was lost before the result was stored");
+    } else this.#acknowledge(message);
+  }
+
+  #acknowledge(message: QueueMessage): void {
+    this.deps.leases.finish(message, true);
+    this.deps.outcomes.ack(message.receipt);
+  }
+
+  /** `running` is the handler's promise, which is still pending after a timeout. */
+  async #fail(error: unknown, message: QueueMessage, output: JobOutput | null, running: unknown): Promise<void> {
+    const { leases, outcomes, snoozes, isolation, freeSlot, onError } = this.deps;
+    const isSnooze = error instanceof SnoozeError;
+    // A handler that ends because its job was cancelled has not failed.
+    if (!isSnooze && !leases.isRemoved(message)) onError(error, message);
+    isolation.leave(message);
+    freeSlot();
+    if (message.isOrdered || message.holdsKey || message.holdsSlot) await this.#hold(message, running);
+    if (output !== null) {
+      leases.endHandler(message);
+      // The readers of the output see each failed attempt, and the server takes no reports after its outcome.
+      if (!isSnooze) output.start();
+      await output.flush();
+    }
+    leases.finish(message, false);
+    if (isSnooze) snoozes.add(message, error.delayMs);
+    else if (error instanceof PermanentError) outcomes.reject(message.receipt, errorReport(error));
+    else outcomes.retry(message.receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined);
+  }
+
+  /**
+   * Waits for a handler that has timed out. A limit on a key holds for as long as it runs, unless the job is cancelled or the worker
+   * stops. Any other hold is bounded, so that a handler that never returns cannot block an ordered key or the whole queue for good.
+   */
+  async #hold(message: QueueMessage, running: unknown): Promise<void> {
+    const { clock, leases, isStopped, onError } = this.deps;
+    const termMs = Math.min(Math.max(message.leaseMs, HOLD_MS_MIN), HOLD_MS_MAX);
+    for (let terms = 1; !(await endsWithin(clock, termMs, () => running)); terms++) {
+      if (!message.holdsKey || leases.isRefused(message) || isStopped()) return;
+      if (terms > 1) continue;
+      const remedy = "make it obey message.signal; to free the key now, cancel the job or restart the worker";
+      onError(new JobWarning(`the handler still runs ${termMs} ms after its timeout, and keeps its key until it ends; ${remedy}`), message);
+    }
+  }
+}
+
+function timeOut(message: QueueMessage, timeoutMs: number): Error {
+  const error = errorWithoutStack(`the handler timed out after ${timeoutMs} ms`);
+  QueueMessage.abort(message, error);
+  return error;
+}

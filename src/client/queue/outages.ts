@@ -1,0 +1,51 @@
+/** Retries one kind of a worker's requests through outages, and reports the beginning of each outage. */
+import type { RetryOptions } from "../core/retry.ts";
+import { isStreamError, type StreamError } from "../core/stream-error.ts";
+import type { Transport } from "../http/transport.ts";
+
+/** How long a worker that is stopping retries its last requests. The leases then expire, and the messages are delivered again. */
+const STOP_RETRY_MS = 10_000;
+
+export interface OutagesDeps {
+  readonly transport: Transport;
+  readonly retry: RetryOptions;
+  /** Returns the monotonic time at which the worker was told to stop, or null. */
+  readonly stoppedAtMs: () => number | null;
+  /** An outage is reported once it has lasted this long. */
+  readonly quietMs: number;
+  readonly onOutage: (error: StreamError) => void;
+}
+
+export class Outages {
+  #isReported = false;
+
+  constructor(private readonly deps: OutagesDeps) {}
+
+  /** Throws the last error once the retry limits are reached, or some time after a stop. */
+  async repeat<T>(attempt: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const { transport, retry, quietMs, onOutage } = this.deps;
+    const budget = transport.budget(retry);
+    let firstFailureMs: number | null = null;
+    for (;;) {
+      try {
+        const result = await attempt();
+        this.#isReported = false;
+        return result;
+      } catch (error) {
+        const nowMs = transport.seams.clock.monotonicMs();
+        const stoppedAtMs = this.deps.stoppedAtMs();
+        firstFailureMs ??= nowMs;
+        if (stoppedAtMs !== null && nowMs > Math.max(stoppedAtMs, firstFailureMs) + STOP_RETRY_MS) throw error;
+        await budget.again(error, signal);
+        if (this.#isReported || nowMs - firstFailureMs < quietMs) continue;
+        this.#isReported = true;
+        if (isStreamError(error)) onOutage(error);
+      }
+    }
+  }
+
+  /** Like `repeat`, for a request that a stop makes pointless. Returns null if it fails after one. */
+  repeatUntilStop<T>(attempt: () => Promise<T>): Promise<T | null> {
+    return this.repeat(() => attempt().catch((error: unknown) => (this.deps.stoppedAtMs() === null ? Promise.reject(error) : null)));
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * Sends a worker's snoozes. They have requests of their own, because during an upgrade the server rejects a settle with `snooze` as a whole.
+ *
+ * While that fails, the worker keeps the lease and tries again. It releases the message once the delay is over, or if it is stopping. A
+ * release does not count as an attempt either.
+ */
+import { type ClientClock, pause } from "../core/environment.ts";
+import { afterMicrotasks } from "./after-microtasks.ts";
+import { errorText } from "./error-text.ts";
+import type { Leases } from "./leases.ts";
+import { JobWarning, type QueueMessage } from "./message.ts";
+import type { QueueRoutes } from "./routes.ts";
+
+const BATCH_SNOOZES = 1000;
+const RETRY_PAUSE_MS = 1000;
+
+interface Snooze {
+  readonly message: QueueMessage;
+  readonly dueAtMs: number;
+}
+
+export interface SnoozesDeps {
+  readonly clock: ClientClock;
+  readonly routes: Pick<QueueRoutes, "settle">;
+  readonly leases: Leases;
+  readonly isStopped: () => boolean;
+  readonly release: (message: QueueMessage) => void;
+  readonly onWarning: (warning: JobWarning, message: QueueMessage) => void;
+  /** Called after each request. */
+  readonly onChange: () => void;
+}
+
+export class Snoozes {
+  #waiting: Snooze[] = [];
+  #isRunning = false;
+  #isFailing = false;
+
+  constructor(private readonly deps: SnoozesDeps) {}
+
+  get count(): number {
+    return this.#waiting.length;
+  }
+
+  add(message: QueueMessage, delayMs: number): void {
+    this.#waiting.push({ message, dueAtMs: this.deps.clock.monotonicMs() + delayMs });
+    if (!this.#isRunning) void this.#run();
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    await afterMicrotasks();
+    while (this.#waiting.length > 0) {
+      const isSent = await this.#send(this.#waiting.slice(0, BATCH_SNOOZES));
+      if (!isSent) this.#releaseDue();
+      this.deps.onChange();
+      if (!isSent && this.#waiting.length > 0) await pause(this.deps.clock, RETRY_PAUSE_MS);
+    }
+    this.#isRunning = false;
+  }
+
+  /** `batch` is the start of the waiting snoozes. */
+  async #send(batch: readonly Snooze[]): Promise<boolean> {
+    const { clock, routes, leases, onWarning } = this.deps;
+    const nowMs = clock.monotonicMs();
+    const snooze = batch.map(({ message, dueAtMs }) => ({ receipt: message.receipt, delayMs: Math.max(0, Math.round(dueAtMs - nowMs)) }));
+    try {
+      await routes.settle({ snooze });
+    } catch (cause) {
+      const [first] = batch;
+      const text = `the server did not take a snooze, so the worker keeps the job and tries again: ${errorText(cause)}`;
+      if (!this.#isFailing && first !== undefined) onWarning(new JobWarning(text, { cause }), first.message);
+      this.#isFailing = true;
+      return false;
+    }
+    this.#isFailing = false;
+    this.#waiting.splice(0, batch.length);
+    leases.remove({ snooze });
+    return true;
+  }
+
+  #releaseDue(): void {
+    const { clock, isStopped, release } = this.deps;
+    const untilMs = isStopped() ? Number.POSITIVE_INFINITY : clock.monotonicMs();
+    for (const { message, dueAtMs } of this.#waiting) if (dueAtMs <= untilMs) release(message);
+    this.#waiting = this.#waiting.filter(({ dueAtMs }) => dueAtMs > untilMs);
+  }
+}
