@@ -102,8 +102,8 @@ export const SUBSCRIPTION_LEASE_MS_MIN = 1000;
 export const SUBSCRIPTION_LEASE_MS_DEFAULT = 30_000;
 export const SUBSCRIPTION_LEASE_MS_MAX = 600_000;
 export const SUBSCRIPTION_EXPLICIT_STREAMS_MAX = 10_000;
-/** The streams that a pattern may match when the subscription is created. Each is opened to find its tail. */
-export const SUBSCRIPTION_INITIAL_STREAMS_MAX = 100_000;
+/** The streams that a pattern may match when the subscription is created. Their cursors are stored in one write, of about 30 MB. */
+export const SUBSCRIPTION_INITIAL_STREAMS_MAX = 2_000_000;
 /** The streams with new records that one wake lists. The next wake lists the others. */
 export const SUBSCRIPTION_WAKE_STREAMS_MAX = 1000;
 export const SUBSCRIPTIONS_PER_NODE_MAX = 100_000;

@@ -5,10 +5,10 @@ import { WRITE_TIMEOUT_MS } from "../streams-api.js";
 
 const PATH = "/pico/_sys/subscriptions";
 
-function pathOf({ root, id }) {
+function pathOf({ root, id }, page = {}) {
   // A browser would resolve these to another path, even if they were percent-encoded.
   if (id === "." || id === "..") throw new Error(`a subscription cannot be named ${id}`);
-  return `${PATH}/${encodeURIComponent(id)}${encodeQuery({ root })}`;
+  return `${PATH}/${encodeURIComponent(id)}${encodeQuery({ root, ...page })}`;
 }
 
 /** Returns one page of names as `{ items, next? }`. */
@@ -16,16 +16,26 @@ export async function listSubscriptions({ cursor, limit, signal }) {
   return (await sendForJson(`${PATH}${encodeQuery({ cursor, limit })}`, { signal })).value;
 }
 
-/** Returns the protocol's document with `links` and their total `lag` in place of `streams`, or null if it does not exist. */
-export async function describeSubscription(name, signal) {
-  const { value, status } = await sendForJson(pathOf(name), { signal, accepted: [404] });
+/**
+ * Returns the protocol's document, or null if it does not exist. In place of `streams`, it has the `limit` links with the greatest lag as
+ * `links`, and the totals of all links as `linkCount`, `pendingCount` and `lag`.
+ */
+export async function describeSubscription(name, limit, signal) {
+  const { value, status } = await sendForJson(pathOf(name, { order: "lag", limit }), { signal, accepted: [404] });
   if (status === 404) return null;
-  const { streams, ...subscription } = value;
+  const { streams, totals, ...subscription } = value;
   const links = streams.map(({ path, link_type: type, acked_offset, tail_offset }) => {
     const [position, tail] = [Number(acked_offset), Number(tail_offset)];
     return { ...locate(name.root, path), type, position, tail, lag: tail - position };
   });
-  return { ...subscription, links, lag: links.reduce((sum, { lag }) => sum + lag, 0) };
+  // An older node sends all links, and no totals.
+  return {
+    ...subscription,
+    links: links.toSorted((left, right) => right.lag - left.lag).slice(0, limit),
+    linkCount: totals?.streams ?? links.length,
+    pendingCount: totals?.pending_streams ?? links.filter(({ lag }) => lag > 0).length,
+    lag: totals?.lag ?? links.reduce((sum, { lag }) => sum + lag, 0),
+  };
 }
 
 /** Turns a relative, percent-encoded path into `{ name, segment, label }`. */
@@ -37,6 +47,11 @@ export function locate(root, path) {
 
 export async function createSubscription(name, config) {
   const request = { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(config) };
+  await sendForText(pathOf(name, { limit: 1 }), { ...request, timeoutMs: WRITE_TIMEOUT_MS });
+}
+
+export async function setWebhookUrl(name, url) {
+  const request = { method: "PATCH", headers: { "content-type": "application/json" }, body: JSON.stringify({ webhook: { url } }) };
   await sendForText(pathOf(name), { ...request, timeoutMs: WRITE_TIMEOUT_MS });
 }
 

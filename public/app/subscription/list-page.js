@@ -23,8 +23,8 @@ export function showSubscriptions(root, route, { signal, navigate }) {
     columns: COLUMNS,
     list: ({ cursor }, request) => listSubscriptions({ cursor, limit: PAGE_NAMES, signal: request }),
     describe: async (name, request) => {
-      const found = await describeSubscription(name, request);
-      return found && { status: found.status, type: found.type, linkCount: found.links.length, lag: found.lag };
+      const found = await describeSubscription(name, 1, request);
+      return found && { status: found.status, type: found.type, linkCount: found.linkCount, lag: found.lag };
     },
     hrefOf: ({ cursor, sort }) => subscriptionsHref({ cursor, sort }),
     statusText: ({ items, next }, { cursor }) =>

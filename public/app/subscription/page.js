@@ -1,13 +1,13 @@
 /** The page for one subscription: its status, configuration and cursors, refreshed on each poll of the node feed. */
-import { confirmByName, showToast } from "../dialogs.js";
-import { element, renderWhenChanged, setText } from "../dom.js";
+import { confirmByName, openDialog, showToast } from "../dialogs.js";
+import { element, field, renderWhenChanged, setText, textInput } from "../dom.js";
 import { formatCount, formatDuration, formatInstant, formatNumberOf } from "../format.js";
 import { definitionList, panel } from "../pages/details-view.js";
 import { statTile } from "../pages/page-parts.js";
 import { tablePanel } from "../pages/table-panel.js";
 import { errorMessage } from "../requests.js";
 import { streamHref, subscriptionsHref } from "../routes.js";
-import { deleteSubscription, describeSubscription, locate } from "./api.js";
+import { deleteSubscription, describeSubscription, locate, setWebhookUrl } from "./api.js";
 
 export const TYPE_NAMES = { webhook: "webhook", "pull-wake": "wake stream" };
 const ROWS_MAX = 500;
@@ -23,6 +23,12 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
     "button",
     { type: "button", class: "danger-quiet", disabled: true, onclick: () => openDeleteDialog(name, navigate) },
     "Delete",
+  );
+  let webhookUrl = null;
+  const changeUrl = element(
+    "button",
+    { type: "button", hidden: true, onclick: () => openWebhookDialog(name, webhookUrl, refresh) },
+    "Change webhook",
   );
   const problem = element("p", { class: "form-problem", role: "alert" });
   const failure = element("p", { class: "warning", role: "status", hidden: true });
@@ -42,7 +48,7 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
   const crumbs = element("nav", { class: "crumbs", "aria-label": "Path" }, element("a", { href: subscriptionsHref() }, "Subscriptions"));
   const title = element("div", { class: "stream-title" }, crumbs, element("h1", { tabindex: "-1", class: "mono" }, name.id), tags);
   root.append(
-    element("div", { class: "page-head with-action" }, title, element("div", { class: "acts" }, remove)),
+    element("div", { class: "page-head with-action" }, title, element("div", { class: "acts" }, changeUrl, remove)),
     problem,
     present,
     missing,
@@ -52,30 +58,31 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
     present.hidden = subscription === null;
     missing.hidden = subscription !== null;
     remove.disabled = subscription === null;
+    webhookUrl = subscription?.webhook?.url ?? null;
+    changeUrl.hidden = webhookUrl === null;
     renderWhenChanged(tags, [subscription?.status], () => (subscription === null ? [] : [statusTag(subscription)]));
     if (subscription === null) return;
-    const { links: all, lag, last_error: error, next_attempt_at: nextAttempt, ...config } = subscription;
+    const { links: listed, linkCount, pendingCount, lag, last_error: error, next_attempt_at: nextAttempt, ...config } = subscription;
     failure.hidden = error === null;
     setText(failure, error === null ? "" : `Failing: ${error}. The next attempt is due ${formatInstant(Date.parse(nextAttempt))}.`);
     tiles.replaceChildren(
       statTile("Total lag", formatCount(lag)),
-      statTile("Streams", formatCount(all.length)),
-      statTile("With new records", formatCount(all.filter((link) => link.lag > 0).length)),
+      statTile("Streams", formatCount(linkCount)),
+      statTile("With new records", formatCount(pendingCount)),
     );
     renderWhenChanged(facts, config, () => [definitionList(properties(name, config))]);
-    const kept = new Set(all.toSorted((left, right) => right.lag - left.lag).slice(0, ROWS_MAX));
-    const shown = all.filter((link) => kept.has(link));
+    const shown = listed.toSorted(compareLinks);
     renderWhenChanged(body, shown, () => shown.map(linkRow));
-    links.showEmpty(all.length === 0 ? "No stream that it follows exists yet." : null);
-    omitted.hidden = shown.length === all.length;
-    setText(omitted, `and ${formatNumberOf(all.length - shown.length, "more stream")} with no greater lag`);
+    links.showEmpty(linkCount === 0 ? "No stream that it follows exists yet." : null);
+    omitted.hidden = shown.length < ROWS_MAX || linkCount <= shown.length;
+    setText(omitted, `and ${formatNumberOf(linkCount - shown.length, "more stream")} with no greater lag`);
   };
 
   let isLoading = false;
   const refresh = async () => {
     if (isLoading || document.hidden) return;
     isLoading = true;
-    const [{ status, value, reason }] = await Promise.allSettled([describeSubscription(name, signal)]);
+    const [{ status, value, reason }] = await Promise.allSettled([describeSubscription(name, ROWS_MAX, signal)]);
     isLoading = false;
     if (signal.aborted) return;
     setText(problem, status === "fulfilled" ? "" : errorMessage(reason));
@@ -86,6 +93,12 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
   }, signal);
   void refresh();
   return { title: `Subscription ${name.id}` };
+}
+
+/** By name, so that rows stay in place while their lag changes. */
+function compareLinks(left, right) {
+  if (left.name === right.name) return Number(left.segment) - Number(right.segment);
+  return left.name < right.name ? -1 : 1;
 }
 
 function properties({ root }, { pattern, webhook, wake_stream: wakeStream, lease_ttl_ms: leaseMs, created_at: created, description }) {
@@ -112,6 +125,22 @@ function linkRow(link) {
     [link.position, link.tail, link.lag].map((value) => element("td", { class: "number" }, formatCount(value))),
     element("td", {}, link.type === "glob" ? "pattern" : "name"),
   );
+}
+
+function openWebhookDialog(name, currentUrl, onChanged) {
+  const url = textInput("");
+  url.value = currentUrl;
+  openDialog({
+    title: "Change the webhook",
+    content: [field("Webhook URL", url, "The cursors stay. A wake that has not been delivered goes to the new URL at once")],
+    submitLabel: "Save",
+    isReady: () => url.value.trim() !== "",
+    submit: async () => {
+      await setWebhookUrl(name, url.value.trim());
+      showToast(`Changed the webhook of ${name.id}`);
+      void onChanged();
+    },
+  });
 }
 
 function openDeleteDialog(name, navigate) {

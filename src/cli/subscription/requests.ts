@@ -22,12 +22,18 @@ export interface Reply {
   readonly document: JsonObject;
 }
 
+/** An older server ignores it, and sends all links. */
+interface LinkPageQuery {
+  readonly limit?: number;
+  readonly cursor?: string | undefined;
+}
+
 /** Returns the path and query of the subscription that the command line names. Throws `settings`. */
-export function readSubscriptionPath({ operands: [id = ""], values }: CommandCall): string {
+export function readSubscriptionPath({ operands: [id = ""], values }: CommandCall, page: LinkPageQuery = {}): string {
   // A URL cannot have "." or ".." as a path segment.
   if (/^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(id)) throw invalidFlagValue({ text: id, origin: "ID" }, "is not valid; use a name such as indexer");
   const root = (values.text("--root")?.text ?? "").replace(/^\/?/, "/").replace(/\/$/, "");
-  return `${SUBSCRIPTIONS_ROUTE}/${encodeURIComponent(id)}${queryOf({ root: root || undefined })}`;
+  return `${SUBSCRIPTIONS_ROUTE}/${encodeURIComponent(id)}${queryOf({ root: root || undefined, ...page })}`;
 }
 
 /** Returns a function that makes one attempt. Throws `unsupported` over Durable Streams. */

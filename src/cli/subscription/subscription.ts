@@ -1,10 +1,10 @@
-/** `pico subscription`: lists, describes, creates and deletes subscriptions. */
+/** `pico subscription`: lists, describes, creates, changes and deletes subscriptions. */
 import { queryOf } from "../../client/core/stream-path.ts";
 import { readObjects } from "../../client/core/values.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import { SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX } from "../../lib/limits.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import { LIST_LIMIT_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX } from "../../lib/limits.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import type { CommandGroup } from "../framework/command-group.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
@@ -47,18 +47,37 @@ const DESCRIBE: CommandDefinition = {
   isClient: true,
   examples: [{ line: "pico subscription describe indexer", description: "show how far behind it is" }],
   async run(call) {
-    const path = readSubscriptionPath(call);
-    const reply = await unlessMissing((await connect(call))("GET", path));
-    if (reply === null) {
-      throw new PicoError(
-        "not_found",
-        `there is no subscription ${JSON.stringify(call.operands[0])}; pico subscription ls lists ids and roots`,
-      );
-    }
-    await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(reply.document)] : toLines(reply.document));
+    const document = await readAllPages(call);
+    await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(document)] : toLines(document));
     return 0;
   },
 };
+
+/** Returns the protocol's document, with all links sorted by name. */
+async function readAllPages(call: CommandCall): Promise<JsonObject> {
+  const firstPath = readSubscriptionPath(call, { limit: LIST_LIMIT_MAX });
+  const send = await connect(call);
+  const pages: (readonly JsonObject[])[] = [];
+  for (let path = firstPath; ; ) {
+    const reply = await unlessMissing(send("GET", path));
+    if (reply === null) throw noSuchSubscription(call);
+    const { totals: _, next, ...document } = reply.document;
+    pages.push(readObjects(document, "streams"));
+    if (typeof next !== "string") return { ...document, streams: sortByName(pages.flat()) };
+    path = readSubscriptionPath(call, { limit: LIST_LIMIT_MAX, cursor: next });
+  }
+}
+
+/** The parts of a topic keep their order. */
+function sortByName(links: readonly JsonObject[]): JsonObject[] {
+  const named = links.map((link) => ({ link, name: decodeURIComponent(String(link.path).replace(/\?.*/, "")) }));
+  named.sort((left, right) => (left.name === right.name ? 0 : left.name < right.name ? -1 : 1));
+  return named.map(({ link }) => link);
+}
+
+function noSuchSubscription({ operands }: CommandCall): PicoError {
+  return new PicoError("not_found", `there is no subscription ${JSON.stringify(operands[0])}; pico subscription ls lists ids and roots`);
+}
 
 function toLines(document: JsonObject): readonly string[] {
   const { id, type, status, webhook, lease_ttl_ms: leaseMs } = document;
@@ -115,7 +134,8 @@ const CREATE: CommandDefinition = {
     { line: "pico subscription create mailer --stream /inbox --wake-stream /wakes", description: "let workers claim the wakes" },
   ],
   async run(call) {
-    const [path, config] = [readSubscriptionPath(call), readConfig(call.values)];
+    const path = readSubscriptionPath(call, { limit: 1 });
+    const config = readConfig(call.values);
     const { status } = await (await connect(call))("PUT", path, config);
     call.self.errors.write(`created=${status === 201}\n`);
     return 0;
@@ -149,6 +169,24 @@ function readConfig(values: FlagValues): object {
   };
 }
 
+const SET: CommandDefinition = {
+  name: "set",
+  summary: "change the URL of a subscription's webhook",
+  description: ["The cursors stay, so no record is skipped. A wake that has not been delivered goes to the new URL at once."],
+  operands: [ID_OPERAND],
+  flags: [defineCallFlag("--webhook", "URL", "wake a worker with a POST to this URL", null), ROOT_FLAG],
+  isClient: true,
+  examples: [{ line: "pico subscription set indexer --webhook https://worker.example/v2/hooks", description: "move the webhook" }],
+  async run(call) {
+    const path = readSubscriptionPath(call);
+    const url = call.values.text("--webhook")?.text;
+    if (url === undefined) throw new PicoError("settings", "there is nothing to change; add --webhook URL", { flag: "--webhook" });
+    const send = await connect(call);
+    if ((await unlessMissing(send("PATCH", path, { webhook: { url } }))) === null) throw noSuchSubscription(call);
+    return 0;
+  },
+};
+
 const DELETE: CommandDefinition = {
   name: "delete",
   summary: "delete a subscription and its cursors",
@@ -167,9 +205,9 @@ const DELETE: CommandDefinition = {
 
 export const SUBSCRIPTION_COMMANDS: CommandGroup = {
   name: "subscription",
-  summary: "show, create or delete subscriptions",
+  summary: "show, create, change or delete subscriptions",
   description: ["A subscription follows a set of streams, and wakes a worker with a webhook or an event when any of them has new records."],
   flags: [],
-  commands: [LS, DESCRIBE, CREATE, DELETE],
+  commands: [LS, DESCRIBE, CREATE, SET, DELETE],
   misplaced: new Map([["list", "use pico subscription ls"]]),
 };

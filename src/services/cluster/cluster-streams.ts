@@ -17,6 +17,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
+import type { TailSummary } from "../streams/service/peek.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import type { AppendResult, PayloadTerms, StreamService } from "../streams/stream-service.ts";
 import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
@@ -164,6 +165,44 @@ export class ClusterStreams {
   /** Like `tails`, but leaves out the streams whose owners do not respond. */
   async knownTails(streamIds: readonly number[], options: TailOptions = {}): Promise<Map<number, number>> {
     return new Map([...(await this.tails(streamIds, options))].filter((each): each is [number, number] => typeof each[1] === "number"));
+  }
+
+  /**
+   * Finds tails without opening or acquiring the streams, and leaves out those whose owners do not respond. An unowned stream is read
+   * from the store, so the result covers only the appends that were acknowledged before the view was last current.
+   * Streams with neighbouring ids share reads of the store.
+   */
+  async peek(streamIds: readonly number[]): Promise<Map<number, TailSummary>> {
+    const { clock, topics } = this.deps;
+    const summaries = new Map<number, TailSummary>();
+    const peekAtOwner = async (parts: readonly SegmentPart[]): Promise<void> => {
+      const results = await topics.dispatcher.send("peek", { parts }, this.#listenerOf(parts));
+      for (const [at, { streamId }] of parts.entries()) {
+        const result = results[at];
+        if (result?.kind === "done") summaries.set(streamId, result.value);
+      }
+    };
+    for (let from = 0; from < streamIds.length; from += LOCATED_STREAMS_MAX) {
+      const parts = streamIds.slice(from, from + LOCATED_STREAMS_MAX).map((streamId) => ({ streamId }));
+      await Promise.all(this.byOwner(parts).map(peekAtOwner));
+      // Cached tails need no I/O, so nothing else would give other requests a turn.
+      if (parts.length === LOCATED_STREAMS_MAX) await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+    return summaries;
+  }
+
+  /** Like `knownTails`, but through `peek`, for streams of which most are quiet. */
+  async peekTails(streamIds: readonly number[]): Promise<Map<number, number>> {
+    const tails = new Map<number, number>();
+    const heldBack: number[] = [];
+    for (const [streamId, { nextOffset, isHeldBack }] of await this.peek(streamIds)) {
+      // Only an open stream is checked for a transaction that a restore has left without a coordinator.
+      if (isHeldBack === true) heldBack.push(streamId);
+      // A seal is beyond the stored tail if a WAL was lost.
+      else tails.set(streamId, Math.max(nextOffset, this.deps.metadata.view.streamById(streamId)?.segment?.seal?.finalOffset ?? 0));
+    }
+    for (const [streamId, tail] of await this.knownTails(heldBack)) tails.set(streamId, tail);
+    return tails;
   }
 
   /** Returns the tails of all streams of a stream or topic, or throws. */

@@ -18,6 +18,8 @@ import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 
 /** Timestamps come from each node's estimate of the database's clock. The estimates differ by less than this, and a restore takes longer. */
 const CLOCK_MARGIN_MS = 2000;
+/** The streams that are looked at before the check asks whether it can end early. */
+const PEEK_BATCH_SIZE = 256;
 
 export type Position = readonly [streamId: number, position: number];
 
@@ -42,10 +44,9 @@ export async function findRewinds(
   // Sorted, so that the highest of a stream's positions is checked.
   const sorted = [...positions].sort(([, left], [, right]) => left - right);
   const suspects = new Map(sorted.filter(([streamId, position]) => mayHaveLost(liveEntry(view, streamId), position)));
-  const firstUnread = await locate(deps, reader.name, [...suspects.keys()], reader.lastWrittenAtMs + CLOCK_MARGIN_MS);
-  // An owner from that time which has just responded shows that the cluster kept running.
-  const owners = [...firstUnread.keys()].flatMap((streamId) => view.streamById(streamId) ?? []).map((entry) => view.ownerOf(entry)?.owner);
-  if (owners.some((owner) => owner?.state === "live" && wasRunning(owner, reader.lastWrittenAtMs))) return [];
+  const changed = await findChanged(deps, suspects, reader.lastWrittenAtMs);
+  const firstUnread = await locate(deps, reader.name, changed, reader.lastWrittenAtMs + CLOCK_MARGIN_MS);
+  if (hasKeptRunning(deps, firstUnread.keys(), reader.lastWrittenAtMs)) return [];
   const ahead = [...firstUnread].filter(([streamId, offset]) => offset < (suspects.get(streamId) ?? 0));
   if (ahead.length === 0) return [];
   // After the clock was set back, a stream's timestamps stay in the future, and do not show when its records were appended. Only its tail
@@ -61,6 +62,36 @@ export async function findRewinds(
     deps.log.warn("moving a reader back, because its position is beyond the records that it can have read", fields);
     return [[streamId, to]];
   });
+}
+
+/**
+ * Returns the streams that must be opened and searched. A subscription may have a position in very many quiet streams, and a stream that
+ * reaches the position and has had no append since cannot have lost it.
+ */
+async function findChanged(deps: RestoreCheckDeps, positions: ReadonlyMap<number, number>, writtenAtMs: number): Promise<number[]> {
+  const streamIds = [...positions.keys()].sort((left, right) => left - right);
+  const changed: number[] = [];
+  for (let from = 0; from < streamIds.length; from += PEEK_BATCH_SIZE) {
+    const batch = streamIds.slice(from, from + PEEK_BATCH_SIZE);
+    const tails = await deps.cluster.peek(batch);
+    if (hasKeptRunning(deps, tails.keys(), writtenAtMs)) return [];
+    for (const streamId of batch) {
+      const { nextOffset = 0, lastTimestampMs = null } = tails.get(streamId) ?? {};
+      const isQuiet = lastTimestampMs !== null && lastTimestampMs < writtenAtMs + CLOCK_MARGIN_MS;
+      if (!isQuiet || nextOffset < (positions.get(streamId) ?? 0)) changed.push(streamId);
+    }
+  }
+  return changed;
+}
+
+/** The streams' owners have just responded. One that was already running at the given time shows that no restore came between. */
+function hasKeptRunning({ metadata: { view } }: RestoreCheckDeps, streamIds: Iterable<number>, sinceMs: number): boolean {
+  for (const streamId of streamIds) {
+    const entry = view.streamById(streamId);
+    const owner = entry === null ? undefined : view.ownerOf(entry)?.owner;
+    if (owner?.state === "live" && wasRunning(owner, sinceMs)) return true;
+  }
+  return false;
 }
 
 /** Returns the number of nodes that ran at the given time, if all of them may have crashed since, and otherwise 0. */

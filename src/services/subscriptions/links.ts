@@ -20,6 +20,7 @@ export interface StreamLink extends Link {
 }
 
 export class Links {
+  /** The cursor that was stored last comes last. A snapshot keeps that order. */
   readonly #cursors = new Map<number, { readonly position: number }>();
   /** The known tails that are beyond their cursors. The stream that has waited longest comes first. */
   readonly #tails = new Map<number, number>();
@@ -34,10 +35,35 @@ export class Links {
     for (const name of unlinked) this.selection.explicit.delete(name);
     for (const [streamId, position] of cursors) {
       const tail = this.#tails.get(streamId) ?? 0;
-      this.#cursors.set(streamId, { position });
+      this.#setCursor(streamId, position);
       this.#tails.delete(streamId);
       this.noteTail(streamId, tail);
     }
+  }
+
+  #setCursor(streamId: number, position: number): void {
+    this.#cursors.delete(streamId);
+    this.#cursors.set(streamId, { position });
+  }
+
+  /**
+   * Makes the links with new records the most recent ones, and returns their cursors. They are unchanged, and storing them again tells a
+   * successor where to look first. Unlike `apply`, this leaves each stream its place among those that wait.
+   */
+  noteOffered(links: readonly StreamLink[]): StoredCursor[] {
+    const cursors: StoredCursor[] = [];
+    for (const { streamId, position, tail } of links) {
+      const cursor = streamId === null || position === tail ? undefined : this.#cursors.get(streamId);
+      if (streamId === null || cursor === undefined) continue;
+      this.#setCursor(streamId, cursor.position);
+      cursors.push([streamId, cursor.position]);
+    }
+    return cursors;
+  }
+
+  /** The streams whose cursors were stored last, as many as one wake can list. */
+  recentStreamIds(): number[] {
+    return [...this.#cursors.keys()].slice(-SUBSCRIPTION_WAKE_STREAMS_MAX).reverse();
   }
 
   noteTail(streamId: number, tail: number): void {
@@ -51,25 +77,53 @@ export class Links {
   /** The links that a wake lists. */
   listForWake(): StreamLink[] {
     const pending = [...this.#pending().take(SUBSCRIPTION_WAKE_STREAMS_MAX)];
-    const isSmall = this.#cursors.size + this.selection.explicit.size <= IDLE_LINKS_LISTED_MAX;
-    const idle = isSmall ? this.listAll().filter(({ position, tail }) => position === tail) : [];
+    const idle = this.#hasFewLinks() ? this.listAll().filter(({ position, tail }) => position === tail) : [];
     return [...pending.map((entry) => this.#linkOf(entry)), ...idle];
+  }
+
+  /** Forgets the deleted streams that it meets, so that they neither count nor are looked at again. */
+  #hasFewLinks(): boolean {
+    let count = this.selection.explicit.size;
+    for (const streamId of this.#cursors.keys()) {
+      if (count > IDLE_LINKS_LISTED_MAX) break;
+      if (liveEntry(this.view, streamId) === null) this.#cursors.delete(streamId);
+      else if (this.isLinked(streamId)) count += 1;
+    }
+    return count <= IDLE_LINKS_LISTED_MAX;
   }
 
   /** Sorted by name. */
   listAll(): StreamLink[] {
-    const streamIds = new Set([...this.#cursors.keys(), ...this.#tails.keys()]);
-    const links: StreamLink[] = [];
-    for (const name of this.selection.explicit) {
-      const found = streamIdsOfName(this.view, name);
-      if (found.length === 0) links.push({ streamId: null, name, query: "", isExplicit: true, position: 0, tail: 0 });
-      for (const streamId of found) streamIds.add(streamId);
-    }
-    for (const streamId of streamIds) {
-      const entry = this.#linkedEntry(streamId);
-      if (entry !== null) links.push(this.#linkOf(entry));
-    }
+    const links = [...this.listMissing(), ...this.knownStreamIds().flatMap((streamId) => this.find(streamId) ?? [])];
     return links.sort((left, right) => (left.name === right.name ? 0 : left.name < right.name ? -1 : 1));
+  }
+
+  /** The explicit links to names that do not exist. */
+  listMissing(): StreamLink[] {
+    const names = [...this.selection.explicit].filter((name) => streamIdsOfName(this.view, name).length === 0);
+    return names.map((name) => ({ streamId: null, name, query: "", isExplicit: true, position: 0, tail: 0 }));
+  }
+
+  /** The streams of all other links, with the most recent cursors last. It may include streams that are deleted or unlinked. */
+  knownStreamIds(): number[] {
+    const named = this.selection.explicit.values().flatMap((name) => streamIdsOfName(this.view, name));
+    const withoutCursors = new Set([...this.#tails.keys(), ...named].filter((streamId) => !this.#cursors.has(streamId)));
+    return [...withoutCursors, ...this.#cursors.keys()];
+  }
+
+  /** The streams that may have new records. */
+  grownStreamIds(): number[] {
+    return [...this.#tails.keys()];
+  }
+
+  isLinked(streamId: number): boolean {
+    return this.#linkedEntry(streamId) !== null;
+  }
+
+  /** Returns null if the stream is deleted or not linked. */
+  find(streamId: number): StreamLink | null {
+    const entry = this.#linkedEntry(streamId);
+    return entry === null ? null : this.#linkOf(entry);
   }
 
   /** Returns the cursors that these links lack. They must be stored before a worker gets the links; see `resolveAcks`. */
@@ -120,7 +174,7 @@ export class Links {
 
   /** Forgets the streams that are deleted or no longer linked, and returns the other cursors. */
   prune(): StoredCursor[] {
-    for (const streamId of this.#cursors.keys()) if (this.#linkedEntry(streamId) === null) this.#cursors.delete(streamId);
+    for (const streamId of this.#cursors.keys()) if (!this.isLinked(streamId)) this.#cursors.delete(streamId);
     return this.cursors();
   }
 

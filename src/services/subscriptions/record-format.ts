@@ -1,10 +1,12 @@
 /**
- * The records in a subscription's hidden stream. Each is a JSON object with `version` 1 and any of the members of `SubscriptionRecord`.
- * The stream is created with a snapshot: a record with every member but `unlinked`, and then further records of `cursors`.
+ * The records in a subscription's hidden stream. Each is a JSON object with a `version` and any of the members of `SubscriptionRecord`.
+ * The stream is created with a snapshot: a record with `config`, `baseUrl`, `state` and `linked`, and then further records of `cursors`.
+ *
+ * A record has version 2 if it has a `webhookUrl`, and otherwise version 1.
  */
 import type { DeliveryFailure, SubscriptionConfig } from "./subscription-service.ts";
 
-export const SUBSCRIPTION_RECORD_VERSION = 1;
+export const SUBSCRIPTION_RECORD_VERSION = 2;
 const CURSORS_PER_RECORD = 10_000;
 
 export interface StoredWake {
@@ -30,6 +32,8 @@ export type StoredCursor = readonly [streamId: number, position: number];
 
 export interface SubscriptionRecord {
   readonly config?: SubscriptionConfig;
+  /** Replaces the URL in `config`. It needs the feature `webhookChange`. */
+  readonly webhookUrl?: string;
   /** Null stands for the address of the node that runs the subscription. */
   readonly baseUrl?: string | null;
   readonly state?: WakeState;
@@ -40,7 +44,14 @@ export interface SubscriptionRecord {
   readonly cursors?: readonly StoredCursor[];
 }
 
-export function snapshotRecords({ cursors, ...first }: Required<Omit<SubscriptionRecord, "unlinked">>): SubscriptionRecord[] {
+export function versionOfRecord({ webhookUrl }: SubscriptionRecord): number {
+  return webhookUrl === undefined ? 1 : 2;
+}
+
+export function snapshotRecords({
+  cursors,
+  ...first
+}: Required<Omit<SubscriptionRecord, "unlinked" | "webhookUrl">>): SubscriptionRecord[] {
   const records: SubscriptionRecord[] = [first];
   for (let from = 0; from < cursors.length; from += CURSORS_PER_RECORD)
     records.push({ cursors: cursors.slice(from, from + CURSORS_PER_RECORD) });

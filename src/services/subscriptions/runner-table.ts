@@ -25,7 +25,7 @@ export class RunnerTable {
   readonly #index = new WatchIndex<Runner>();
 
   constructor(private readonly deps: RunnerTableDeps) {
-    this.watch = new TailWatch({ ...deps, onTails: (tails) => this.#noteTails(tails), onGap: () => this.#lookUpAll() });
+    this.watch = new TailWatch({ ...deps, onTails: (tails) => this.#noteTails(tails), onGap: () => this.#sweepAll() });
     this.host = new CoordinatorHost(deps, {
       load: (name) => Runner.load(deps, name),
       // The runner looks up its tails after this, so no append falls between the lookup and the watch.
@@ -58,7 +58,7 @@ export class RunnerTable {
     if (event.type === "nodes_changed") {
       this.watch.followLiveNodes();
       // The node may have taken appends that it never reported.
-      if (event.hasEnded) this.#lookUpAll();
+      if (event.hasEnded) this.#sweepAll();
     } else if (event.type === "stream_created") {
       // A stream may be created with records, and appends to it may have been reported before it was in the view.
       for (const runner of this.#following(event.entry.streamId)) runner.lookup.request([event.entry.streamId]);
@@ -89,7 +89,7 @@ export class RunnerTable {
     for (const runner of affected) runner.noteTails([]);
   }
 
-  #lookUpAll(): void {
-    for (const runner of this.host.running.values()) runner.lookup.request("all");
+  #sweepAll(): void {
+    for (const runner of this.host.running.values()) runner.sweep.start();
   }
 }

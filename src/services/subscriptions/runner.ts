@@ -16,15 +16,16 @@
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { BaseCoordinator } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { SubscriptionKeys } from "./keys.ts";
+import { LinkPages } from "./link-pages.ts";
 import { Links, type StreamLink } from "./links.ts";
 import type { Notifier, NotifyResult } from "./notifier.ts";
 import {
@@ -33,12 +34,14 @@ import {
   SUBSCRIPTION_RECORD_VERSION,
   type SubscriptionRecord,
   snapshotRecords,
+  versionOfRecord,
   type WakeState,
 } from "./record-format.ts";
-import { Selection } from "./selection.ts";
+import { checkExplicitCount, Selection } from "./selection.ts";
 import {
   type Ack,
   type DeliveryFailure,
+  type LinkPageRequest,
   type Offer,
   rejection,
   type SubscriptionConfig,
@@ -46,6 +49,7 @@ import {
   type WakeClaim,
 } from "./subscription-service.ts";
 import { TailLookup } from "./tail-lookup.ts";
+import { TailSweep } from "./tail-sweep.ts";
 
 const RETRY_MS_MIN = 1000;
 const RETRY_MS_MAX = 60_000;
@@ -68,6 +72,7 @@ export interface RunnerDeps extends StateLogDeps, RestoreCheckDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  readonly metadata: Pick<Metadata, "view" | "registration" | "databaseNowMs" | "catchUp">;
   readonly view: View;
   readonly keys: SubscriptionKeys;
   readonly notifier: Pick<Notifier, "notify">;
@@ -83,7 +88,13 @@ interface RetryOptions {
 
 export class Runner extends BaseCoordinator<SubscriptionRecord> {
   readonly links: Links;
+  /** For streams that were just created or linked. It is separate from the sweep, so that they never wait behind quiet ones. */
   readonly lookup: TailLookup;
+  readonly sweep: TailSweep;
+  readonly #pages: LinkPages;
+  #config: SubscriptionConfig;
+  /** Resolves when the next tails are noted. Null while no request waits for that. */
+  #nextTails: PromiseWithResolvers<void> | null = null;
   #state = INITIAL_STATE;
   #baseUrl: string | null = null;
   /** The attempt to deliver the current wake, while it lasts. */
@@ -102,23 +113,27 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
   private constructor(
     private readonly deps: RunnerDeps,
     log: StateLog<SubscriptionRecord>,
-    readonly config: SubscriptionConfig,
+    config: SubscriptionConfig,
   ) {
     super(deps.clock, log);
     const { view, clock } = deps;
     this.#progressedMs = clock.monotonicMs();
+    this.#config = config;
     this.links = new Links(view, new Selection(config));
-    this.lookup = new TailLookup({
+    this.#pages = new LinkPages(clock, this.links);
+    const lookupDeps = {
       ...deps,
-      findAll: () => this.links.selection.findStreamIds(view, clock),
-      exists: (streamId) => liveEntry(view, streamId) !== null,
-      onTails: (tails) => this.noteTails(tails),
-    });
+      exists: (streamId: number) => liveEntry(view, streamId) !== null,
+      onTails: (tails: ReadonlyMap<number, number>) => this.noteTails(tails),
+    };
+    this.lookup = new TailLookup({ ...lookupDeps, findTails: (streamIds) => deps.cluster.knownTails(streamIds) });
+    this.sweep = new TailSweep({ ...lookupDeps, links: this.links, ended: this.ended });
   }
 
   static async load(deps: RunnerDeps, streamName: string): Promise<Runner> {
     const records: SubscriptionRecord[] = [];
-    const log = await StateLog.open<SubscriptionRecord>(deps, streamName, SUBSCRIPTION_RECORD_VERSION, (record) => records.push(record));
+    const collect = (record: SubscriptionRecord) => records.push(record);
+    const log = await StateLog.open(deps, streamName, SUBSCRIPTION_RECORD_VERSION, collect, versionOfRecord);
     const config = records[0]?.config;
     if (config === undefined) throw new PicoError("corrupt", `${streamName} does not begin with a configuration`, { where: streamName });
     const runner = new Runner(deps, log, config);
@@ -144,7 +159,7 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
       const delayMsMax = Math.max(RETRY_MS_MAX * (1 + RETRY_JITTER), failure.requestedDelayMs ?? 0);
       this.#pause(Math.min(failure.retryAtMs - this.deps.clock.nowMs(), delayMsMax));
     }
-    this.lookup.request("all");
+    this.sweep.start();
   }
 
   protected onEnd(): void {
@@ -153,6 +168,11 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     this.#attempt?.abort();
     this.#attempt = null;
     this.lookup.stop();
+    this.#nextTails?.resolve();
+  }
+
+  get config(): SubscriptionConfig {
+    return this.#config;
   }
 
   get failure(): DeliveryFailure | null {
@@ -161,15 +181,41 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
 
   noteTails(tails: Iterable<readonly [streamId: number, tail: number]>): void {
     for (const [streamId, tail] of tails) this.links.noteTail(streamId, tail);
+    this.#nextTails?.resolve();
+    this.#nextTails = null;
     this.#advance();
   }
 
-  /** Also stores `baseUrl`, if it is given. */
-  describe(baseUrl = this.#baseUrl): Promise<SubscriptionDescription> {
+  /** Resolves once a stream is known to have new records, or every stream that might has been asked. */
+  async whenWorkIsKnown(): Promise<void> {
+    while (!this.ended.aborted && !this.links.hasWork && (this.lookup.isRunning || this.sweep.isRunning)) {
+      this.#nextTails ??= Promise.withResolvers();
+      await this.#nextTails.promise;
+    }
+  }
+
+  /** Resolves once the configuration is known to be durable and current. Also stores `baseUrl`, if it is given. */
+  confirmConfig(baseUrl = this.#baseUrl): Promise<void> {
     return this.respond(() => {
       if (baseUrl !== this.#baseUrl) this.#write({ baseUrl });
+    });
+  }
+
+  async describe(request?: LinkPageRequest): Promise<SubscriptionDescription> {
+    const page = request === undefined ? { links: this.links.listAll() } : await this.#pages.read(request);
+    return this.respond(() => {
       const createdAtMs = this.deps.view.streamById(this.log.streamId)?.createdAtMs ?? 0;
-      return { config: this.config, createdAtMs, failure: this.#state.failure, links: this.links.listAll() };
+      return { config: this.config, createdAtMs, failure: this.#state.failure, ...page };
+    });
+  }
+
+  /** A wake that is not leased ends, because its token may have reached the previous URL. */
+  setWebhookUrl(webhookUrl: string): Promise<void> {
+    return this.respond(() => {
+      const { delivery } = this.config;
+      if (delivery.type === "webhook" && delivery.url === webhookUrl) return;
+      this.#write({ webhookUrl });
+      if (!this.isLeased) this.#finishWake([]);
     });
   }
 
@@ -235,6 +281,7 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
 
   #apply(record: SubscriptionRecord): void {
     this.#state = record.state ?? this.#state;
+    if (record.webhookUrl !== undefined) this.#config = { ...this.#config, delivery: { type: "webhook", url: record.webhookUrl } };
     if (record.baseUrl !== undefined) this.#baseUrl = record.baseUrl;
     this.links.apply(record);
   }
@@ -257,7 +304,7 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     if (this.links.hasWork) {
       if (wake?.phase === "announced") this.#noteStall(this.#stall ?? UNCLAIMED);
       this.#deliver().catch(this.deps.onFatal);
-    } else if ((wake !== null || failure !== null) && this.lookup.isComplete) this.#finishWake([]);
+    } else if ((wake !== null || failure !== null) && this.lookup.isComplete && this.sweep.isComplete) this.#finishWake([]);
   }
 
   /** Stores the current wake, or a new one, in the given phase, and returns what a worker needs for it. */
@@ -273,7 +320,9 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     const wakeId = wake?.id ?? `w_${randomHex(random, 12)}`;
     const token = keys.issueToken(this.log.streamId, wakeId);
     const state = { generation, wake: { id: wakeId, phase, holder }, failure };
-    this.#write({ state, cursors });
+    const offered = this.links.noteOffered(links);
+    this.#apply({ state, cursors });
+    this.write({ state, cursors: [...offered, ...cursors] });
     return { config: this.config, wakeId, generation, token, links };
   }
 
@@ -406,10 +455,4 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
       } else this.#fail(`the webhook neither responded nor called back within lease_ttl_ms (${leaseTtlMs})`, null);
     });
   }
-}
-
-export function checkExplicitCount(count: number): void {
-  const limit = SUBSCRIPTION_EXPLICIT_STREAMS_MAX;
-  if (count <= limit) return;
-  throw new PicoError("capacity_exceeded", `the subscription would name ${count} streams, the limit is ${limit}; use a pattern`, { limit });
 }

@@ -1,6 +1,8 @@
 /** The streams and topics that a subscription follows: those that it names, and those that its pattern matches. */
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { streamsOf } from "../cluster/units.ts";
 import { Pattern } from "./pattern.ts";
@@ -28,20 +30,31 @@ export class Selection {
     return !this.#excluded.includes(name) && (this.explicit.has(name) || this.#pattern?.matches(name) === true);
   }
 
-  /** Returns the ids of the selected plain streams, partitions and segments. A long search does not block the event loop. */
-  async findStreamIds(view: View, clock: Clock): Promise<Set<number>> {
-    const names = new Set(this.explicit);
+  /** Returns the ids of the selected plain streams, partitions and segments, ascending. A long search does not block the event loop. */
+  async findStreamIds(view: View, clock: Clock): Promise<number[]> {
+    const streamIds = new Set(this.explicit.values().flatMap((name) => streamIdsOfName(view, name)));
     const slicer = new TimeSlicer(clock);
     const prefix = this.#pattern?.prefix === "" ? "/" : this.#pattern?.prefix;
     const lists = prefix === undefined ? [] : [view.listStreams.bind(view, prefix), view.topics.list.bind(view.topics, prefix)];
     for (const list of lists) {
       for (let page = list(null, PAGE_SIZE); page.length > 0; page = list(page.at(-1)?.name ?? "", PAGE_SIZE)) {
-        for (const { name } of page) if (this.includes(name)) names.add(name);
+        for (const entry of page) {
+          if (!this.includes(entry.name)) continue;
+          if ("streamId" in entry) streamIds.add(entry.streamId);
+          else for (const streamId of streamIdsOfName(view, entry.name)) streamIds.add(streamId);
+        }
         await slicer.step(0);
       }
     }
-    return new Set(names.values().flatMap((name) => streamIdsOfName(view, name)));
+    return [...Float64Array.from(streamIds).sort()];
   }
+}
+
+export function checkExplicitCount(count: number): void {
+  const limit = SUBSCRIPTION_EXPLICIT_STREAMS_MAX;
+  if (count <= limit) return;
+  const problem = `the subscription would name ${count} streams, the limit is ${limit}`;
+  throw new PicoError("capacity_exceeded", `${problem}; unlink those that you have deleted, or use a pattern`, { limit });
 }
 
 /** Returns the id of a plain stream, or those of a topic's segments. */

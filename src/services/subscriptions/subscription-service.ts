@@ -31,7 +31,7 @@ export function subscriptionOfStream(streamName: string): SubscriptionName {
 
 export type Delivery = { readonly type: "webhook"; readonly url: string } | { readonly type: "pull-wake"; readonly wakeStream: string };
 
-/** What a subscription was created with. It never changes. */
+/** What a subscription was created with. Only the URL of its webhook can change. */
 export interface SubscriptionConfig extends SubscriptionName {
   readonly delivery: Delivery;
   /** Relative to the root, and percent-encoded. */
@@ -64,11 +64,34 @@ export interface DeliveryFailure {
   readonly requestedDelayMs?: number;
 }
 
-export interface SubscriptionDescription {
+export interface LinkPageRequest {
+  /** `created` is the order of the streams' ids. `lag` puts the greatest first, and has only one page. */
+  readonly order: "created" | "lag";
+  /** The `next` of the previous page. */
+  readonly after: string | null;
+  readonly limit: number;
+}
+
+export interface LinkTotals {
+  readonly linkCount: number;
+  /** The links with unprocessed records, and the sum of those records. */
+  readonly pendingCount: number;
+  readonly lag: number;
+}
+
+export interface LinkPage {
+  readonly links: readonly Link[];
+  /** Absent on the last page. */
+  readonly next?: string;
+  /** Of all links. Only the first page has them. */
+  readonly totals?: LinkTotals;
+}
+
+/** Without a `LinkPageRequest`, it has all links, sorted by name. */
+export interface SubscriptionDescription extends LinkPage {
   readonly config: SubscriptionConfig;
   readonly createdAtMs: number;
   readonly failure: DeliveryFailure | null;
-  readonly links: readonly Link[];
 }
 
 /** Identifies the wake that a worker's request is for. */
@@ -102,8 +125,14 @@ export interface SubscriptionService {
    * Creates the subscription, or confirms that it exists with this configuration. `baseUrl` is where the client reached the cluster;
    * webhooks name it for their callbacks. If it is undefined, an existing subscription keeps its own.
    */
-  create(config: SubscriptionConfig, baseUrl: string | null | undefined): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
-  describe(name: SubscriptionName): Promise<SubscriptionDescription>;
+  create(
+    config: SubscriptionConfig,
+    baseUrl: string | null | undefined,
+    page?: LinkPageRequest,
+  ): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
+  describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription>;
+  /** Keeps the cursors and any lease. A wake that has not been delivered goes to the new URL at once. */
+  setWebhookUrl(name: SubscriptionName, url: string): Promise<void>;
   /** Returns false if the subscription does not exist. */
   delete(name: SubscriptionName): Promise<boolean>;
   /** Links streams at their current tails. They need not exist yet. */
@@ -116,8 +145,8 @@ export interface SubscriptionService {
   list(root: string, after: string | null, limit: number): Promise<{ readonly ids: readonly string[]; readonly hasMore: boolean }>;
   /** Lists the subscriptions of all roots that `isListed` accepts, in the order of their streams' names, on any node. */
   listAll(after: string | null, limit: number, isListed: (name: SubscriptionName) => boolean): Promise<readonly SubscriptionName[]>;
-  /** Throws `unavailable` while a live node lacks the routes under `/_sys/subscriptions`. */
-  requireSysRoutes(): void;
+  /** Throws `unavailable` while a live node lacks these routes under `/_sys/subscriptions`. */
+  requireSysRoutes(feature: "subscriptionRoutes" | "webhookChange"): void;
   /** The address of this node's Durable Streams listener, or null if it has none. */
   ownUrl(): string | null;
   /** The same on every node. Throws `unavailable` until the cluster secret is loaded. */

@@ -5,18 +5,20 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../lib/limits.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
+import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { encodeStateRecord } from "../coordination/state-log.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
 import { Notifier } from "./notifier.ts";
-import { type StoredCursor, SUBSCRIPTION_RECORD_VERSION, snapshotRecords } from "./record-format.ts";
-import { checkExplicitCount, INITIAL_STATE, type Runner } from "./runner.ts";
+import { type StoredCursor, snapshotRecords, versionOfRecord } from "./record-format.ts";
+import { INITIAL_STATE, type Runner } from "./runner.ts";
 import { RunnerTable, type RunnerTableDeps } from "./runner-table.ts";
-import { Selection, streamIdsOfName } from "./selection.ts";
+import { checkExplicitCount, Selection, streamIdsOfName } from "./selection.ts";
 import {
   type Ack,
+  type LinkPageRequest,
   type Offer,
   rejection,
   type SigningKey,
@@ -92,6 +94,7 @@ export class Subscriptions implements SubscriptionService {
   async create(
     config: SubscriptionConfig,
     reachedAt: string | null | undefined,
+    page?: LinkPageRequest,
   ): Promise<SubscriptionDescription & { readonly isNew: boolean }> {
     // A node's own address would be useless after a failover.
     const isNodeAddress = [...this.deps.metadata.view.unendedRegistrations()].some(
@@ -101,17 +104,19 @@ export class Subscriptions implements SubscriptionService {
     const isNew = (await this.#find(config)) === null && (await this.#store(config, baseUrl ?? null));
     const runner = await this.#find(config);
     if (runner === null) throw unavailable(`subscription ${JSON.stringify(config.id)} was deleted while it was being created`);
-    if (Bun.deepEquals(runner.config, config)) return { ...(await runner.describe(baseUrl)), isNew };
-    await runner.describe();
-    const message = `subscription ${JSON.stringify(config.id)} exists with a different configuration; delete it first, or use another id`;
-    throw rejection("SUBSCRIPTION_ALREADY_EXISTS", message);
+    if (!Bun.deepEquals(runner.config, config)) {
+      const conflict = configConflict(runner.config, config);
+      await runner.confirmConfig();
+      throw conflict;
+    }
+    await runner.confirmConfig(baseUrl);
+    return { ...(await runner.describe(page)), isNew };
   }
 
   /** Returns false if another request has created the subscription meanwhile. */
   async #store(config: SubscriptionConfig, baseUrl: string | null): Promise<boolean> {
     const { clock, metadata, streams } = this.deps;
-    const problem = config.delivery.type === "webhook" ? await this.#webhooks.findProblem(config.delivery.url) : null;
-    if (problem !== null) throw rejection("WEBHOOK_URL_REJECTED", problem);
+    if (config.delivery.type === "webhook") await this.#checkWebhookUrl(config.delivery.url);
     checkExplicitCount(config.streams.length);
     if (this.#table.host.size >= SUBSCRIPTIONS_PER_NODE_MAX) {
       const limit = SUBSCRIPTIONS_PER_NODE_MAX;
@@ -120,22 +125,33 @@ export class Subscriptions implements SubscriptionService {
     requireFeature(metadata.view, "subscriptions");
     const selection = new Selection(config);
     for (const name of config.streams) selection.explicit.add(name);
-    const cursors = await this.#cursorsAtTails([...(await selection.findStreamIds(metadata.view, clock))]);
+    await requireCurrentView(metadata);
+    const cursors = await this.#cursorsAtTails(await selection.findStreamIds(metadata.view, clock));
     const records = snapshotRecords({ config, baseUrl, state: INITIAL_STATE, linked: config.streams, cursors }).map((record) => ({
       key: null,
       headers: [],
-      body: encodeStateRecord(SUBSCRIPTION_RECORD_VERSION, record),
+      body: encodeStateRecord(versionOfRecord(record), record),
     }));
     return (await streams.create({ ...STATE_STREAM, name: subscriptionStreamName(config), records })).isNew;
   }
 
+  async #checkWebhookUrl(url: string): Promise<void> {
+    const problem = await this.#webhooks.findProblem(url);
+    if (problem !== null) throw rejection("WEBHOOK_URL_REJECTED", problem);
+  }
+
+  /** The view must be current. */
   async #cursorsAtTails(streamIds: readonly number[]): Promise<StoredCursor[]> {
     const limit = SUBSCRIPTION_INITIAL_STREAMS_MAX;
     if (streamIds.length > limit) {
       const message = `the subscription would start with ${streamIds.length} streams, the limit is ${limit}; use a narrower pattern`;
       throw new PicoError("capacity_exceeded", message, { limit });
     }
-    const tails = await this.deps.cluster.knownTails(streamIds);
+    return this.#requireAll(streamIds, await this.deps.cluster.peekTails(streamIds));
+  }
+
+  /** Throws `unavailable` if a stream that still exists has no tail. */
+  #requireAll(streamIds: readonly number[], tails: ReadonlyMap<number, number>): StoredCursor[] {
     for (const streamId of streamIds) {
       const entry = tails.has(streamId) ? null : liveEntry(this.deps.metadata.view, streamId);
       if (entry !== null) throw unavailable(`the tail of stream ${entry.name} cannot be read now`);
@@ -143,8 +159,19 @@ export class Subscriptions implements SubscriptionService {
     return [...tails];
   }
 
-  async describe(name: SubscriptionName): Promise<SubscriptionDescription> {
-    return (await this.#require(name)).describe();
+  async describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription> {
+    return (await this.#require(name)).describe(page);
+  }
+
+  async setWebhookUrl(name: SubscriptionName, url: string): Promise<void> {
+    const { clock, metadata } = this.deps;
+    const runner = await this.#require(name);
+    if (runner.config.delivery.type !== "webhook") {
+      throw new PicoError("bad_request", `subscription ${JSON.stringify(name.id)} has a wake stream, so it has no webhook to change`);
+    }
+    await this.#checkWebhookUrl(url);
+    await enableFeature(metadata, "webhookChange", clock);
+    await runner.setWebhookUrl(url);
   }
 
   async delete(name: SubscriptionName): Promise<boolean> {
@@ -188,16 +215,16 @@ export class Subscriptions implements SubscriptionService {
 
   async #catchUp(runner: Runner): Promise<void> {
     await Promise.all([refreshView(this.deps.metadata), this.#table.watch.catchUp()]);
-    await runner.lookup.whenAttempted();
+    await runner.whenWorkIsKnown();
   }
 
   async acknowledge(name: SubscriptionName, claim: WakeClaim, acks: readonly Ack[], isDone: boolean): Promise<boolean> {
     const runner = await this.#require(name);
     const tokenWakeId = this.#keys.readToken(runner.log.streamId, claim.token);
     // A subscription that has just moved here does not know its tails yet, and would report that no wake follows.
-    if (isDone && !runner.links.hasWork) await settlesWithin(this.deps.clock, runner.lookup.whenAttempted(), CLAIM_CATCH_UP_MS);
+    if (isDone && !runner.links.hasWork) await settlesWithin(this.deps.clock, runner.whenWorkIsKnown(), CLAIM_CATCH_UP_MS);
     const ahead = runner.links.streamsAhead(acks);
-    if (ahead.length > 0) runner.noteTails(await this.#cursorsAtTails(ahead));
+    if (ahead.length > 0) runner.noteTails(this.#requireAll(ahead, await this.deps.cluster.knownTails(ahead)));
     return runner.acknowledge(claim, tokenWakeId, acks, isDone);
   }
 
@@ -225,8 +252,8 @@ export class Subscriptions implements SubscriptionService {
     return found.slice(0, limit);
   }
 
-  requireSysRoutes(): void {
-    requireFeature(this.deps.metadata.view, "subscriptionRoutes");
+  requireSysRoutes(feature: "subscriptionRoutes" | "webhookChange"): void {
+    requireFeature(this.deps.metadata.view, feature);
   }
 
   ownUrl(): string | null {
@@ -251,4 +278,14 @@ export class Subscriptions implements SubscriptionService {
     if (runner === null) throw rejection("SUBSCRIPTION_NOT_FOUND", `there is no subscription ${JSON.stringify(name.id)}`);
     return runner;
   }
+}
+
+function configConflict(stored: SubscriptionConfig, wanted: SubscriptionConfig): PicoError {
+  const areWebhooks = stored.delivery.type === "webhook" && wanted.delivery.type === "webhook";
+  const differsOnlyInUrl = areWebhooks && Bun.deepEquals({ ...stored, delivery: wanted.delivery }, wanted);
+  const remedy = differsOnlyInUrl
+    ? "change its webhook's URL with pico subscription set, or PATCH /_sys/subscriptions/{id}"
+    : "delete it first, or use another id";
+  const message = `subscription ${JSON.stringify(wanted.id)} exists with a different configuration; ${remedy}`;
+  return rejection("SUBSCRIPTION_ALREADY_EXISTS", message);
 }

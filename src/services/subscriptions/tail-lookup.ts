@@ -2,7 +2,6 @@
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 
 const BATCH_SIZE = 256;
 const RETRY_MS_MIN = 250;
@@ -11,9 +10,8 @@ const RETRY_MS_MAX = 10_000;
 export interface TailLookupDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly cluster: Pick<ClusterStreams, "knownTails">;
-  /** Returns every stream of interest. */
-  readonly findAll: () => Promise<Iterable<number>>;
+  /** Leaves out the streams whose owners do not respond. */
+  readonly findTails: (streamIds: readonly number[]) => Promise<ReadonlyMap<number, number>>;
   readonly exists: (streamId: number) => boolean;
   /** Called after each batch, and once more when nothing is left to look up. */
   readonly onTails: (tails: ReadonlyMap<number, number>) => void;
@@ -21,12 +19,11 @@ export interface TailLookupDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** The lookups of one subscription. */
+/** A queue of lookups, which are made in the order of their requests. */
 export class TailLookup {
   readonly #queued = new Set<number>();
   #failed: number[] = [];
-  #isAllQueued = false;
-  #running: Promise<void> | null = null;
+  #isRunning = false;
   #retryTimer: Timer | null = null;
   #retryCount = 0;
   #isStopped = false;
@@ -35,21 +32,29 @@ export class TailLookup {
 
   /** Every requested tail has been found. */
   get isComplete(): boolean {
-    return this.#running === null && this.#failed.length === 0;
+    return !this.#isRunning && this.#failed.length === 0;
   }
 
-  /** Resolves once each requested tail has been asked for. */
-  async whenAttempted(): Promise<void> {
-    await this.#running;
+  /** Some requested tail has not been asked for yet. */
+  get isRunning(): boolean {
+    return this.#isRunning;
   }
 
-  request(streamIds: Iterable<number> | "all"): void {
-    if (streamIds === "all") this.#isAllQueued = true;
-    else for (const streamId of streamIds) this.#queued.add(streamId);
+  request(streamIds: Iterable<number>): void {
+    for (const streamId of streamIds) this.#queued.add(streamId);
+    if (this.#isRunning) return;
+    this.#isRunning = true;
     // Later, because the caller may be a listener of the command log, and other listeners may not have seen the row yet.
-    this.#running ??= Promise.resolve()
+    Promise.resolve()
       .then(() => this.#run())
       .catch(this.deps.onFatal);
+  }
+
+  /** Forgets the requests that are waiting. */
+  clear(): void {
+    this.#queued.clear();
+    this.#failed = [];
+    this.#retryCount = 0;
   }
 
   stop(): void {
@@ -58,21 +63,15 @@ export class TailLookup {
   }
 
   async #run(): Promise<void> {
-    const { findAll, exists, onTails } = this.deps;
-    while (!this.#isStopped && (this.#isAllQueued || this.#queued.size > 0)) {
-      if (this.#isAllQueued) {
-        this.#isAllQueued = false;
-        this.#failed = [];
-        this.#retryCount = 0;
-        for (const streamId of await findAll()) this.#queued.add(streamId);
-      }
+    const { findTails, exists, onTails } = this.deps;
+    while (!this.#isStopped && this.#queued.size > 0) {
       const batch = [...this.#queued.values().take(BATCH_SIZE)];
       for (const streamId of batch) this.#queued.delete(streamId);
-      const tails = await this.deps.cluster.knownTails(batch);
+      const tails = await findTails(batch);
       this.#failed.push(...batch.filter((streamId) => !tails.has(streamId) && exists(streamId)));
       onTails(tails);
     }
-    this.#running = null;
+    this.#isRunning = false;
     if (this.#isStopped) return;
     this.#scheduleRetry();
     onTails(new Map());

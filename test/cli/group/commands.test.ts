@@ -176,10 +176,29 @@ test(
   TEST_MS_MAX,
 );
 
+test(
+  "a subscription with more links than one page is described whole, and its webhook is changed",
+  async () => {
+    const streams = Array.from({ length: 10_000 }, (_, index) => `named/${index}`);
+    await succeed("create /paged/chat/1");
+    const config = { type: "webhook", webhook: { url: "http://127.0.0.1:1/old" }, pattern: "chat/*", streams };
+    const url = `${node.picoUrl}/_sys/subscriptions/paged?root=/paged`;
+    expect((await fetch(url, { method: "PUT", body: JSON.stringify(config) })).status).toBe(201);
+    await succeed("subscription set paged --root /paged --webhook http://127.0.0.1:1/new");
+    const whole = await (await fetch(url)).json();
+    expect([whole.webhook.url, whole.streams.length]).toEqual(["http://127.0.0.1:1/new", 10_001]);
+    expect(JSON.parse(await succeed("subscription describe paged --root /paged --json"))).toEqual(whole);
+    await succeed("subscription delete paged --root /paged");
+  },
+  TEST_MS_MAX,
+);
+
 test.each([
   ["group reset g --to end --offset 1", 2, "--to cannot be combined with --offset"],
   ["group reset g --partition 1 --offset 1", 2, "--partition and --segment need a STREAM"],
   ["subscription describe s", 1, 'there is no subscription "s"; pico subscription ls'],
+  ["subscription set s --webhook http://127.0.0.1:1", 1, 'there is no subscription "s"; pico subscription ls'],
+  ["subscription set s", 2, "there is nothing to change; add --webhook URL"],
   ["subscription create s --wake-stream w", 2, "there is nothing to follow; add --pattern"],
   ["subscription create s --pattern *", 2, "add --webhook URL or --wake-stream STREAM"],
   ["read /missing --group g", 1, "there is no stream /missing; create it with pico create"],

@@ -1,4 +1,4 @@
-/** How the overview shows subscriptions. */
+/** How the dashboard shows subscriptions. */
 import { expect, test } from "bun:test";
 import { Dashboard, HOSTILE } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
@@ -30,6 +30,35 @@ describeInBrowser("subscriptions", () => {
 
       await send("DELETE", path);
       await alert.waitFor({ state: "hidden" });
+      expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "the pages fetch only the links that they show, and the webhook can be changed",
+    async () => {
+      await using dashboard = await Dashboard.start();
+      await using webhook = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response("ok") });
+      const url = `${dashboard.picoUrl}/_sys/subscriptions/indexer`;
+      const streams = Array.from({ length: 600 }, (_, index) => `chat/${index}`);
+      await fetch(url, { method: "PUT", body: JSON.stringify({ type: "webhook", webhook: { url: webhook.url }, streams }) });
+      await fetch(`${dashboard.durableStreamsUrl}/chat/599`, { method: "PUT", body: "hello" });
+
+      const page = await dashboard.open("#/subscriptions");
+      const nextLinkCount = async () => (await (await page.waitForResponse(/subscriptions\/indexer/)).json()).streams.length;
+      expect(await nextLinkCount()).toBe(1);
+      await page.locator('[data-cell="links"]', { hasText: "600" }).waitFor();
+      await page.getByRole("link", { name: "indexer" }).click();
+      await page.getByText("and 100 more streams").waitFor();
+      expect(await nextLinkCount()).toBe(500);
+      await page.locator(".tile", { hasText: "With new records1" }).waitFor();
+      await page.getByRole("link", { name: "/chat/599" }).waitFor();
+
+      await page.getByRole("button", { name: "Change webhook" }).click();
+      await page.getByLabel("Webhook URL").fill(`${webhook.url}new`);
+      await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+      await page.getByText(`${webhook.url}new`).waitFor();
       expect(dashboard.violations).toEqual({ crossOriginRequests: [], errors: [] });
     },
     TEST_MS_MAX,

@@ -124,6 +124,7 @@ const NEEDS: readonly (readonly ["pico" | "durableStreams" | "admin", string, Ca
   ["durableStreams", "/__ds/subscriptions/a", { method: "DELETE" }, ["read", "delete"]],
   ["pico", "/_sys/subscriptions", {}, ["view"]],
   ["pico", "/_sys/subscriptions/b", { method: "PUT", body: PULL }, ["read", "create", "append"]],
+  ["pico", "/_sys/subscriptions/b", { method: "PATCH", body: { webhook: { url: "http://127.0.0.1:1" } } }, ["read", "create"]],
   ["pico", "/_sys/subscriptions/b", { method: "DELETE" }, ["read", "delete"]],
   ["admin", "/metrics", {}, ["cluster_read"]],
   ["admin", "/admin/catalog", {}, ["list"]],

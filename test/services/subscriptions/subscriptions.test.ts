@@ -16,11 +16,11 @@ afterEach(() => abandon());
 
 async function setUp(response: WebhookResponse | "never") {
   const clock = new ManualClock();
-  const calls: { wake: Wake; atMs: number; signal: AbortSignal }[] = [];
+  const calls: { url: string; wake: Wake; atMs: number; signal: AbortSignal }[] = [];
   const webhooks = {
     findProblem: async () => null,
-    post({ body }: { body: Uint8Array }, signal: AbortSignal) {
-      calls.push({ wake: JSON.parse(Buffer.from(body).toString()), atMs: clock.monotonicMs(), signal });
+    post({ url, body }: { url: string; body: Uint8Array }, signal: AbortSignal) {
+      calls.push({ url, wake: JSON.parse(Buffer.from(body).toString()), atMs: clock.monotonicMs(), signal });
       return stage.response === "never" ? new Promise<never>(() => {}) : Promise.resolve(stage.response);
     },
   };
@@ -225,6 +225,44 @@ test("a wake lists at most 1,000 streams, and each stream is delivered once acro
   expect(stage.calls.slice(3).map(({ wake }) => pendingOf(wake))).toEqual([[`${linked[0].slice(1)} 0-1`]]);
 });
 
+test("a new URL gets an undelivered wake at once, keeps the cursors, and lasts across a restart", async () => {
+  const stage = await setUp({ ...DOWN, retryAfter: "3600" });
+  stage.response = DONE;
+  await settled(stage.core.subscriptions.setWebhookUrl(NAME, "https://new.example"));
+  await stage.clock.advance(100);
+  await expect(stage.callBack(stage.calls[0].wake)).rejects.toMatchObject({ details: { subscriptionCode: "FENCED" } });
+  await stage.restart();
+  await stage.create("/b");
+  await stage.clock.advance(2000);
+  expect(stage.calls.map(({ url, wake }) => [url, ...pendingOf(wake)])).toEqual([
+    ["https://worker.example", "a 0-1"],
+    ["https://new.example", "a 0-1"],
+    ["https://new.example", "b 0-1"],
+  ]);
+  expect((await stage.describe()).failure).toBeNull();
+});
+
+test("a worker keeps its lease when the URL changes", async () => {
+  const stage = await setUp(ACCEPTED);
+  await settled(stage.core.subscriptions.setWebhookUrl(NAME, "https://new.example"));
+  await stage.clock.advance(100);
+  expect(stage.calls).toHaveLength(1);
+  expect(await stage.callBack(stage.calls[0].wake, true)).toBe(true);
+  await stage.clock.advance(100);
+  expect(stage.calls.map(({ url }) => url)).toEqual(["https://worker.example", "https://new.example"]);
+});
+
+test("deleted streams do not count towards the links beyond which a wake leaves out the idle ones", async () => {
+  const stage = await setUp(DONE);
+  const names = Array.from({ length: 110 }, (_, index) => `/s${index}`);
+  await Promise.all(names.map(stage.create));
+  await stage.clock.advance(1000);
+  await settled(Promise.all(names.map((name) => stage.core.streams.delete(name))));
+  await stage.create("/b");
+  await stage.clock.advance(1000);
+  expect(stage.calls.at(-1)?.wake.streams.map(({ path }) => path)).toEqual(["b", "a"]);
+});
+
 test("an idle subscription keeps no stream open", async () => {
   const stage = await setUp(DONE);
   await settled(stage.core.engine.uploadNow());
@@ -250,10 +288,10 @@ test("a late ack of a deleted stream does not pass to a new stream that a retry 
 test("a worker that ends its wake just after a move is told that another one follows", async () => {
   const stage = await setUp(ACCEPTED);
   const cluster = Object.getPrototypeOf(stage.core.cluster);
-  const { knownTails } = cluster;
-  using _slowOwners = spyOn(cluster, "knownTails").mockImplementation(async function (...args) {
+  const { peekTails } = cluster;
+  using _slowOwners = spyOn(cluster, "peekTails").mockImplementation(async function (...args) {
     await new Promise((resolve) => stage.clock.schedule(100, resolve));
-    return knownTails.apply(this, args);
+    return peekTails.apply(this, args);
   });
   await stage.restart();
   const hasNext = stage.callBack(stage.calls[0].wake, true);

@@ -1,17 +1,17 @@
 /** Variants of the runner of a subscription. */
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
-import { TailLookup } from "../../../src/services/subscriptions/tail-lookup.ts";
+import { TailSweep } from "../../../src/services/subscriptions/tail-sweep.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** A subscription looks up all its tails when it starts, but not after a gap in a feed or the end of a node. */
 export function lookUpTailsOnce(): () => void {
-  const started = new WeakSet<TailLookup>();
+  const started = new WeakSet<TailSweep>();
   return patchMethod(
-    TailLookup.prototype,
-    "request",
-    (request) =>
-      function (this: TailLookup, streamIds) {
-        if (streamIds !== "all" || !started.has(this)) request.call(this, streamIds);
+    TailSweep.prototype,
+    "start",
+    (start) =>
+      function (this: TailSweep) {
+        if (!started.has(this)) start.call(this);
         started.add(this);
       },
   );

@@ -1,10 +1,12 @@
-/** `/_sys/subscriptions`: lets operators list, create, describe and delete the subscriptions of all roots on the Pico listener. */
+/** `/_sys/subscriptions`: lets operators list, create, describe, change and delete the subscriptions of all roots on the Pico listener. */
 import { Type as t } from "@sinclair/typebox";
 import type { Permission } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import {
+  type LinkPageRequest,
   type SubscriptionDescription,
   type SubscriptionName,
   subscriptionStreamName,
@@ -15,10 +17,10 @@ import type { Check } from "../access/permissions.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, REDIRECT } from "./framework/operation-spec.ts";
-import { listDocument, listQuery, readListPage } from "./framework/parameters.ts";
+import { encodeCursor, listDocument, listQuery, type QueryValues, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
-import { NewSubscription, Subscription, subscriptionDocument } from "./subscription-documents.ts";
-import { readConfig } from "./subscription-requests.ts";
+import { NewSubscription, SubscriptionChange, SubscriptionPage, subscriptionDocument } from "./subscription-documents.ts";
+import { readConfig, readWebhookUrl } from "./subscription-requests.ts";
 import { CONFIG, FAMILY as PROTOCOL_FAMILY, requireRoot, SUBSCRIPTION } from "./subscriptions.ts";
 
 const FAMILY = {
@@ -29,6 +31,20 @@ const FAMILY = {
 } as const;
 
 const QUERY = { root: { description: "The path before `/__ds`, such as `/v1/stream`. By default there is none.", schema: t.String() } };
+
+const PAGE_QUERY = {
+  ...QUERY,
+  limit: {
+    description: `Links per page, at most ${LIST_LIMIT_MAX}. Without \`limit\`, \`cursor\` and \`order\`, the response has all of them, sorted by path.`,
+    schema: t.String(),
+  },
+  cursor: { description: "The `next` of the previous page.", schema: t.String() },
+  order: {
+    description:
+      "`created`, the default, lists the streams roughly from the oldest on. `lag` gives a single page, with the greatest lag first.",
+    schema: t.Union([t.Literal("created"), t.Literal("lag")]),
+  },
+};
 
 const AllSubscriptions = t.Object({
   items: t.Array(t.Object({ root: t.String({ description: "The path before `/__ds`, which may be empty" }), id: t.String() })),
@@ -66,12 +82,28 @@ const nameOf = ({ exchange, params }: SubscriptionCall): SubscriptionName => ({ 
 
 /** An older node would take the path for a reserved stream name. */
 function runner(call: SubscriptionCall): string {
-  call.context.subscriptions.requireSysRoutes();
+  call.context.subscriptions.requireSysRoutes("subscriptionRoutes");
   return subscriptionStreamName(nameOf(call));
 }
 
-function documentOf({ context: { subscriptions } }: SubscriptionCall, description: SubscriptionDescription): Document<typeof Subscription> {
-  return subscriptionDocument(description, subscriptions.ownUrl() ?? "", () => subscriptions.signingKey());
+/** Returns undefined if the request asks for all links. */
+function readLinkPage({ limit, cursor, order }: QueryValues<typeof PAGE_QUERY>): LinkPageRequest | undefined {
+  if (limit === undefined && cursor === undefined && order === undefined) return undefined;
+  const page = readListPage({ limit: limit ?? "0", cursor: cursor ?? "" });
+  if (order === "lag" && page.after !== null) {
+    throw new PicoError("bad_request", "order=lag gives a single page; leave out either it or the cursor", { what: "cursor" });
+  }
+  return { ...page, order: order ?? "created" };
+}
+
+function documentOf(call: SubscriptionCall, description: SubscriptionDescription): Document<typeof SubscriptionPage> {
+  const { subscriptions } = call.context;
+  const { totals, next } = description;
+  return {
+    ...subscriptionDocument(description, subscriptions.ownUrl() ?? "", () => subscriptions.signingKey()),
+    ...(totals !== undefined && { totals: { streams: totals.linkCount, pending_streams: totals.pendingCount, lag: totals.lag } }),
+    ...(next !== undefined && { next: encodeCursor(next) }),
+  };
 }
 
 const list = route({
@@ -103,12 +135,12 @@ const create = route({
   owner: runner,
   summary: "Create a subscription from the Pico listener",
   description: "Like `PUT /__ds/subscriptions/{id}`. Webhooks name the Durable Streams address of the node that runs it for callbacks.",
-  query: QUERY,
-  body: { description: "The configuration, which cannot be changed later.", schema: NewSubscription, example: CONFIG },
+  query: PAGE_QUERY,
+  body: { description: "The configuration. Only the webhook's URL can be changed later.", schema: NewSubscription, example: CONFIG },
   responses: {
     ...ON_OWNER,
-    200: { description: "It exists with this configuration", schema: Subscription, example: SUBSCRIPTION },
-    201: { description: "Created", schema: Subscription, example: SUBSCRIPTION },
+    200: { description: "It exists with this configuration", schema: SubscriptionPage, example: SUBSCRIPTION },
+    201: { description: "Created", schema: SubscriptionPage, example: SUBSCRIPTION },
     409: failure("It exists with another configuration", "conflict", 'subscription "indexer" exists with a different configuration'),
     413: failure("The body is larger than 2 MiB", "internal", "request body has 2097153 bytes, the limit is 2097152"),
     429: failure("Too many streams or subscriptions", "capacity_exceeded", "the subscription would name 10001 streams"),
@@ -116,7 +148,7 @@ const create = route({
   async handle(call) {
     const config = readConfig(nameOf(call), await call.fields());
     if (config.delivery.type === "pull-wake") call.exchange.grant?.require("append", config.delivery.wakeStream);
-    const description = await call.context.subscriptions.create(config, undefined);
+    const description = await call.context.subscriptions.create(config, undefined, readLinkPage(call.query()));
     return call.respond(description.isNew ? 201 : 200, documentOf(call, description));
   },
 });
@@ -127,10 +159,29 @@ const describe = route({
   permission: underRoot("view"),
   owner: runner,
   summary: "Describe a subscription from the Pico listener",
-  description: "Returns the configuration, the state of delivery, and the cursor in each stream.",
+  description: "Returns the configuration, the state of delivery, and the cursor in each stream, or in one page of them.",
+  query: PAGE_QUERY,
+  responses: { ...ON_OWNER, 200: { description: "The subscription", schema: SubscriptionPage, example: SUBSCRIPTION }, 404: NOT_FOUND },
+  handle: async (call) => documentOf(call, await call.context.subscriptions.describe(nameOf(call), readLinkPage(call.query()))),
+});
+
+const change = route({
+  method: "PATCH",
+  path: "/_sys/subscriptions/{id}",
+  permission: underRoot("create"),
+  owner(call) {
+    call.context.subscriptions.requireSysRoutes("webhookChange");
+    return subscriptionStreamName(nameOf(call));
+  },
+  summary: "Change the URL of a subscription's webhook",
+  description: "The cursors and any lease stay. A wake that has not been delivered goes to the new URL at once.",
   query: QUERY,
-  responses: { ...ON_OWNER, 200: { description: "The subscription", schema: Subscription, example: SUBSCRIPTION }, 404: NOT_FOUND },
-  handle: async (call) => documentOf(call, await call.context.subscriptions.describe(nameOf(call))),
+  body: { description: "The new URL.", schema: SubscriptionChange, example: { webhook: { url: "https://worker.example/hooks" } } },
+  responses: { ...ON_OWNER, 204: { description: "The change is durable" }, 404: NOT_FOUND },
+  async handle(call) {
+    const { webhook } = await call.body();
+    await call.context.subscriptions.setWebhookUrl(nameOf(call), readWebhookUrl(webhook.url));
+  },
 });
 
 const remove = route({
@@ -149,4 +200,4 @@ const remove = route({
   },
 });
 
-export const SUBSCRIPTION_ADMIN_ROUTES: RouteFamily = { ...FAMILY, routes: [list, create, describe, remove] };
+export const SUBSCRIPTION_ADMIN_ROUTES: RouteFamily = { ...FAMILY, routes: [list, create, describe, change, remove] };

@@ -42,6 +42,7 @@ const WAKE = {
   wake_id: Expecting(OF_WAKE, Text("Identifies the wake"), isName),
   generation: Expecting(OF_WAKE, Count("Increases with every wake")),
 };
+const WEBHOOK = 'an object such as {"url": "https://worker.example/hooks"}';
 const WebhookUrl = Expecting(
   `a URL of at most ${TEXT_BYTES_MAX} bytes`,
   Text("For `webhook`: HTTPS to a public address, or what `--webhook-allow` permits"),
@@ -70,7 +71,7 @@ export const NewSubscription = t.Object(
       ),
     ),
     streams: Omissible(Paths),
-    webhook: Omissible(Expecting('an object such as {"url": "https://worker.example/hooks"}', t.Object({ url: WebhookUrl }))),
+    webhook: Omissible(Expecting(WEBHOOK, t.Object({ url: WebhookUrl }))),
     wake_stream: Omissible(Expecting(PATH, Text(WAKE_STREAM))),
     lease_ttl_ms: Omissible(LeaseTtl),
     description: Omissible(
@@ -105,6 +106,25 @@ export const Subscription = t.Object(
     next_attempt_at: Nullable(Text("In RFC 3339 format"), "unless `failed`"),
   },
   { $id: "Subscription" },
+);
+
+const Totals = t.Object(
+  {
+    streams: Count("All links. If there are more than 1,000, a stream may still count for a minute after it is deleted or unlinked"),
+    pending_streams: Count("The links with new records"),
+    lag: Count("The sum of their new records"),
+  },
+  { description: "On the first page" },
+);
+
+export const SubscriptionPage = t.Object(
+  { ...Subscription.properties, totals: t.Optional(Totals), next: t.Optional(Text("The `cursor` of the next page")) },
+  { $id: "SubscriptionPage" },
+);
+
+export const SubscriptionChange = t.Object(
+  { webhook: Expecting(WEBHOOK, t.Object({ url: WebhookUrl })) },
+  { $id: "SubscriptionChange", additionalProperties: false },
 );
 
 export const SubscriptionList = t.Object({ items: t.Array(t.String()), next: t.Optional(Text("The `cursor` of the next page")) });

@@ -53,10 +53,13 @@ export function readConfig({ root, id }: SubscriptionName, field: ConfigReader):
 function readDelivery(root: string, field: ConfigReader): Delivery {
   const type = field("type");
   if (type === "pull-wake") return { type, wakeStream: readStreamPath(root, "wake_stream", field("wake_stream")) };
-  const url = field("webhook")?.url;
+  return { type, url: readWebhookUrl(field("webhook")?.url) };
+}
+
+export function readWebhookUrl(url: string | undefined): string {
   if (url === undefined) throw invalidMember("webhook.url", "a URL such as https://worker.example/hooks", url);
   const protocol = URL.parse(url)?.protocol;
-  if (protocol === "https:" || protocol === "http:") return { type, url };
+  if (protocol === "https:" || protocol === "http:") return url;
   throw rejection("WEBHOOK_URL_REJECTED", `webhook.url must be a URL such as https://worker.example/hooks; it is ${quoteInput(url)}`);
 }
 

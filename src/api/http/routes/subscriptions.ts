@@ -191,7 +191,7 @@ const create = route({
   owner: runner,
   summary: "Create a subscription",
   description: "Existing streams are linked at their tails. Any path may precede `/__ds`; it is then the root of all relative paths.",
-  body: { description: "The configuration, which cannot be changed later.", schema: NewSubscription, example: CONFIG },
+  body: { description: "The configuration. Only the webhook's URL can be changed later.", schema: NewSubscription, example: CONFIG },
   responses: {
     ...ON_OWNER,
     200: { description: "It exists with this configuration", schema: Subscription, example: SUBSCRIPTION },

@@ -10,6 +10,8 @@ export interface TailSummary {
   /** Null if the stream has never had a record of its own. */
   readonly lastTimestampMs: number | null;
   readonly isClosed: boolean;
+  /** Present if the stream is not open, and has records in or behind an open transaction. An older owner leaves it out. */
+  readonly isHeldBack?: true;
   /** The stored size, if it was requested. */
   readonly sizeBytes?: number;
 }
@@ -22,7 +24,8 @@ export async function peekTail(engine: Engine, entry: StreamEntry, session: Stre
     const tail = stored?.nextOffset ?? firstOffset;
     const nextOffset = stableOffsetOf(stored?.transactions, tail);
     const lastTimestampMs = stored !== null && nextOffset > firstOffset ? stored.lastTimestampMs : null;
-    return { nextOffset, lastTimestampMs, isClosed: nextOffset === tail && (stored?.isClosed === true || entry.isClosed) };
+    if (nextOffset < tail) return { nextOffset, lastTimestampMs, isClosed: false, isHeldBack: true };
+    return { nextOffset, lastTimestampMs, isClosed: stored?.isClosed === true || entry.isClosed };
   }
   const { tail, stableOffset: nextOffset, isDurablyClosed: isClosed } = session;
   if (nextOffset <= firstOffset) return { nextOffset, lastTimestampMs: null, isClosed };

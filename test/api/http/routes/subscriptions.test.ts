@@ -36,6 +36,57 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
   });
   afterAll(() => stop());
 
+  /** A request for the subscription on the Pico listener. */
+  function sendToPico({ root }: SubscriptionRequests, query: string, method = "GET", body?: object) {
+    return fetch(`${pico}/_sys/subscriptions/s?root=${root}&${query}`, { method, body: JSON.stringify(body) });
+  }
+
+  test("the Pico listener lists links in pages, or those with the greatest lag", async () => {
+    const requests = await subscribe({ ...PULL_WAKE, streams: ["missing/a", "missing/b", "missing/c"] });
+    await requests.stream("PUT", "events/z", [1]);
+    await requests.stream("PUT", "events/gone", [1]);
+    await requests.stream("PUT", "events/y", [1, 2, 3]);
+    await requests.stream("PUT", "events/x", [1, 2]);
+    await requests.stream("DELETE", "events/gone");
+    const read = async (query: string) => (await sendToPico(requests, query)).json();
+    const pathsOf = ({ streams }: { streams: { path: string }[] }) => streams.map(({ path }) => path);
+    const totals = { streams: 6, pending_streams: 3, lag: 6 };
+    await eventually("the totals are known", async () => Bun.deepEquals((await read("limit=1")).totals, totals));
+
+    const pages = [await read("limit=2")];
+    while (pages.at(-1).next !== undefined) pages.push(await read(`limit=2&cursor=${pages.at(-1).next}`));
+    expect(pages.map(pathsOf)).toEqual([
+      ["missing/a", "missing/b"],
+      ["missing/c", "events/z"],
+      ["events/y", "events/x"],
+    ]);
+    const byLag = await read("order=lag&limit=2");
+    expect([pathsOf(byLag), byLag.totals, byLag.next]).toEqual([["events/y", "events/x"], totals, undefined]);
+    const whole = await read("");
+    expect(whole).toEqual(await requests.json("GET"));
+    expect(pathsOf(whole)).toEqual(pages.flatMap(pathsOf).sort());
+    for (const query of ["limit=x", "order=name", "cursor=YQ", `order=lag&cursor=${pages[0].next}`]) {
+      expect((await sendToPico(requests, query)).status).toBe(400);
+    }
+    expect((await sendToPico(requests, "", "PATCH", { webhook: { url: "http://127.0.0.1:1" } })).status).toBe(400);
+  });
+
+  test("a webhook moves to another URL, and the records that the previous one has refused follow it", async () => {
+    using previous = new WebhookReceiver(() => new Response(null, { status: 503, headers: { "retry-after": "3600" } }));
+    using next = new WebhookReceiver();
+    const requests = await subscribe(previous.config());
+    await requests.stream("PUT", "events/a", [1]);
+    await previous.call(0);
+    expect((await (await requests.send("PUT", "", next.config())).json()).error.message).toContain("pico subscription set");
+    const change = async (body: object) => (await sendToPico(requests, "", "PATCH", body)).status;
+    expect(await change({ webhook: { url: "ftp://127.0.0.1" } })).toBe(400);
+    expect(await change({ webhook: { url: next.url }, pattern: "other/*" })).toBe(400);
+    expect(await change({})).toBe(400);
+    expect(await change({ webhook: { url: next.url } })).toBe(204);
+    expect(pendingOf((await next.call(0)).wake)).toEqual(["events/a 0-1"]);
+    expect((await requests.send("PUT", "", next.config())).status).toBe(200);
+  });
+
   /** The subscription runs on the first node. Its streams, and all later requests, are on the second. */
   async function subscribe(config?: object, prepare = async (_: SubscriptionRequests): Promise<unknown> => null) {
     const requests = new SubscriptionRequests(first, second);

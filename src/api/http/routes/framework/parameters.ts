@@ -92,6 +92,6 @@ export function listDocument(names: readonly string[], hasMore: boolean): { read
   return { items: names, ...(hasMore ? { next: encodeCursor(names.at(-1) ?? "") } : {}) };
 }
 
-function encodeCursor(name: string): string {
+export function encodeCursor(name: string): string {
   return Buffer.from(name).toString("base64url");
 }
