@@ -3,7 +3,6 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
-import type { View } from "../../metadata/state/view.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Reply } from "./classic/membership.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, JoinResult, Leaver, SyncResult } from "./classic/protocol.ts";
@@ -12,10 +11,10 @@ import { summarize } from "./describe.ts";
 import type { ClassicGroupService, CommittedOffset, GroupSummary, OffsetChanges, OnApplied } from "./group-service.ts";
 import { type GroupLookup, newMemberId } from "./lookup.ts";
 import { checkCommit, identify } from "./member-epochs.ts";
+import { enableMixedGroups, type ProtocolChangeDeps } from "./protocol-change.ts";
 
-export interface ClassicGroupsDeps {
+export interface ClassicGroupsDeps extends ProtocolChangeDeps {
   readonly random: Random;
-  readonly metadata: { readonly view: View };
 }
 
 export class ClassicGroups implements ClassicGroupService {
@@ -28,12 +27,15 @@ export class ClassicGroups implements ClassicGroupService {
     const { memberId, profile } = request;
     if (memberId === null) requireFeature(this.deps.metadata.view, "kafkaGroups");
     const coordinator = await (memberId === null ? this.lookup.create(group) : this.lookup.ofMember(group, memberId));
-    if (memberId === null) await coordinator.awaitDeparture("consumer", profile.instanceId, signal);
+    if (coordinator.hasMembersBesides("classic")) {
+      await enableMixedGroups(this.deps);
+      if (memberId === null) await coordinator.prepareMixedJoin("classic", profile.instanceId, signal);
+    }
     this.lookup.checkGuard(coordinator);
     const newId = newMemberId(this.deps.random, profile.instanceId ?? profile.clientId);
     const start = (nowMs: number, reply: Reply<JoinResult>) => {
       // A former member must learn that it has lost its partitions before it waits.
-      if (memberId !== null && coordinator.protocol === "consumer" && coordinator.memberCount > 0) throw unknownMember(memberId);
+      if (memberId !== null && coordinator.isClosedTo("classic")) throw unknownMember(memberId);
       coordinator.checkProtocol("classic", request.protocolType);
       coordinator.classic.join(request, newId, nowMs, reply);
     };
@@ -55,7 +57,7 @@ export class ClassicGroups implements ClassicGroupService {
     if (coordinator === null) return leavers.map(({ memberId }) => unknownMember(memberId));
     const leave = (leaver: Leaver, nowMs: number) => {
       try {
-        if (coordinator.protocol === "consumer") coordinator.membership.leave(identify(coordinator.membership, leaver), nowMs);
+        if (coordinator.protocolOf(leaver) === "consumer") coordinator.membership.leave(identify(coordinator.membership, leaver), nowMs);
         else coordinator.classic.leave(leaver, nowMs);
         return null;
       } catch (error) {
@@ -71,7 +73,7 @@ export class ClassicGroups implements ClassicGroupService {
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
       if (claim.generation < 0) coordinator.checkNoMembers("http");
-      if (coordinator.protocol === "consumer") checkCommit(coordinator.membership, claim, changes.offsets);
+      if (coordinator.protocolOf(claim) === "consumer") checkCommit(coordinator.membership, claim, changes.offsets);
       else coordinator.classic.checkCommit(claim, nowMs);
       coordinator.changeOffsets(changes);
     }, onApplied);

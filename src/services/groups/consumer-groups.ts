@@ -1,18 +1,18 @@
 /** Implements `ConsumerGroupService` with the incremental members of a group's `Membership`. */
 import { PicoError } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
-import type { View } from "../../metadata/state/view.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, OnApplied } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
 import type { Member, Profile } from "./membership.ts";
 import { fitMatches } from "./pattern-matches.ts";
+import { enableMixedGroups, type ProtocolChangeDeps } from "./protocol-change.ts";
 import type { StoredMember } from "./record-format.ts";
 
 export class ConsumerGroups implements ConsumerGroupService {
   constructor(
-    private readonly metadata: { readonly view: View },
+    private readonly deps: ProtocolChangeDeps,
     private readonly lookup: GroupLookup,
   ) {}
 
@@ -23,7 +23,10 @@ export class ConsumerGroups implements ConsumerGroupService {
     const pattern = request.pattern ?? known?.membership.members.get(memberId)?.stored.kafka?.pattern ?? "";
     const matches = pattern === "" || epoch < 0 ? [] : await request.match(pattern);
     const coordinator = known ?? (await this.lookup.create(group));
-    if (isJoin) await coordinator.awaitDeparture("classic", request.instanceId, signal);
+    if (isJoin && coordinator.hasMembersBesides("consumer")) {
+      await enableMixedGroups(this.deps);
+      await coordinator.prepareMixedJoin("consumer", request.instanceId, signal);
+    }
     this.lookup.checkGuard(coordinator);
     return coordinator.respond((nowMs) => {
       if (epoch < 0) return leave(coordinator, request, nowMs);
@@ -31,9 +34,9 @@ export class ConsumerGroups implements ConsumerGroupService {
       const before = membership.members.get(memberId)?.stored;
       // A repeated join may be a late copy of the first, so it must not free the units that the member is reading.
       const isNew = isJoin && (before?.kafka === undefined || before.revision === AWAY_EPOCH || before.revoked.length > 0);
-      const fitting = fitMatches(this.metadata.view, membership, request, matches);
+      const fitting = fitMatches(this.deps.metadata.view, membership, request, matches);
       const member = (isNew ? join : renew)(coordinator, { ...request, pattern }, fitting, nowMs);
-      const exists = (streamId: number): boolean => liveEntry(this.metadata.view, streamId) !== null;
+      const exists = (streamId: number): boolean => liveEntry(this.deps.metadata.view, streamId) !== null;
       if ((isNew || epoch === member.stored.revision) && advance(membership, member, holding, exists, nowMs)) coordinator.reconcile();
       return { epoch: member.stored.revision, assigned: member.stored.assigned, isSettled: membership.isSettled(member) };
     }, onApplied);
@@ -45,7 +48,8 @@ export class ConsumerGroups implements ConsumerGroupService {
       const { protocol, membership } = coordinator;
       if (protocol !== "consumer") throw new PicoError("not_found", `group ${JSON.stringify(group)} does not use the consumer protocol`);
       const members = Array.from(membership.members.values(), (member) => ({ ...member.stored, target: membership.targetOf(member) }));
-      return { state: membership.state, generation: membership.generation, assignor: membership.assignor, members };
+      const { state, generation, assignor } = membership;
+      return { state, generation, assignor, members, classicMembers: coordinator.classic.current.members };
     });
   }
 }

@@ -3,17 +3,16 @@
  * It has one membership for Kafka's classic protocol, and one for both HTTP and Kafka's consumer protocol.
  *
  * Invariants, besides those of `BaseCoordinator`:
- * - All members use the same protocol.
+ * - HTTP and Kafka members never mix. Of Kafka's two protocols, only the members of one hold partitions (`protocol-change.ts`).
  * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
  * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
  */
-import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
+import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
@@ -21,7 +20,8 @@ import { unitName, unitsOf } from "../cluster/units.ts";
 import { BaseCoordinator, IDLE_MS } from "../coordination/base-coordinator.ts";
 import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
-import { ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
+import { ClassicMembership, emptyClassicGroup } from "./classic/membership.ts";
+import type { Leaver } from "./classic/protocol.ts";
 import type {
   AssignedUnit,
   Assignment,
@@ -29,30 +29,30 @@ import type {
   GroupProtocol,
   HeldUnits,
   JoinRequest,
+  KafkaProtocol,
   MemberClaim,
   OffsetChanges,
   OnApplied,
   UnitCommit,
 } from "./group-service.ts";
 import { AWAY_EPOCH } from "./member-epochs.ts";
-import { heldBy, type Member, Membership, withChanges } from "./membership.ts";
+import { heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { PendingOffsets } from "./pending-offsets.ts";
+import { activeProtocol, isMixed, NO_MEMBERS, reconcileSides, recordOfSides, replaySides } from "./protocol-change.ts";
 import {
   GROUP_RECORD_VERSION,
   type GroupRecord,
   groupRecordVersion,
   type PendingCommit,
-  type StoredMembership,
   type StoredOffset,
   type StoredTotal,
 } from "./record-format.ts";
 import { TrimmedSegments } from "./trimmed-segments.ts";
 
-const NO_MEMBERS: StoredMembership = { generation: 0, members: [] };
 /** Keeps a client that retries immediately from spinning. */
 const DEPARTURE_WAIT_MS = 1000;
-/** The `what` of the error for a member that has to wait for those of Kafka's other protocol. */
+/** The `what` of the error for a member that cannot join those of Kafka's other protocol. */
 export const OTHER_PROTOCOL = "group protocol";
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
@@ -66,6 +66,8 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps {
 
 export class Coordinator extends BaseCoordinator<GroupRecord> {
   #timer: Timer | null = null;
+  /** As of the last `reconcile`. */
+  #isMixed = false;
   /** Resolves at the next change of the membership, or when the coordinator ends. */
   #change = Promise.withResolvers<void>();
 
@@ -86,12 +88,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const trimmed = new TrimmedSegments(deps.view, offsets);
     const pending = new PendingOffsets();
     let stored = NO_MEMBERS;
-    let classic = emptyClassicGroup(0);
     const apply = (record: GroupRecord) => {
-      if (record.membership !== undefined) [stored, classic] = [record.membership, emptyClassicGroup(0)];
-      if (record.memberChanges !== undefined) stored = withChanges(stored, record.memberChanges);
-      if (record.classic !== undefined) [stored, classic] = [NO_MEMBERS, record.classic];
-      if (record.classicLeft !== undefined) classic = withoutMembers(classic, record.classicLeft);
+      stored = replaySides(stored, record);
       offsets.apply(record.offsets ?? []);
       offsets.delete(record.deletedOffsets ?? []);
       trimmed.apply(record.topicTotals ?? []);
@@ -101,7 +99,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
     const pendingPositions = pending.offsets().map(([streamId, position]) => [streamId, position] as const);
     const rewinds = new Map(await findRewinds(deps, log, [...positions, ...pendingPositions]));
-    const hasMembers = stored.members.length + classic.members.length > 0;
+    const hasMembers = stored.membership.members.length + stored.classic.members.length > 0;
     if (rewinds.size > 0 || (hasMembers && isRestoredSince(deps, log.lastWrittenAtMs))) {
       const isAhead = ([streamId, position]: StoredOffset) => position > (rewinds.get(streamId) ?? position);
       const moveBack = (all: readonly StoredOffset[]) =>
@@ -111,9 +109,10 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
         .all()
         .flatMap((commit) => (commit.offsets.some(isAhead) ? { ...commit, offsets: moveBack(commit.offsets) } : []));
       // Members that outlived the restore hold the wrong positions too. Once they are removed, they join again and get the new ones.
+      const { membership, classic } = stored;
       const record: GroupRecord = {
         ...(classic.protocolType === ""
-          ? { membership: { ...stored, members: [] } }
+          ? { membership: { ...membership, members: [] } }
           : { classic: { ...emptyClassicGroup(classic.generation), protocolType: classic.protocolType } }),
         offsets: moved,
         ...(staged.length > 0 && { pending: staged }),
@@ -124,8 +123,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       await log.whenDurable();
     }
     const nowMs = deps.clock.monotonicMs();
-    const membership = new Membership(stored, nowMs, (streamId) => zoneOfStream(deps, streamId));
-    return new Coordinator(deps, log, membership, new ClassicMembership(classic, nowMs), offsets, pending, trimmed);
+    const membership = new Membership(stored.membership, nowMs, (streamId) => zoneOfStream(deps, streamId));
+    return new Coordinator(deps, log, membership, new ClassicMembership(stored.classic, nowMs), offsets, pending, trimmed);
   }
 
   start(): void {
@@ -158,7 +157,14 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   }
 
   get protocol(): GroupProtocol {
-    return this.classic.protocolType !== "" ? "classic" : this.membership.isKafka ? "consumer" : "http";
+    return activeProtocol(this);
+  }
+
+  /** The protocol whose rules apply to a request of this member. An empty member id stands for the member with the instance id. */
+  protocolOf({ memberId, instanceId }: Leaver): GroupProtocol {
+    if (!isMixed(this)) return this.protocol;
+    const member = memberId === "" ? this.membership.withInstanceId(instanceId) : this.membership.members.get(memberId);
+    return member === undefined ? "classic" : "consumer";
   }
 
   get memberCount(): number {
@@ -172,24 +178,36 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     throw new PicoError("inconsistent_protocol", message);
   }
 
-  /** Throws unless a Kafka member may join. While an application changes its protocol, the error is one that clients retry. */
-  checkProtocol(protocol: GroupProtocol, protocolType = "consumer"): void {
-    this.checkNoMembers("http");
-    if (this.protocol === protocol || this.memberCount === 0) return;
-    const message = `${this.log.name} has members that use the ${this.protocol} protocol; this one can join once they have all left`;
-    const areConsumers = (this.classic.protocolType || protocolType) === "consumer";
-    throw new PicoError(areConsumers ? "unavailable" : "inconsistent_protocol", message, { what: OTHER_PROTOCOL });
+  /** Whether the group has members of Kafka's other protocol. */
+  hasMembersBesides(protocol: KafkaProtocol): boolean {
+    return protocol === "consumer" ? this.classic.size > 0 : this.membership.isKafka && this.membership.members.size > 0;
   }
 
-  /** Waits briefly for the members of this protocol to leave. A static one never does, so its successor removes it. */
-  async awaitDeparture(protocol: GroupProtocol, instanceId: string | null, signal: AbortSignal): Promise<void> {
-    const haveLeft = (): boolean => this.protocol !== protocol || this.memberCount === 0;
-    if (haveLeft()) return;
-    const predecessor = this.membership.withInstanceId(instanceId);
-    if (predecessor?.stored.revision === AWAY_EPOCH) await this.change((nowMs) => this.membership.leave(predecessor, nowMs));
-    else if (instanceId !== null && this.classic.current.members.some((member) => member.instanceId === instanceId))
+  /** Whether the members of Kafka's other protocol must leave first, because an older node could coordinate the group. */
+  isClosedTo(protocol: KafkaProtocol): boolean {
+    return this.hasMembersBesides(protocol) && !supports(this.deps.view, "mixedGroups");
+  }
+
+  /** Throws unless a Kafka member may join. */
+  checkProtocol(protocol: KafkaProtocol, protocolType = "consumer"): void {
+    this.checkNoMembers("http");
+    if (!this.hasMembersBesides(protocol)) return;
+    const problem = `${this.log.name} has members that use the ${this.protocol} protocol; this one can join once they have all left`;
+    const classicType = protocol === "classic" ? protocolType : this.classic.protocolType;
+    if (classicType !== "consumer") throw new PicoError("inconsistent_protocol", problem);
+    if (!this.isClosedTo(protocol)) return;
+    throw new PicoError("unavailable", `${problem}, or all nodes are upgraded`, { what: OTHER_PROTOCOL });
+  }
+
+  /** Prepares a join beside members of the other protocol. A static one never leaves, so its successor removes it. */
+  async prepareMixedJoin(protocol: KafkaProtocol, instanceId: string | null, signal: AbortSignal): Promise<void> {
+    if (protocol === "classic") {
+      const predecessor = this.membership.withInstanceId(instanceId);
+      if (predecessor?.stored.revision === AWAY_EPOCH) await this.change((nowMs) => this.membership.leave(predecessor, nowMs));
+    } else if (instanceId !== null && this.classic.current.members.some((member) => member.instanceId === instanceId)) {
       await this.change((nowMs) => this.classic.leave({ memberId: "", instanceId }, nowMs));
-    await this.#until(haveLeft, DEPARTURE_WAIT_MS, signal);
+    }
+    await this.#until(() => !this.isClosedTo(protocol), DEPARTURE_WAIT_MS, signal);
   }
 
   /** The streams and topics that the group subscribes to or has committed for, sorted. */
@@ -201,7 +219,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
     const subscribed =
       this.protocol === "classic" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
-    return [...new Set([...subscribed, ...committed.map((entry) => sourceName(view, entry))])].sort();
+    const ofBothSides = isMixed(this) ? [...this.classic.subscribedNames(), ...membership.subscribedNames()] : [];
+    return [...new Set([...subscribed, ...ofBothSides, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
 
   async join(request: JoinRequest, newId: string, signal: AbortSignal): Promise<Assignment> {
@@ -227,7 +246,6 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   admit(request: JoinRequest, newId: string, nowMs: number): Member {
     this.checkUnitCount(request.subscription);
     const member = this.membership.join(request, newId, nowMs);
-    if (this.protocol === "classic") this.classic = new ClassicMembership(emptyClassicGroup(0), nowMs);
     this.refreshUnits();
     return member;
   }
@@ -360,18 +378,25 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   /** Moves the members on, and writes what has changed. */
   reconcile(): void {
     const { clock } = this.deps;
-    const { membership, classic } = this;
-    assert(membership.members.size === 0 || classic.size === 0, "a group has members of one protocol");
     const nowMs = clock.monotonicMs();
-    membership.reconcile(nowMs);
-    classic.reconcile(nowMs);
-    const change = membership.takeChange() ? membership.changeRecord() : classic.takeChange();
+    const change = reconcileSides(this, nowMs);
+    const hasClassicEnded = this.classic.isWaiting && this.classic.size === 0 && this.classic.protocolType !== "";
+    if (hasClassicEnded) this.classic = new ClassicMembership({ ...emptyClassicGroup(0), isWaiting: true }, nowMs);
     if (change !== null) this.write(change);
+    this.#noteMixture();
     this.#change.resolve();
     this.#change = Promise.withResolvers();
     this.#timer?.cancel();
-    const dueAtMs = this.memberCount === 0 ? this.idleAtMs : Math.min(membership.dueAtMs, classic.dueAtMs);
+    const dueAtMs = this.memberCount === 0 ? this.idleAtMs : Math.min(this.membership.dueAtMs, this.classic.dueAtMs);
     this.#timer = clock.schedule(Math.max(1, Math.min(dueAtMs - nowMs, IDLE_MS)), () => this.#tick());
+  }
+
+  #noteMixture(): void {
+    const wasMixed = this.#isMixed;
+    this.#isMixed = isMixed(this);
+    if (!this.#isMixed || wasMixed) return;
+    const message = "a group has members of both Kafka protocols; the newer ones get no partitions until the others have left";
+    this.deps.log.warn(message, { stream: this.log.name, activeProtocol: this.protocol });
   }
 
   #tick(): void {
@@ -380,9 +405,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
   }
 
   protected writeSnapshot(): void {
-    const members = this.protocol === "classic" ? { classic: this.classic.stored } : { membership: this.membership.stored };
     const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
-    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
+    this.log.writeSnapshot([{ ...recordOfSides(this), offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */

@@ -15,13 +15,15 @@ export interface DescribeDeps {
 }
 
 export function summarize({ kind, protocol, classic, membership }: Coordinator): GroupSummary {
-  if (protocol === "classic") return { kind, protocol, ...classic.current };
-  const members = Array.from(membership.members.values(), ({ stored }) => ({
+  const { current } = classic;
+  const others = Array.from(membership.members.values(), ({ stored }) => ({
     ...stored,
     clientHost: stored.kafka?.clientHost ?? "",
     protocols: [],
     assignment: "",
   }));
+  const members = [...current.members, ...others];
+  if (protocol === "classic") return { kind, protocol, ...current, members };
   const { state, generation } = membership;
   const protocolType = members.length === 0 && kind === "http" ? "" : "consumer";
   const protocolName = kind === "http" ? null : membership.assignor;

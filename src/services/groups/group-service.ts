@@ -10,6 +10,7 @@ import type {
   ClassicClaim,
   ClassicGroup,
   ClassicJoin,
+  ClassicMember,
   ClassicState,
   ClassicSync,
   JoinResult,
@@ -100,8 +101,10 @@ export type GroupState = ClassicState;
 /** A group's members are all of one kind. An empty group has the kind of its last member, and accepts either. */
 export type GroupKind = "http" | "kafka";
 
-/** Kafka clients choose between the last two with `group.protocol`. */
-export type GroupProtocol = "http" | "classic" | "consumer";
+/** Kafka clients choose one with `group.protocol`. */
+export type KafkaProtocol = "classic" | "consumer";
+
+export type GroupProtocol = "http" | KafkaProtocol;
 
 export interface MemberDescription extends Pick<JoinRequest, "instanceId" | "clientId" | "subscription"> {
   readonly memberId: string;
@@ -142,7 +145,7 @@ export interface DescribeOptions {
   readonly withTimes?: boolean;
 }
 
-/** A group in the terms of Kafka's classic protocol. The members of any other group have no protocols and no opaque assignment. */
+/** A group in the terms of Kafka's classic protocol. The members that use another have no protocols and no opaque assignment. */
 export interface GroupSummary extends ClassicGroup {
   readonly protocol: GroupProtocol;
   readonly kind: GroupKind;
@@ -212,6 +215,8 @@ export interface ConsumerState {
 export interface ConsumerGroup extends Pick<GroupDescription, "state" | "generation"> {
   readonly assignor: Assignor;
   readonly members: readonly (StoredMember & { readonly target: readonly number[] })[];
+  /** They wait for the others to leave. */
+  readonly classicMembers: readonly ClassicMember[];
 }
 
 /** The operations of Kafka's consumer protocol (KIP-848). */

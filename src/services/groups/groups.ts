@@ -46,7 +46,7 @@ export class Groups implements GroupService {
     private readonly lookup = new GroupLookup(deps, hostGroups(deps)),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
-    this.consumer = new ConsumerGroups(deps.metadata, lookup);
+    this.consumer = new ConsumerGroups(deps, lookup);
     this.transactional = new TransactionalOffsets(lookup);
   }
 

@@ -263,14 +263,14 @@ export class Membership {
     return (this.#rebalanceSinceMs ?? Number.POSITIVE_INFINITY) + Math.max(0, ...timeouts);
   }
 
-  /** Removes the members that have timed out, and hands out the units that are free. */
-  reconcile(nowMs: number): void {
+  /** Removes the members that have timed out, and hands out the units that are free. None is while classic members hold them. */
+  reconcile(nowMs: number, isWaiting = false): void {
     const rebalanceEndMs = this.#rebalanceEndMs();
     for (const member of this.members.values()) if (nowMs >= expiryOf(member, rebalanceEndMs)) this.leave(member, nowMs);
     const members = [...this.members.values()];
     const rejoining = members.filter(({ stored }) => !stored.isIncremental);
     if (this.#target === null || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
-    this.#refreshShares();
+    this.#refreshShares(isWaiting);
     if (this.isKafka) return;
     const hasNews = (member: Member) => member.stored.assigned.join() !== this.grantsOf(member).join();
     for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, nowMs);
@@ -299,7 +299,7 @@ export class Membership {
     this.#zonesDueMs = hasZones ? nowMs + ZONE_CHECK_MS : Number.POSITIVE_INFINITY;
   }
 
-  #refreshShares(): void {
+  #refreshShares(isWaiting: boolean): void {
     const members = Array.from(this.members.values(), ({ stored }) => stored);
     if (this.#target === null) {
       this.#target =
@@ -312,6 +312,7 @@ export class Membership {
     for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.target.push(streamId);
     for (const [memberId, { target, grants }] of this.#shares) {
       target.sort((left, right) => left - right);
+      if (isWaiting) continue;
       for (const streamId of target) if ((holders.get(streamId) ?? memberId) === memberId) grants.push(streamId);
     }
   }

@@ -26,13 +26,21 @@
  * - `isKafka` in `membership`, whose members then have `kafka`, `previousRevision` and `heldSince`.
  * - `memberChanges`: `{generation, members, left}`. It adds or replaces some members of such a group, and removes those with the ids in `left`.
  *
+ * Version 6 adds these, for a group that has members of both of Kafka's protocols (`protocol-change.ts`):
+ *
+ * - `isMixed`: the record's `membership` and `classic` do not replace each other.
+ * - `isWaiting` in `classic`: its members are the ones that wait. Otherwise those of `membership` do.
+ *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { Assignor } from "./assign.ts";
 import type { ClassicGroup } from "./classic/protocol.ts";
 
-/** The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, and version 5 `negativeOffsets` or `consumerProtocol`. */
-export const GROUP_RECORD_VERSION = 5;
+/**
+ * The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, version 5 `negativeOffsets` or
+ * `consumerProtocol`, and version 6 `mixedGroups`.
+ */
+export const GROUP_RECORD_VERSION = 6;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
 export const EARLIEST_POSITION = -2;
@@ -95,6 +103,7 @@ export interface GroupRecord {
   readonly offsets?: readonly StoredOffset[];
   readonly classic?: ClassicGroup;
   readonly classicLeft?: readonly string[];
+  readonly isMixed?: true;
   readonly deletedOffsets?: readonly number[];
   readonly topicTotals?: readonly StoredTotal[];
   readonly pending?: readonly PendingCommit[];
@@ -104,6 +113,7 @@ export interface GroupRecord {
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
+  if (record.isMixed) return 6;
   if (offsets.some(([, position]) => position < 0) || record.membership?.isKafka || record.memberChanges) return 5;
   if ((pending ?? endedProducerId) !== undefined) return 4;
   if (topicTotals !== undefined) return 3;

@@ -33,7 +33,7 @@ export class TransactionalOffsets implements TransactionalOffsetService {
       if (number <= watch.endedNumber || number < (coordinator.pending.of(commit.producerId)?.number ?? 0))
         throw new PicoError("conflict", "the offsets arrived after their transaction had ended", { what: TRANSACTION_STATE });
       coordinator.checkNoMembers("http");
-      if (coordinator.protocol !== "consumer") coordinator.classic.checkTransactionalCommit(claim, nowMs);
+      if (coordinator.protocolOf(claim) !== "consumer") coordinator.classic.checkTransactionalCommit(claim, nowMs);
       else if (claim.generation >= 0 || claim.memberId !== "") checkCommit(coordinator.membership, claim, commit.offsets);
       coordinator.stageOffsets({ ...commit, number });
     }, onApplied);

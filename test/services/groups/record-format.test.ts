@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { decodeStateRecord, encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
+import { emptyClassicGroup } from "../../../src/services/groups/classic/membership.ts";
 import { GROUP_RECORD_VERSION, type GroupRecord, groupRecordVersion } from "../../../src/services/groups/record-format.ts";
 
 test.each<[string, GroupRecord]>([
@@ -21,13 +22,18 @@ test.each<[string, GroupRecord]>([
     '{"version":5,"memberChanges":{"generation":3,"members":[],"left":["a"]}}',
     { memberChanges: { generation: 3, members: [], left: ["a"] } },
   ],
+  ['{"version":6,"classicLeft":["a"],"isMixed":true}', { classicLeft: ["a"], isMixed: true }],
+  [
+    '{"version":6,"classic":{"state":"Empty","generation":0,"protocolType":"","protocolName":null,"leaderId":null,"members":[],"isWaiting":true},"isMixed":true}',
+    { classic: { ...emptyClassicGroup(0), isWaiting: true }, isMixed: true },
+  ],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":6}', "incompatible"],
+  ['{"version":7}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));

@@ -9,7 +9,9 @@ import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { readFetchedRecords } from "../../api/kafka/support/batches.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
-import { KAFKA_GROUP, KafkaMember } from "../actors/kafka/kafka-member.ts";
+import { ClassicMember } from "../actors/kafka/classic-member.ts";
+import { Deployment, KAFKA_GROUP } from "../actors/kafka/deployment.ts";
+import { KafkaMember } from "../actors/kafka/kafka-member.ts";
 import { KafkaProducer } from "../actors/kafka/kafka-producer.ts";
 import { KAFKA_STREAM, type KafkaStage } from "../actors/kafka/kafka-stage.ts";
 import { KafkaStreamKeeper } from "../actors/kafka/kafka-stream-keeper.ts";
@@ -31,7 +33,7 @@ const REQUEST_TIMEOUT_MS = 300_000;
 export class KafkaScenario {
   readonly #shared: KafkaStage;
   readonly #prng: Prng;
-  readonly #members: KafkaMember[] = [];
+  readonly #deployment: Deployment;
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -40,6 +42,7 @@ export class KafkaScenario {
     const { stage, client } = deps;
     this.#shared = { stage, client, checker: new KafkaChecker(stage.world), isCreated: false, forks: [], appendTimeMs: 0 };
     this.#prng = stage.world.prng.branch("kafka");
+    this.#deployment = new Deployment(stage.world);
   }
 
   createActors(): readonly Actor[] {
@@ -53,16 +56,24 @@ export class KafkaScenario {
     };
     const producers = Array.from({ length: PRODUCERS }, (_, at) => new KafkaProducer(this.#shared, `kafka producer ${at}`, thinkMs));
     const assignor = stage.world.prng.branch("assignor").pick(["uniform", "range"] as const);
-    for (let at = 0; at < MEMBERS; at++) this.#members.push(new KafkaMember(this.#shared, `kafka member ${at}`, this.#members, assignor));
+    const consumers = Array.from(
+      { length: MEMBERS },
+      (_, at) => new KafkaMember(this.#shared, `kafka member ${at}`, this.#deployment, assignor),
+    );
+    const members = [...consumers, new ClassicMember(this.#shared, this.#deployment)];
+    this.#deployment.members.push(...members);
     const mover = new CoordinatorMover(stage, MOVE_EVERY_MS, groupStreamName(KAFKA_GROUP), operator, cluster.nodes.length, checker.cluster);
-    const group = this.options.cluster === null ? this.#members : [...this.#members, mover];
+    const group = this.options.cluster === null ? members : [...members, mover];
     return [new KafkaStreamKeeper(this.#shared, thinkMs, this.options.cluster === null ? null : move), ...producers, ...group];
   }
 
   async #awaitStableGroup(): Promise<void> {
     const { world } = this.deps.stage;
     const endMs = world.nowMs + SETTLE_MS_MAX;
-    while ((await Promise.all(this.#members.map((member) => member.heartbeat()))).includes(false)) {
+    const { members, protocol } = this.#deployment;
+    const staying = members.filter((member) => member.protocol === protocol);
+    for (const member of members) if (member.protocol !== protocol) await member.leave();
+    while ((await Promise.all(staying.map((member) => member.heartbeat()))).includes(false)) {
       world.check(world.nowMs < endMs, () => "the Kafka group does not become stable, though all faults have ended");
       await world.scheduler.sleep(500, "the Kafka group settles");
     }

@@ -116,6 +116,8 @@ const COMMON_KINDS: readonly string[] = [
   "tombstone dropped",
   "kafka retry recognised",
   "kafka member reassigned",
+  "kafka classic member waits",
+  "kafka consumer member waits",
   ...["none", "gzip", "snappy", "lz4", "zstd"].map((codec) => `kafka batch wrapped, ${codec}`),
   ...["committed", "aborted"].flatMap((outcome) => [1, 2].map((version) => `transaction ${outcome}, version ${version}`)),
   "transaction abandoned",

@@ -31,6 +31,7 @@ const UNSETTLED_HEARTBEAT_MS = 500;
  * commit it would reconnect again and again, until its session ended.
  */
 const PATIENT_CLIENTS = ["apache-kafka-java", "kgo"];
+const CLASSIC_MEMBER_TYPE = 0;
 const CONSUMER_MEMBER_TYPE = 1;
 const PATTERN_TOO_WIDE = "a Kafka consumer's pattern matches more topics than its group can have; narrow it, or use several groups";
 
@@ -143,13 +144,24 @@ export class ConsumerGroupRequests {
         assignment: this.#assignmentOf(member.assigned, call),
         targetAssignment: this.#assignmentOf(member.target, call),
       }));
+      const classicMembers = group.classicMembers.map(({ memberId, instanceId, clientId, clientHost, subscription }) => ({
+        memberId,
+        instanceId,
+        memberEpoch: generation,
+        memberType: CLASSIC_MEMBER_TYPE,
+        clientId,
+        clientHost: `/${clientHost}`,
+        subscribedTopicNames: subscription.flatMap((name) => topicNameOf(name, call.client.grant) ?? []),
+        assignment: { topicPartitions: [] },
+        targetAssignment: { topicPartitions: [] },
+      }));
       return {
         groupId,
         groupState: consumerStateOf(state),
         groupEpoch: generation,
         assignmentEpoch: generation,
         assignorName: assignor,
-        members,
+        members: [...members, ...classicMembers],
       };
     } catch (error) {
       const { errorCode, message: errorMessage } = call.errorOf(error, { not_found: "GROUP_ID_NOT_FOUND" });

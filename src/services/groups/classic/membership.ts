@@ -12,18 +12,19 @@ import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../lib/limits.ts";
 import { checkJoinFits, sizeOf, unknownMember } from "./admission.ts";
-import type {
-  ClassicClaim,
-  ClassicGroup,
-  ClassicJoin,
-  ClassicMember,
-  ClassicState,
-  ClassicSync,
-  JoinedGeneration,
-  JoinResult,
-  Leaver,
-  MemberShare,
-  SyncResult,
+import {
+  type ClassicClaim,
+  type ClassicGroup,
+  type ClassicJoin,
+  type ClassicMember,
+  type ClassicState,
+  type ClassicSync,
+  type JoinedGeneration,
+  type JoinResult,
+  type Leaver,
+  type MemberShare,
+  NO_PARTITIONS,
+  type SyncResult,
 } from "./protocol.ts";
 import { metadataFor, selectProtocol } from "./selection.ts";
 
@@ -33,6 +34,7 @@ export type Reply<Result> = (outcome: Result | PicoError) => void;
 export type ClassicChange = { readonly classic: ClassicGroup } | { readonly classicLeft: readonly string[] };
 
 const NO_SHARE: MemberShare = { assignment: "", assigned: [] };
+const WAITING_SHARE: MemberShare = { assignment: NO_PARTITIONS, assigned: [] };
 
 interface Member {
   stored: ClassicMember;
@@ -62,6 +64,8 @@ export class ClassicMembership {
   generation: number;
   /** Empty until a member has joined. */
   protocolType: string;
+  /** While it is set, the leader's assignment is replaced by an empty one (`protocol-change.ts`). */
+  isWaiting: boolean;
   #protocolName: string | null;
   #leaderId: string | null;
   #lastSubscription: readonly string[];
@@ -81,6 +85,7 @@ export class ClassicMembership {
     this.state = group.state;
     this.generation = group.generation;
     this.protocolType = group.protocolType;
+    this.isWaiting = group.isWaiting ?? false;
     this.#protocolName = group.protocolName;
     this.#leaderId = group.leaderId;
     this.#lastSubscription = group.lastSubscription ?? [];
@@ -106,6 +111,7 @@ export class ClassicMembership {
     return {
       ...{ state, generation, protocolType, protocolName: this.#protocolName, leaderId: this.#leaderId },
       members: members.map(({ stored }) => stored),
+      ...(this.isWaiting && { isWaiting: true }),
       ...(members.length === 0 ? { lastSubscription: this.#lastSubscription } : {}),
     };
   }
@@ -230,8 +236,20 @@ export class ClassicMembership {
         `the assignment has ${bytes} bytes, the limit is ${KAFKA_GROUP_BYTES_MAX}; use several groups`,
       );
     }
-    for (const [memberId, member] of this.#members) member.stored = { ...member.stored, ...(shares.get(memberId) ?? NO_SHARE) };
+    for (const [memberId, member] of this.#members) {
+      const share = this.isWaiting ? WAITING_SHARE : (shares.get(memberId) ?? NO_SHARE);
+      member.stored = { ...member.stored, ...share };
+    }
     this.state = "Stable";
+    this.#hasUnsavedChange = true;
+  }
+
+  /** Members that have an empty assignment because of the wait get their partitions in a rebalance. */
+  endWait(nowMs: number): void {
+    if (!this.isWaiting) return;
+    this.isWaiting = false;
+    if (this.size === 0) return;
+    if (this.state === "Stable") this.#prepareRebalance(nowMs);
     this.#hasUnsavedChange = true;
   }
 

@@ -6,6 +6,9 @@
 /** Bytes that only the members interpret, in base64. */
 export type Opaque = string;
 
+/** A consumer's assignment of version 0, without partitions or user data. Java cannot parse one that has no bytes at all. */
+export const NO_PARTITIONS: Opaque = "AAAAAAAA/////w==";
+
 export type ClassicState = "Empty" | "PreparingRebalance" | "CompletingRebalance" | "Stable";
 
 export interface MemberProtocol {
@@ -47,6 +50,8 @@ export interface ClassicGroup {
   readonly protocolName: string | null;
   readonly leaderId: string | null;
   readonly members: readonly ClassicMember[];
+  /** The members get no partitions, because those of Kafka's consumer protocol have them. */
+  readonly isWaiting?: true;
   /** In a group without members, the subscription of the last one. */
   readonly lastSubscription?: readonly string[];
 }

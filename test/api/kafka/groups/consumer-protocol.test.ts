@@ -1,5 +1,6 @@
 /** Groups with `group.protocol=consumer`, on one node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { NO_PARTITIONS } from "../../../../src/services/groups/classic/protocol.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
 import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/nodes.ts";
@@ -175,28 +176,50 @@ test("a pattern does not backtrack, and one that is invalid or costly creates no
   expect(await client.listed()).toBeUndefined();
 });
 
-test("a member of the other protocol waits until the group is empty, and finds its offsets", async () => {
-  const classic = await new GroupClient(await node.connect(), "rolling", "t").start();
-  const consumer = await clientOf("rolling");
-  expect([await consumer.enter(), await classic.commit({ 0: 5 }), await classic.leave()]).toEqual([
-    "COORDINATOR_NOT_AVAILABLE",
-    "NONE",
-    "NONE",
+test("a member joins a classic group without partitions, and later gets them with their offsets", async () => {
+  const classic = await new GroupClient(await node.connect(), "upgrade", "t").start();
+  const consumer = await memberOf("upgrade");
+  expect([consumer.partitions, await classic.heartbeat(), await classic.commit({ 0: 5 })]).toEqual([[], "NONE", "NONE"]);
+  expect((await classic.describe()).members).toMatchObject([{ memberId: classic.memberId }, { memberId: consumer.memberId }]);
+  expect([await classic.leave(), await consumer.beat(), consumer.partitions]).toEqual(["NONE", "NONE", [0, 1]]);
+  expect([await consumer.offsets(), await consumer.commit({ 0: 6 })]).toEqual(["t/0=5:", "NONE"]);
+  expect([(await classic.join()).error, (await classic.listed())?.groupType]).toEqual(["UNKNOWN_MEMBER_ID", "consumer"]);
+});
+
+test("a classic member joins without partitions, whatever its leader assigns, and later gets them in a rebalance", async () => {
+  const consumer = await memberOf("downgrade");
+  const classic = new GroupClient(await node.connect(), "downgrade", "t");
+  expect((await classic.join()).error).toBe("NONE");
+  expect((await classic.sync([[classic, [0, 1]]])).assignment.toBase64()).toBe(NO_PARTITIONS);
+  expect([await classic.heartbeat(), await consumer.commit({ 0: 6 }), consumer.partitions]).toEqual(["NONE", "NONE", [0, 1]]);
+  expect((await consumer.describeConsumers())?.members).toMatchObject([
+    { memberId: consumer.memberId, memberType: 1 },
+    { memberId: classic.memberId, memberType: 0, subscribedTopicNames: ["t"] },
   ]);
-  expect([await consumer.enter(), await consumer.offsets(), await consumer.commit({ 0: 6 })]).toEqual(["NONE", "t/0=5:", "NONE"]);
-  expect((await classic.join()).error).toBe("UNKNOWN_MEMBER_ID");
-  classic.memberId = "";
-  expect([(await classic.join()).error, await consumer.beat({ memberEpoch: -1 })]).toEqual(["COORDINATOR_NOT_AVAILABLE", "NONE"]);
-  await classic.start();
+  const tool = new GroupClient(classic.connection, "downgrade", "t");
+  expect([await tool.commit({ 0: 0 }), await tool.delete()]).toEqual(["UNKNOWN_MEMBER_ID", "NON_EMPTY_GROUP"]);
+  await consumer.beat({ memberEpoch: -1 });
+  expect([await classic.heartbeat(), (await classic.join()).error]).toEqual(["REBALANCE_IN_PROGRESS", "NONE"]);
+  expect((await classic.sync([[classic, [0, 1]]])).assignment).toEqual(classic.assignmentOf([0, 1]));
   expect([await classic.offsets(), (await classic.listed())?.groupType]).toEqual(["t/0=6:", "classic"]);
+});
+
+test("members that are not consumers never share a group with the consumer protocol", async () => {
+  const worker = async (group: string) => new GroupClient(await node.connect(), group, "t").join({ protocolType: "connect" });
+  await memberOf("consumers");
+  expect((await worker("consumers")).error).toBe("INCONSISTENT_GROUP_PROTOCOL");
+  await worker("workers");
+  expect(await (await clientOf("workers")).enter()).toBe("GROUP_ID_NOT_FOUND");
 });
 
 test("a static member changes its protocol without waiting for its session to end", async () => {
   const startClassic = async () => Object.assign(new GroupClient(await node.connect(), "switch", "t"), { groupInstanceId: "a" }).start();
   await startClassic();
   const consumer = await memberOf("switch", { instanceId: "a" });
+  expect(consumer.partitions).toEqual([0, 1]);
   await consumer.beat({ memberEpoch: -2 });
-  expect(await (await startClassic()).heartbeat()).toBe("NONE");
+  const classic = await startClassic();
+  expect((await classic.sync()).assignment).toEqual(classic.assignmentOf([0, 1]));
 });
 
 test("HTTP and both of Kafka's requests describe the group, which can be reset and deleted once it is empty", async () => {

@@ -1,14 +1,14 @@
 /** A member with Kafka's consumer protocol. Like real clients, it takes time to apply an assignment, and reports only changes. */
 import { type ConsumerHeartbeat, groupStreamName } from "../../../../src/services/groups/group-service.ts";
 import { Actor } from "../../clients/stage.ts";
+import { type Deployment, type GroupMember, KAFKA_GROUP, SESSION_MS } from "./deployment.ts";
 import { KAFKA_STREAM, type KafkaStage } from "./kafka-stage.ts";
 
-export const KAFKA_GROUP = "kafka";
-const SESSION_MS = 20_000;
 /** Longer than a run, so that a hand-over that is stuck is noticed. */
 const REBALANCE_MS = 2 ** 31 - 1;
 
-export class KafkaMember extends Actor {
+export class KafkaMember extends Actor implements GroupMember {
+  readonly protocol = "consumer";
   #joinCount = 0;
   #epoch = 0;
   #assigned: readonly number[] = [];
@@ -20,20 +20,29 @@ export class KafkaMember extends Actor {
   constructor(
     private readonly shared: KafkaStage,
     name: string,
-    private readonly all: readonly KafkaMember[],
+    private readonly deployment: Deployment,
     private readonly assignor: ConsumerHeartbeat["assignor"],
   ) {
     super(shared.stage, name, 400);
   }
 
+  get held(): readonly number[] {
+    return this.stage.world.nowMs > this.#safeUntilMs ? [] : [...this.#holding, ...this.#assigned];
+  }
+
   protected async act(): Promise<void> {
-    if (this.#epoch === 0 || !this.prng.chance(0.05)) return void (await this.heartbeat());
-    const request = this.#request(this.prng.pick([-1, -2]));
+    const isWanted = this.deployment.protocol === this.protocol;
+    if (this.#epoch !== 0 && this.prng.chance(isWanted ? 0.05 : 0.3)) await this.leave(isWanted && this.prng.chance(0.5));
+    else if (this.#epoch !== 0 || isWanted) await this.heartbeat();
+  }
+
+  async leave(meansToReturn = false): Promise<void> {
+    if (this.#epoch === 0) return;
+    const request = this.#request(meansToReturn ? -2 : -1);
     this.#restart();
     await this.#send(request);
   }
 
-  /** Returns whether the member has reached its target. */
   async heartbeat(): Promise<boolean> {
     const { world } = this.stage;
     if (this.prng.chance(0.6) && [...this.#holding].join() !== this.#assigned.join()) {
@@ -58,11 +67,7 @@ export class KafkaMember extends Actor {
     // An assignment that replaces one which was never applied is acknowledged too.
     this.#mustReport = assigned.join() !== this.#assigned.join() && assigned.join() === [...this.#holding].join();
     [this.#epoch, this.#assigned, this.#safeUntilMs] = [epoch, assigned, sentMs + SESSION_MS / 2];
-    for (const other of this.all) {
-      if (other === this || world.nowMs > other.#safeUntilMs) continue;
-      const shared = assigned.find((streamId) => other.#holding.has(streamId) || other.#assigned.includes(streamId));
-      world.check(shared === undefined, () => `${this.name} was given stream ${shared}, which ${other.name} holds`);
-    }
+    this.deployment.checkSingleHolder(this);
     return isSettled;
   }
 
@@ -75,7 +80,7 @@ export class KafkaMember extends Actor {
     const isJoin = epoch === 0;
     return {
       memberId: `${this.name}.${this.#joinCount}`,
-      instanceId: this === this.all[0] ? "static" : null,
+      instanceId: this === this.deployment.members[0] ? "static" : null,
       epoch,
       clientId: this.name,
       clientHost: "",
