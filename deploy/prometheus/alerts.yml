@@ -215,6 +215,23 @@ groups:
           summary: "{{ $value }} subscriptions on {{ $labels.instance }} cannot deliver their wakes, or make no progress."
           remedy: The node's dashboard and log name each one and the cause. Repair or start its worker, or delete the subscription.
 
+  - name: picomq-groups
+    rules:
+      # It compares the lowest lags of three periods, so a backlog that keeps being cleared does not count. Without members, a group may be abandoned.
+      - alert: PicoGroupFallingBehind
+        expr: >-
+          min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m]))
+          > min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 10m))
+          and min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 10m))
+          > min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 20m))
+          and max by (group) (max_over_time(pico_group_members{job="picomq"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} has members, but its lag has been growing for half an hour."
+          remedy: pico group describe shows which partitions are behind. Look for a member that hangs or does not commit, or add members.
+
   - name: picomq-queues
     rules:
       - alert: PicoQueueStalled

@@ -241,3 +241,19 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="PicoCertificateExpiring"}', value: 1 }
+
+  - name: one group falls behind, beside an abandoned one and one that keeps catching up
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="slow"}', values: 0+100x60 }
+      - { series: 'pico_group_members{job="picomq", instance="a", group="slow"}', values: 2x60 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="abandoned"}', values: 0+100x60 }
+      - { series: 'pico_group_members{job="picomq", instance="a", group="abandoned"}', values: 1 1 0x58 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="bursts"}', values: 0+900x14 0+900x14 0+900x14 0+900x14 }
+      - { series: 'pico_group_members{job="picomq", instance="a", group="bursts"}', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (alertname, group) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="PicoGroupFallingBehind", group="slow"}', value: 1 }

@@ -318,6 +318,7 @@ export class NodeCore {
       this.cleaner,
       this.tokens.loop,
       groupExpiry.loop,
+      groups.directory.createMarkingLoop(() => this.isReady, onFatal),
       ...this.transactions.loops,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];

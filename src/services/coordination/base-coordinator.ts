@@ -20,6 +20,8 @@ export abstract class BaseCoordinator<Change extends object> {
   readonly #ending = new AbortController();
   /** Aborts when the coordinator ends. */
   readonly ended: AbortSignal = this.#ending.signal;
+  /** The monotonic time of the last change, or null if there has been none since the load. */
+  lastWriteMs: number | null = null;
   #lastUsedMs: number;
 
   protected constructor(
@@ -64,6 +66,7 @@ export abstract class BaseCoordinator<Change extends object> {
   /** Starts to write a change that the memory already has, and a snapshot if one is due. */
   protected write(change: Change): void {
     assert(!this.ended.aborted, "a coordinator that has ended writes nothing");
+    this.lastWriteMs = this.clock.monotonicMs();
     this.log.write(change);
     if (this.log.isSnapshotDue) this.writeSnapshot();
     this.log.whenDurable().catch(() => this.end());

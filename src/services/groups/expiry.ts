@@ -3,7 +3,7 @@
  *
  * A group is abandoned if its last members were Kafka's, and nothing has been written to its stream since they left, for a day if it
  * has no offsets, and otherwise for the retention of offsets, if one is set. Each node checks the groups that it owns, and the lease
- * holder the unowned ones.
+ * holder the unowned ones. A group is not loaded if its mark shows that it stays. One that lacks a mark is loaded, and so gets one.
  */
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -18,6 +18,7 @@ import type { Streams } from "../streams/service/streams.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { groupOfStream, groupStreamName } from "./group-service.ts";
 import type { Groups } from "./groups.ts";
+import { markOf } from "./mark-format.ts";
 
 const INTERVAL_MS = 60_000;
 /** Until then, the lag of a consumer that failed before its first commit can raise an alert. */
@@ -31,7 +32,7 @@ export interface GroupExpiryDeps {
   readonly log: Logger;
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs" | "isLeaseHeld" | "isDatabaseClockSteady">;
   readonly streams: Pick<Streams, "peek">;
-  readonly groups: Pick<Groups, "deleteIf">;
+  readonly groups: Pick<Groups, "deleteIf" | "overviews" | "directory">;
   /** Null keeps every group that has offsets. */
   readonly offsetsRetentionMs: number | null;
   readonly isOwn: (registration: RegistrationName) => boolean;
@@ -51,7 +52,8 @@ export class GroupExpiry {
   }
 
   async #round(): Promise<void> {
-    const { clock, metadata, isAllowed } = this.deps;
+    const { clock, metadata, groups, isAllowed } = this.deps;
+    const { isMarking } = groups.directory;
     const slices = new TimeSlicer(clock);
     const dueAtMs = new Map<number, number>();
     let checkCount = 0;
@@ -59,10 +61,11 @@ export class GroupExpiry {
       const entries = metadata.view.listStreams(groupStreamName(""), after, PAGE_GROUPS);
       for (const entry of entries) {
         if (!isAllowed() || !metadata.isDatabaseClockSteady) return;
-        if (!this.#isCheckedHere(entry)) continue;
-        const knownMs = this.#dueAtMs.get(entry.streamId) ?? 0;
+        if (!this.#isCheckedHere(entry) || this.#isKeptForGood(entry)) continue;
+        const needsMark = isMarking && markOf(entry) === null;
+        const knownMs = needsMark ? 0 : (this.#dueAtMs.get(entry.streamId) ?? 0);
         const isDue = knownMs <= metadata.databaseNowMs() && checkCount++ < CHECKS_PER_ROUND_MAX;
-        dueAtMs.set(entry.streamId, isDue ? await this.#check(entry) : knownMs);
+        dueAtMs.set(entry.streamId, isDue ? await this.#check(entry, needsMark) : knownMs);
       }
       after = entries.at(-1)?.name ?? null;
       isLast = entries.length < PAGE_GROUPS;
@@ -77,24 +80,39 @@ export class GroupExpiry {
     return ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name);
   }
 
+  #isKeptForGood(entry: StreamEntry): boolean {
+    return markOf(entry)?.protocol === "http" || (this.deps.offsetsRetentionMs === null && this.#isMarkedWithOffset(entry));
+  }
+
+  #isMarkedWithOffset(entry: StreamEntry): boolean {
+    const streamId = markOf(entry)?.offsetStreamId ?? null;
+    return streamId !== null && liveEntry(this.deps.metadata.view, streamId) !== null;
+  }
+
   /** Deletes the group if it is abandoned. Returns when to check it again. */
-  async #check(entry: StreamEntry): Promise<number> {
+  async #check(entry: StreamEntry, needsMark: boolean): Promise<number> {
     const { log, metadata, streams, groups, offsetsRetentionMs } = this.deps;
     const group = groupOfStream(entry.name);
     const withOffsetsMs = offsetsRetentionMs ?? Number.POSITIVE_INFINITY;
     const shortestMs = Math.min(WITHOUT_OFFSETS_MS, withOffsetsMs);
     const nowMs = metadata.databaseNowMs();
     try {
+      if (needsMark) await groups.overviews([group]);
       const { nextOffset, lastTimestampMs } = await streams.peek(entry);
       const writtenAtMs = lastTimestampMs ?? entry.createdAtMs;
       if (nowMs < writtenAtMs + shortestMs) return writtenAtMs + shortestMs;
+      const nextCheckMs = Math.min(
+        nowMs + shortestMs,
+        nowMs < writtenAtMs + withOffsetsMs ? writtenAtMs + withOffsetsMs : Number.POSITIVE_INFINITY,
+      );
+      if (nowMs < writtenAtMs + withOffsetsMs && this.#isMarkedWithOffset(entry)) return nextCheckMs;
       const isAbandoned = ({ kind, memberCount, offsets, pending, log: stream }: Coordinator) => {
         if (pending.size > 0) return false;
         if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
         return nowMs >= writtenAtMs + withOffsetsMs || offsets.stored.keys().every((id) => liveEntry(metadata.view, id) === null);
       };
       if (await groups.deleteIf(group, isAbandoned)) log.info("deleted an abandoned Kafka group", { group, idleMs: nowMs - writtenAtMs });
-      return Math.min(nowMs + shortestMs, nowMs < writtenAtMs + withOffsetsMs ? writtenAtMs + withOffsetsMs : Number.POSITIVE_INFINITY);
+      return nextCheckMs;
     } catch (error) {
       if (!isPicoError(error)) throw error;
       // The group has moved or changed, or cannot be read. That must not keep the others from expiring.

@@ -1,6 +1,6 @@
 /**
  * The consumer group operations that the protocols call. Each group has a hidden stream, whose owner is the group's coordinator.
- * Everything but `list` must be called there, and fails like a request for that stream on any other node.
+ * Everything but `list` and `byUse` must be called there, and fails like a request for that stream on any other node.
  *
  * Every result, and every rejection that depends on the group's state, is durable and has passed the ownership check.
  */
@@ -151,6 +151,18 @@ export interface GroupSummary extends ClassicGroup {
   readonly kind: GroupKind;
 }
 
+/** A group as Kafka lists it. */
+export interface GroupOverview extends Pick<GroupSummary, "protocol" | "protocolType" | "state"> {
+  readonly group: string;
+}
+
+export interface GroupsByUse {
+  /** The groups that have members, or that keep committing without any. */
+  readonly live: readonly string[];
+  /** The others, by the share of their age for which they were in use. So a service that has stopped precedes a tool's leftovers. */
+  readonly idle: readonly string[];
+}
+
 export interface OffsetChanges {
   readonly offsets: readonly StoredOffset[];
   /** Stream ids, none of which is in `offsets`. */
@@ -262,4 +274,8 @@ export interface GroupService {
   delete(group: string): Promise<void>;
   /** Lists the cluster's groups in byte order, on any node. */
   list(prefix: string, after: string | null, limit: number): Promise<{ readonly groups: readonly string[]; readonly hasMore: boolean }>;
+  /** Loads only the groups that may have members. Leaves out those that are gone, and those that it loads and the guard rejects. */
+  overviews(groups: readonly string[]): Promise<GroupOverview[]>;
+  /** Ranks the cluster's groups, on any node, and loads none. */
+  byUse(): Promise<GroupsByUse>;
 }

@@ -10,6 +10,7 @@ import { ClassicGroups } from "./classic-groups.ts";
 import { ConsumerGroups } from "./consumer-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { describeGroup } from "./describe.ts";
+import { GroupDirectory } from "./directory.ts";
 import {
   type Assignment,
   type ClassicGroupService,
@@ -17,7 +18,9 @@ import {
   type DescribeOptions,
   type GroupDescription,
   type GroupGuard,
+  type GroupOverview,
   type GroupService,
+  type GroupsByUse,
   groupOfStream,
   groupStreamName,
   type HeldUnits,
@@ -40,6 +43,7 @@ export class Groups implements GroupService {
   readonly classic: ClassicGroupService;
   readonly consumer: ConsumerGroups;
   readonly transactional: TransactionalOffsets;
+  readonly directory: GroupDirectory;
 
   constructor(
     private readonly deps: GroupsDeps,
@@ -48,6 +52,7 @@ export class Groups implements GroupService {
     this.classic = new ClassicGroups(deps, lookup);
     this.consumer = new ConsumerGroups(deps, lookup);
     this.transactional = new TransactionalOffsets(lookup);
+    this.directory = new GroupDirectory(deps, lookup);
   }
 
   guardedBy(guard: GroupGuard): GroupService {
@@ -138,6 +143,14 @@ export class Groups implements GroupService {
         throw unavailable(`group ${JSON.stringify(group)} changed while it was being deleted`);
     });
     return true;
+  }
+
+  overviews(groups: readonly string[]): Promise<GroupOverview[]> {
+    return this.directory.overviews(groups);
+  }
+
+  byUse(): Promise<GroupsByUse> {
+    return this.directory.byUse();
   }
 
   async list(

@@ -39,6 +39,11 @@ export class GroupLookup {
     return [...this.host.running.values()];
   }
 
+  /** Applies no guard. */
+  ifLoaded(streamId: number): Coordinator | null {
+    return this.host.running.get(streamId) ?? null;
+  }
+
   async find(group: string): Promise<Coordinator | null> {
     const coordinator = await this.host.find(groupStreamName(group));
     if (coordinator !== null) this.checkGuard(coordinator);

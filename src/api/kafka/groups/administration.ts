@@ -2,10 +2,9 @@
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
-import { isPicoError } from "../../../lib/errors.ts";
 import type { ClassicMember } from "../../../services/groups/classic/protocol.ts";
 import { metadataFor } from "../../../services/groups/classic/selection.ts";
-import { type GroupState, type GroupSummary, groupStreamName } from "../../../services/groups/group-service.ts";
+import type { GroupOverview, GroupState, GroupSummary } from "../../../services/groups/group-service.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import type { DescribeGroupsResponseDescribedGroup, ListGroupsResponseListedGroup } from "../wire/messages.ts";
@@ -56,10 +55,10 @@ export async function listGroups({ body }: KafkaRequest<"ListGroups">, call: Gro
     call.authorize("view");
     const types = ["classic", "consumer"].filter((type) => passes(body.typesFilter, type));
     if (types.length === 0) return { groups: [] };
-    const listed = await mapConcurrently(await coordinatedGroups(call), CONCURRENT_GROUPS_MAX, (group) => listEntry(group, call));
-    const states = new Set(listed.flat().map(({ groupState = "" }) => groupState));
+    const listed = (await call.groups.overviews(await coordinatedGroups(call))).map((overview) => listEntry(overview, call));
+    const states = new Set(listed.map(({ groupState = "" }) => groupState));
     const wanted = new Set([...states].filter((state) => passes(body.statesFilter, state)));
-    return { groups: listed.flat().filter(({ groupState = "", groupType = "" }) => wanted.has(groupState) && types.includes(groupType)) };
+    return { groups: listed.filter(({ groupState = "", groupType = "" }) => wanted.has(groupState) && types.includes(groupType)) };
   } catch (error) {
     const errorCode = call.errorCodeOf(error);
     // A token without access to groups sees none, as in Kafka.
@@ -85,17 +84,10 @@ async function coordinatedGroups(call: GroupCall): Promise<string[]> {
   return found;
 }
 
-async function listEntry(group: string, call: GroupCall): Promise<ListGroupsResponseListedGroup[]> {
-  const summary = await call.groups.classic.summary(group).catch((error: unknown) => {
-    // A group that was deleted meanwhile must not fail the whole list.
-    const isDeleted = call.context.metadata.view.streamByName(groupStreamName(group))?.isDeleted !== false;
-    if (isDeleted || isPicoError(error, "permission_denied")) return null;
-    throw error;
-  });
-  if (summary === null) return [];
-  const [groupType, groupState] =
-    summary.protocol === "consumer" ? ["consumer", consumerStateOf(summary.state)] : ["classic", summary.state];
-  return [{ groupId: call.groupIdOf(group), protocolType: summary.protocolType, groupState, groupType }];
+function listEntry({ group, protocol, protocolType, state }: GroupOverview, call: GroupCall): ListGroupsResponseListedGroup {
+  const groupId = call.groupIdOf(group);
+  if (protocol === "consumer") return { groupId, protocolType, groupState: consumerStateOf(state), groupType: "consumer" };
+  return { groupId, protocolType, groupState: state, groupType: "classic" };
 }
 
 export function consumerStateOf(state: GroupState): string {

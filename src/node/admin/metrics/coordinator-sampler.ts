@@ -1,4 +1,5 @@
 /** Samples the groups or the queues that this node coordinates. Their streams may be on other nodes, so a scrape cannot do that itself. */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -6,8 +7,16 @@ import type { View } from "../../../metadata/state/view.ts";
 import type { Router } from "../../../services/ownership/router.ts";
 
 export const SAMPLE_INTERVAL_MS = 15_000;
-/** How many groups of the cluster always have metrics, and how many queues. */
+/** How many groups of the cluster have metrics even if they are idle, and how many queues. */
 export const SAMPLED_MAX = 200;
+const CONCURRENT_SAMPLES_MAX = 8;
+
+export interface Chosen {
+  /** The hidden streams that have metrics, whatever their samples show. */
+  readonly names: readonly string[];
+  /** Whether the cluster has others. */
+  readonly isTruncated: boolean;
+}
 
 export interface CoordinatingCore {
   readonly isReady: boolean;
@@ -22,7 +31,10 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   /** What the names of the hidden streams begin with. */
   protected abstract readonly prefix: string;
   #timer: Timer | null = null;
-  #watched: string[] = [];
+  /** The hidden streams that have a history, or are among `written`. */
+  protected watched: readonly string[] = [];
+  /** The hidden streams that were written in the last interval. */
+  protected written: ReadonlySet<string> = new Set();
   #watchedSamples: Sample[] = [];
 
   constructor(
@@ -32,6 +44,8 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   ) {}
 
   protected abstract sample(core: Core, name: string): Promise<Sample>;
+
+  protected abstract choose(core: Core): Promise<Chosen>;
 
   start(): void {
     this.#timer = this.clock.schedule(SAMPLE_INTERVAL_MS, async () => {
@@ -46,10 +60,11 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
     this.#timer = null;
   }
 
-  /** Also samples these from now on, without giving them metrics, and returns the latest samples. Other kinds of `streams` are ignored. */
+  /** Also samples these from now on, and returns the latest samples. Other kinds of `streams` are ignored. */
   watch(names: readonly string[], streams: readonly string[]): Sample[] {
     const own = streams.filter((name) => name.startsWith(this.prefix));
-    this.#watched = [...names.map((name) => this.prefix + name), ...own.slice(0, SAMPLED_MAX)];
+    this.written = new Set(own);
+    this.watched = [...names.map((name) => this.prefix + name), ...own.slice(0, SAMPLED_MAX)];
     return this.#watchedSamples;
   }
 
@@ -70,19 +85,16 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   }
 
   async #sampleAll(core: Core): Promise<void> {
-    const entries = core.metadata.view.listStreams(this.prefix, null, SAMPLED_MAX + 1);
-    const first = entries.slice(0, SAMPLED_MAX).map(({ name }) => name);
-    const samples: Sample[] = [];
-    for (const name of first) {
-      const sample = await this.sampleIfHere(core, name);
-      if (sample !== null) samples.push(sample);
-    }
+    const { names: first, isTruncated } = await this.choose(core);
+    const samples = await this.#sampleEach(core, first);
     this.samples = samples.concat(await this.sampleOthers(core, first));
-    this.isTruncated = entries.length > SAMPLED_MAX;
-    for (const name of new Set(this.#watched).difference(new Set(first))) {
-      const sample = await this.sampleIfHere(core, name);
-      if (sample !== null) samples.push(sample);
-    }
-    this.#watchedSamples = samples;
+    this.isTruncated = isTruncated;
+    const others = [...new Set(this.watched).difference(new Set(first))];
+    this.#watchedSamples = samples.concat(await this.#sampleEach(core, others));
+  }
+
+  async #sampleEach(core: Core, names: readonly string[]): Promise<Sample[]> {
+    const samples = await mapConcurrently(names, CONCURRENT_SAMPLES_MAX, (name) => this.sampleIfHere(core, name));
+    return samples.filter((sample) => sample !== null);
   }
 }

@@ -165,7 +165,7 @@ const GROUPS: readonly MetricDefinition[] = [
   labelled("gauge", "pico_group_members", "Members of a group", ["group"], ({ groups }) =>
     groups.groups.map(({ group, memberCount }) => ({ labels: { group }, value: memberCount })),
   ),
-  gauge("pico_group_metrics_truncated", "1 if the cluster has more groups than have metrics", ({ core, groups }) =>
+  gauge("pico_group_metrics_truncated", "1 if some idle groups have no metrics", ({ core, groups }) =>
     core === null ? null : Number(groups.isTruncated),
   ),
 ];

@@ -1,6 +1,9 @@
-/** Samples the lag of the groups that this node coordinates. One without members is sampled too: its lag shows that they have died. */
+/**
+ * Samples the lag of the groups that this node coordinates: all live ones, and a bounded number of the others, whose lag shows that their
+ * members have died.
+ */
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
-import { type CoordinatingCore, CoordinatorSampler } from "./coordinator-sampler.ts";
+import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
 
 export interface GroupSample {
   readonly group: string;
@@ -16,7 +19,7 @@ export interface GroupSamples {
 }
 
 export interface SampledCore extends CoordinatingCore {
-  readonly groups: Pick<GroupService, "describe">;
+  readonly groups: Pick<GroupService, "describe" | "byUse">;
 }
 
 export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
@@ -24,6 +27,11 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
 
   get latest(): GroupSamples {
     return { groups: this.samples, isTruncated: this.isTruncated };
+  }
+
+  protected async choose({ groups }: SampledCore): Promise<Chosen> {
+    const { live, idle } = await groups.byUse();
+    return { names: [...live, ...idle.slice(0, SAMPLED_MAX)].map(groupStreamName), isTruncated: idle.length > SAMPLED_MAX };
   }
 
   protected async sample({ groups }: SampledCore, group: string): Promise<GroupSample> {

@@ -1,21 +1,26 @@
 /**
  * Samples the counts of the queues that this node coordinates. The first queues always have metrics. The others are checked in turns,
- * and have metrics while they are in trouble, so the same alerts cover them with a bounded number of series.
+ * and have metrics while they are in trouble, so the same alerts cover them with a bounded number of series. Queues in use are checked
+ * in every round and have metrics too, so abandoned ones cannot hide them.
  */
 import { MIB } from "../../../lib/limits.ts";
 import { type QueueCounts, type QueueService, queueStreamName } from "../../../services/queues/queue-service.ts";
-import { type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
+import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
 
 /** A check loads an idle queue, which then stays in memory for a minute. */
 const CHECKS_PER_ROUND = 100;
-/** A load may read the bucket, so a queue that was empty is left alone for this long. */
+/** A load may read the bucket, so a queue that was empty, or has long stood still, is left alone for this long. */
 const EMPTY_CHECK_MS = 600_000;
 const TROUBLE_AGE_MS = 600_000;
 const TROUBLE_HELD_BYTES = 100 * MIB;
 /** How long a queue has metrics after its dead or lost messages have increased. */
 const INCREASE_SHOWN_MS = 3_600_000;
+/** How long a queue has metrics after it was in use. */
+const ACTIVE_SHOWN_MS = 600_000;
 /** An alert sees an increase only if a scrape has seen the earlier value, so that is shown first. */
 const BASELINE_SHOWN_MS = 120_000;
+const NEVER_MS = Number.MIN_SAFE_INTEGER;
+const COUNTS = ["ready", "leased", "delayed", "dead"] as const;
 
 export interface QueueSample extends Omit<QueueCounts, "nodeId"> {
   readonly queue: string;
@@ -36,6 +41,8 @@ type Sample = QueueSample & { readonly createdAtMs: number };
 interface Checked {
   readonly sample: Sample;
   readonly nextCheckMs: number;
+  /** When a check last found that the queue was in use, or that its counts had changed. */
+  readonly activeAtMs: number;
   readonly increase: { readonly from: Pick<QueueSample, "dead" | "lost">; readonly firstMs: number; readonly lastMs: number } | null;
 }
 
@@ -51,6 +58,11 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
     return { queues: this.samples, isTruncated: this.isTruncated };
   }
 
+  protected async choose({ metadata }: SampledCore): Promise<Chosen> {
+    const entries = metadata.view.listStreams(this.prefix, null, SAMPLED_MAX + 1);
+    return { names: entries.slice(0, SAMPLED_MAX).map(({ name }) => name), isTruncated: entries.length > SAMPLED_MAX };
+  }
+
   protected async sample({ queues }: SampledCore, queue: string): Promise<Sample> {
     const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, createdAtMs } = await queues.describe(queue);
     return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, createdAtMs };
@@ -62,33 +74,46 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
       const isDue = (name: string): boolean => (this.#checked.get(name)?.nextCheckMs ?? 0) <= this.clock.monotonicMs();
       this.#unchecked = [...new Set([...all.slice(SAMPLED_MAX), ...this.#checked.keys()])].filter(isDue).reverse();
     }
-    const troubled = this.#troubled().map(({ queue }) => queueStreamName(queue));
-    for (const name of new Set([...troubled, ...this.#unchecked.splice(-CHECKS_PER_ROUND)])) {
+    const shown = this.#shown().map(({ queue }) => queueStreamName(queue));
+    const watched = new Set(this.watched).difference(new Set(first));
+    for (const name of new Set([...shown, ...watched, ...this.#unchecked.splice(-CHECKS_PER_ROUND)])) {
       const sample = await this.sampleIfHere(core, name);
       if (sample === null) this.#checked.delete(name);
-      else this.#note(name, sample);
+      else this.#note(name, sample, this.written.has(name));
     }
     for (const name of first) this.#checked.delete(name);
-    return this.#troubled();
+    return this.#shown();
   }
 
-  #note(name: string, sample: Sample): void {
+  #note(name: string, sample: Sample, isWritten: boolean): void {
     const nowMs = this.clock.monotonicMs();
     const known = this.#checked.get(name);
     const { dead, lost } = known?.sample ?? (sample.createdAtMs >= this.#startedAtMs ? { dead: 0, lost: 0 } : sample);
     let increase = known?.increase && nowMs - known.increase.lastMs < INCREASE_SHOWN_MS ? known.increase : null;
     if (sample.dead > dead || sample.lost > lost) increase = { from: { dead, lost }, firstMs: nowMs, ...increase, lastMs: nowMs };
     const isEmpty = sample.ready + sample.leased + sample.delayed === 0;
-    this.#checked.set(name, { sample, increase, nextCheckMs: isEmpty ? nowMs + EMPTY_CHECK_MS : nowMs });
+    const hasChanged = known !== undefined && COUNTS.some((count) => known.sample[count] !== sample[count]);
+    const activeAtMs = isWritten || hasChanged ? nowMs : (known?.activeAtMs ?? NEVER_MS);
+    const standsStill = activeAtMs < nowMs && sample.oldestAgeMs > TROUBLE_AGE_MS;
+    this.#checked.set(name, { sample, increase, activeAtMs, nextCheckMs: isEmpty || standsStill ? nowMs + EMPTY_CHECK_MS : nowMs });
   }
 
-  #troubled(): Sample[] {
-    const baselineFromMs = this.clock.monotonicMs() - BASELINE_SHOWN_MS;
-    return [...this.#checked.values().filter((checked) => severityOf(checked) > 0)]
-      .sort((left, right) => severityOf(right) - severityOf(left) || right.sample.oldestAgeMs - left.sample.oldestAgeMs)
-      .slice(0, SAMPLED_MAX)
-      .map(({ sample, increase }) => (increase !== null && increase.firstMs > baselineFromMs ? { ...sample, ...increase.from } : sample));
+  #shown(): Sample[] {
+    const nowMs = this.clock.monotonicMs();
+    const baselineFromMs = nowMs - BASELINE_SHOWN_MS;
+    const isActive = ({ activeAtMs }: Checked): boolean => nowMs - activeAtMs < ACTIVE_SHOWN_MS;
+    const candidates = [...this.#checked.values().filter((checked) => isActive(checked) || severityOf(checked) > 0)].sort(byUrgency);
+    const active = candidates.filter(isActive).slice(0, SAMPLED_MAX);
+    const troubled = candidates.filter((checked) => severityOf(checked) > 0).slice(0, SAMPLED_MAX);
+    return [...new Set([...troubled, ...active])].map(({ sample, increase }) =>
+      increase !== null && increase.firstMs > baselineFromMs ? { ...sample, ...increase.from } : sample,
+    );
   }
+}
+
+/** Of two queues in the same trouble, the abandoned one comes last, although its messages are older. */
+function byUrgency(left: Checked, right: Checked): number {
+  return severityOf(right) - severityOf(left) || right.activeAtMs - left.activeAtMs || right.sample.oldestAgeMs - left.sample.oldestAgeMs;
 }
 
 /** Returns 2 for what raises a critical alert, 1 for what may raise a warning, and otherwise 0. */

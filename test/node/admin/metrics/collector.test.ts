@@ -75,6 +75,7 @@ test("each background loop reports its last success", async () => {
     "fence_notice",
     "file_export",
     "group_expiry",
+    "group_marks",
     "heartbeat",
     "heartbeat_watch",
     "lease",

@@ -29,7 +29,7 @@ test("a group without members keeps its lag, and sampling does not renew the TTL
   sampler.stop();
 });
 
-test("only a bounded number of this node's groups are sampled, and an unknown lag is not reported as a smaller one", async () => {
+test("only a bounded number of this node's idle groups are sampled, and an unknown lag is not reported as a smaller one", async () => {
   const names = ["elsewhere", "moving", "partial", ...Array.from({ length: SAMPLED_MAX }, (_, at) => `z${at}`)];
   const describe = async (group: string) => {
     if (group === "moving") throw unavailable("it is moving");
@@ -37,11 +37,8 @@ test("only a bounded number of this node's groups are sampled, and an unknown la
   };
   const core = {
     isReady: true,
-    metadata: {
-      view: { listStreams: (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name })) },
-    },
     router: { route: (name: string) => ({ kind: name.endsWith("elsewhere") ? "elsewhere" : "here" }) },
-    groups: { describe },
+    groups: { describe, byUse: async () => ({ live: [], idle: names }) },
   } as unknown as SampledCore;
   const clock = new ManualClock();
   const sampler = new GroupSampler(clock, silentLog, () => core);

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
 import { QueueSampler, type SampledCore } from "../../../../src/node/admin/metrics/queue-sampler.ts";
+import { queueStreamName } from "../../../../src/services/queues/queue-service.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 
@@ -30,4 +31,23 @@ test("queues beyond the first have metrics while they are in trouble", async () 
   // Once in every ten of these 64 minutes.
   expect(emptyChecks).toBe(7);
   sampler.stop();
+});
+
+test("abandoned queues with old messages hide neither a queue in use nor one that has just fallen behind", async () => {
+  const names = [...Array.from({ length: 2 * SAMPLED_MAX + 50 }, (_, at) => `abandoned-${at}`), "busy", "late"];
+  const listStreams = (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name }));
+  const clock = new ManualClock();
+  const describe = async (queue: string) => {
+    const counts = { busy: { ready: 0, oldestAgeMs: 0 }, late: { ready: clock.monotonicMs(), oldestAgeMs: 700_000 } }[queue];
+    return { stalled: null, ready: 1, leased: 0, delayed: 0, dead: 0, lost: 0, oldestAgeMs: 1e9, createdAtMs: -1, ...counts };
+  };
+  const core = { isReady: true, metadata: { view: { listStreams } }, router: { route: () => ({ kind: "here" }) }, queues: { describe } };
+  const sampler = new QueueSampler(clock, silentLog, () => core as unknown as SampledCore);
+  sampler.start();
+  sampler.watch(["late"], [queueStreamName("busy")]);
+  for (let round = 0; round < 5; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+  sampler.stop();
+  const shown = sampler.latest.queues.map(({ queue }) => queue);
+  expect(shown).toContainValues(["busy", "late"]);
+  expect(shown).toHaveLength(2 * SAMPLED_MAX + 1);
 });
