@@ -2,6 +2,7 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
@@ -14,6 +15,7 @@ import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { pendingOf } from "../../support/subscription-requests.ts";
+import { TransactionWriter } from "../../support/transaction-writer.ts";
 
 const NAME = { root: "", id: "s" };
 const LEASE_MS = 5000;
@@ -194,6 +196,19 @@ test(
   },
   TEST_MS_MAX,
 );
+
+test("a record behind a transaction that has no coordinator is delivered, although nothing else opens its stream", async () => {
+  const stage = new Stage();
+  await stage.start();
+  await settled(stage.create("/chat/0"));
+  await stage.subscribe();
+  await settled(enableFeature(stage.core().metadata, "transactions"));
+  await settled(new TransactionWriter(stage.core().streams, "/chat/0").send("open"));
+  await stage.append("/chat/0");
+  await stage.restart("crash");
+  await stage.clock.advance(20_000);
+  expect(stage.wakes).toEqual([["chat/0 1-3"]]);
+});
 
 test("a sweep waits until the view is current, because another node may have acquired a stream that it shows as unowned", async () => {
   const stage = new Stage();
