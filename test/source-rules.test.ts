@@ -76,6 +76,8 @@ const FOLDER_ORDER: readonly string[] = [
   "services/groups",
   "services/queues",
   "services/queues/state",
+  "services/queues/messages",
+  "services/queues/jobs",
   "services/queues/coordinator",
   "services/queues/service",
   "services/transactions",

@@ -94,6 +94,26 @@ export function membersOf(text: string): Map<string, string> {
   return members;
 }
 
+/** Returns the text of each element of an array. `text` must be valid JSON. Any other value has no elements. */
+export function elementsOf(text: string): string[] {
+  const elements: string[] = [];
+  if (!text.trimStart().startsWith("[")) return elements;
+  let depth = 0;
+  let start = text.indexOf("[") + 1;
+  for (let at = start; at < text.length; at++) {
+    const character = text[at];
+    if (character === '"') at = closingQuote(text, at);
+    else if (character === "{" || character === "[") depth++;
+    else if (depth > 0) depth -= character === "}" || character === "]" ? 1 : 0;
+    else if (character === "," || character === "]") {
+      const element = text.slice(start, at).trim();
+      if (element !== "") elements.push(element);
+      start = at + 1;
+    }
+  }
+  return elements;
+}
+
 function depthOf(text: string): number {
   let depth = 0;
   let deepest = 0;

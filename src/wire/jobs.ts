@@ -4,11 +4,15 @@ import { hashKey } from "../lib/key-hash.ts";
 
 export const LISTED_STATES = ["ready", "leased", "delayed", "dead"] as const;
 export type ListedState = (typeof LISTED_STATES)[number];
-/** `done` means that the queue no longer holds the job. It may have succeeded, or have been cancelled, purged or dropped as a duplicate. */
+/** `done` means that the queue no longer holds the job. Its outcome says why, for as long as the queue remembers that. */
 export type JobState = ListedState | "done";
 
-/** A dead letter keeps these record headers, so they still apply after a redrive. */
-export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-output" } as const;
+/** How a job that is `done` has ended. Any acknowledgement is a success, and a dead letter that is discarded counts as cancelled. */
+export const JOB_OUTCOMES = ["succeeded", "cancelled", "purged", "duplicate"] as const;
+export type JobOutcome = (typeof JOB_OUTCOMES)[number];
+
+/** A dead letter keeps `attemptsMax` and `output`, so they still apply after a redrive. It loses `unique`. */
+export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-output", unique: "pico-unique" } as const;
 
 /** A record of a job's output. `result` and `removed` close the stream. `dead` does not, because a redrive may follow. */
 export type JobEvent =
@@ -16,7 +20,10 @@ export type JobEvent =
   | { readonly type: "progress"; readonly value: unknown }
   | JobEnd;
 
-export type JobEnd = { readonly type: "result"; readonly value: unknown } | { readonly type: "dead" | "removed"; readonly error: string };
+export type JobEnd =
+  | { readonly type: "result"; readonly value: unknown }
+  /** Only `removed` has an outcome, and only if it is known. */
+  | { readonly type: "dead" | "removed"; readonly error: string; readonly outcome?: JobOutcome };
 
 /** Where a job was sent. A plain stream is segment 0. The time tells it from a job that got the same offset after a delete or a restore. */
 export interface JobOrigin {

@@ -24,8 +24,10 @@ export const QUEUE_MESSAGE_ID_BYTES_MAX = 1024;
 export const QUEUE_ENTRIES_MAX = 1_000_000;
 /** The blocks of delayed messages of one queue. A block covers 32 consecutive records. */
 export const QUEUE_BLOCKS_MAX = 1_000_000;
-/** The ids that one queue remembers for deduplication. It forgets the oldest first. */
+/** The ids that one queue remembers for deduplication, and separately its unique names. It forgets the oldest first. */
 export const QUEUE_IDS_MAX = 1_000_000;
+/** The ends of jobs that one queue can remember. */
+export const QUEUE_HISTORY_MAX = 100_000;
 /** To count its messages, a queue reads ahead until this many are ready. It counts the records that follow as ready. */
 export const QUEUE_LOOKAHEAD = 10_000;
 /** All names and values of a queue's labels. */
@@ -74,6 +76,7 @@ export interface QueueSettings {
   readonly trim: boolean;
   readonly delayMs: number;
   readonly deduplicationMs: number;
+  readonly historyMax: number;
   readonly concurrencyMax: number | null;
   readonly keyConcurrencyMax: number | null;
   readonly rateMax: number | null;
@@ -90,10 +93,16 @@ export type QueueSettingsInput = Partial<Omit<QueueSettings, "deadLetters" | "la
 
 /** The defaults of the limits, which a queue's stored settings may lack. */
 export const NO_LIMITS = { concurrencyMax: null, keyConcurrencyMax: null, rateMax: null, ratePeriodMs: 1000, paused: false } as const;
+/** The defaults of all settings that an earlier release did not store. */
+export const ADDED_DEFAULTS = { historyMax: 1000, ...NO_LIMITS } as const;
 const LIMIT = { section: "limits", type: { kind: "number", min: 1, max: 1_000_000_000 }, default: null, ifNull: "for no limit" } as const;
 
 export function hasLimits(settings: QueueSettingsInput): boolean {
   return Object.entries(NO_LIMITS).some(([name, fallback]) => (Reflect.get(settings, name) ?? fallback) !== fallback);
+}
+
+export function hasOwnHistoryMax({ historyMax = ADDED_DEFAULTS.historyMax }: QueueSettingsInput): boolean {
+  return historyMax !== ADDED_DEFAULTS.historyMax;
 }
 
 /** `setting.ts` explains the fields. If a default depends on the queue, the description states it. */
@@ -165,6 +174,13 @@ export const QUEUE_SETTINGS = {
     default: 300_000,
     description: "A message is dropped if one with the same id was sent less than this long before it",
     flag: { name: "--deduplication" },
+  },
+  historyMax: {
+    section: "history",
+    type: { kind: "number", min: 0, max: QUEUE_HISTORY_MAX },
+    default: ADDED_DEFAULTS.historyMax,
+    description: "The queue remembers how this many of its latest jobs have ended",
+    flag: { name: "--history-max" },
   },
   concurrencyMax: { ...LIMIT, description: "The most messages that all workers have at a time", flag: { name: "--concurrency-max" } },
   keyConcurrencyMax: { ...LIMIT, description: "The most messages of one key that they have", flag: { name: "--key-concurrency-max" } },

@@ -1,5 +1,5 @@
 /** The flags for a queue's settings, derived from their table, and settings written like those flags. */
-import { hasLimits, QUEUE_SETTINGS, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { hasLimits, hasOwnHistoryMax, QUEUE_SETTINGS, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { byName, listSettings, settingsWith } from "../../wire/setting.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import type { FlagDefinition } from "../framework/flag-definition.ts";
@@ -29,7 +29,8 @@ export function readQueueSettings(values: FlagValues): QueueSettingsInput {
 /** Returns words such as `lease=30s` and `ordered=off`. */
 export function describeQueueSettings(settings: QueueSettings): string {
   const shown = Object.entries(settings).map(([name, value]) => [name, typeof value === "boolean" ? (value ? "on" : "off") : value]);
-  const inUse = SETTINGS.filter(({ section }) => section !== "limits" || hasLimits(settings));
+  const isShown: Record<string, boolean> = { limits: hasLimits(settings), history: hasOwnHistoryMax(settings) };
+  const inUse = SETTINGS.filter(({ section }) => isShown[section] !== false);
   return describeSettings(inUse, Object.fromEntries(shown)).join(" ");
 }
 

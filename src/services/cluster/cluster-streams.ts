@@ -60,6 +60,8 @@ export interface Sent {
   /** Of the first record. The others follow it if the source is a plain stream, or if all have the same key. */
   readonly offset: number;
   readonly timestampMs: number;
+  /** The partition or segment of the first record. Absent in a plain stream. */
+  readonly segmentId?: number;
 }
 
 export interface SentStamp extends Producer {
@@ -289,7 +291,7 @@ export class ClusterStreams {
     const request = { name, records, producer: stampOf(producer), partitionCount: null, mimeType: null, payloads, listener };
     const written = await topics.append({ ...request, mayRedirect: false });
     assert(written.kind === "stored" && written.parts[0] !== undefined, "an append that may not redirect stores a part");
-    return sentOf(written.parts[0].result);
+    return { ...sentOf(written.parts[0].result), segmentId: written.parts[0].segmentId };
   }
 
   async #appendHere({ name, segment }: StreamEntry, { items, producer, payloads, terms }: Append): Promise<Sent | "partitioned"> {

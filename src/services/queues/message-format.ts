@@ -5,14 +5,14 @@ import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { JOB_HEADERS, type JobOrigin } from "../../wire/jobs.ts";
-import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
+import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS, TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
 
 /** Allows a sender's clock to be ahead, so that the longest delay is not rejected. */
 const CLOCK_MARGIN_MS = 3600 * 1000;
 const DEAD_NAMES: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER_HEADERS));
-const STEERING_NAMES: ReadonlySet<string> = new Set(Object.values(MESSAGE_HEADERS));
+const STEERING_NAMES: ReadonlySet<string> = new Set([...Object.values(MESSAGE_HEADERS), JOB_HEADERS.unique]);
 
 export function textHeader(name: string, value: string | number): RecordHeader {
   return { name, value: utf8Encoder.encode(String(value)) };
@@ -31,6 +31,24 @@ function headerText(record: NewRecord, name: string): string | null {
 export function messageIdOf(record: NewRecord): Uint8Array | null {
   const id = headerValue(record, MESSAGE_HEADERS.messageId);
   return id?.length === 0 ? null : id;
+}
+
+/** An empty name counts as none. So does that of a dead letter, which an older release has left on it. */
+export function uniqueNameOf(record: NewRecord): Uint8Array | null {
+  const name = headerValue(record, JOB_HEADERS.unique);
+  return name === null || name.length === 0 || headerValue(record, DEAD_LETTER_HEADERS.queueId) !== null ? null : name;
+}
+
+export function tickIdOf(queueId: number, atMs: number | string, schedule: string): string {
+  return `tick-${queueId}-${atMs}-${schedule}`;
+}
+
+/** Returns the name of this queue's schedule that has sent the message, or null. Another queue on the source may have one of that name. */
+export function scheduleOf(queueId: number, record: NewRecord): string | null {
+  const name = headerText(record, TICK_HEADERS.name);
+  if (name === null) return null;
+  const id = tickIdOf(queueId, headerText(record, TICK_HEADERS.time) ?? "", name);
+  return headerText(record, MESSAGE_HEADERS.messageId) === id ? name : null;
 }
 
 /** Returns when the message becomes due, which is 0 if it has no delay, or why its header is invalid. */
@@ -99,7 +117,7 @@ export function copyIdHeader(streamId: number, { offset, timestampMs }: StoredRe
 /** Returns the record that brings a dead letter of this stream back to its source, with no delay. */
 export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
   const { key, body, isReference } = letter;
-  const own = letter.headers.filter(({ name }) => !DEAD_NAMES.has(name));
+  const own = letter.headers.filter(({ name }) => !DEAD_NAMES.has(name) && name !== JOB_HEADERS.unique);
   const headers = [...own, copyIdHeader(streamId, letter), textHeader(MESSAGE_HEADERS.deliverAt, 0)];
   return { key, headers, body, ...(isReference === true && { isReference }) };
 }

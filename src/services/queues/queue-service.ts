@@ -6,7 +6,7 @@
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import type { JobEnd, JobEvent, JobOrigin, JobState, ListedState } from "../../wire/jobs.ts";
+import type { JobOrigin, JobOutcome, JobState, ListedState } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
@@ -42,6 +42,9 @@ export interface QueueCounts {
   readonly dead: number;
   readonly oldestAgeMs: number;
   readonly lost: number;
+  /** Both are absent if the coordinator runs an older release. */
+  readonly succeeded?: number;
+  readonly failed?: number;
   readonly stalled: string | null;
   /** Absent if the coordinator runs an older release. */
   readonly held?: Held | null;
@@ -55,7 +58,19 @@ export interface ScheduleInput {
   readonly record: NewRecord;
 }
 
-export type Schedule = ScheduleInput & { readonly nextAtMs: number; readonly lastAtMs: number | null };
+/** The tick of a schedule that last succeeded or became a dead letter. It is stored in this form. */
+export interface LastRun {
+  readonly origin: JobOrigin;
+  readonly outcome: "succeeded" | "dead";
+  readonly endedAtMs: number;
+}
+
+export type Schedule = ScheduleInput & {
+  readonly nextAtMs: number;
+  readonly lastAtMs: number | null;
+  /** Absent if there has been none. */
+  readonly lastRun?: LastRun | undefined;
+};
 
 export interface Held {
   readonly bytes: number;
@@ -82,6 +97,8 @@ export interface Settlement {
   readonly reject?: readonly { readonly receipt: string; readonly error?: string | null }[];
   /** Does not count as an attempt. */
   readonly release?: readonly string[];
+  /** Like `release`, but the message waits first. */
+  readonly snooze?: readonly { readonly receipt: string; readonly delayMs: number }[];
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
   /**
@@ -128,6 +145,8 @@ export interface Message extends SentMessage {
   readonly isAlone?: boolean;
   /** The later messages of its key wait for it. */
   readonly isOrdered?: boolean;
+  /** It has one of the slots that `keyConcurrencyMax` gives its key. */
+  readonly holdsKey?: boolean;
 }
 
 export interface Received {
@@ -165,32 +184,55 @@ export interface JobPage {
   readonly next: string | null;
 }
 
-/** `routes/jobs.ts` explains the fields. */
+export interface EndedJob {
+  readonly origin: JobOrigin;
+  readonly outcome: JobOutcome;
+  readonly endedAtMs: number;
+  /** Null if the job was purged. */
+  readonly attempts: number | null;
+  /** Null unless the job is a duplicate, and the queue knew where the earlier job was sent. */
+  readonly duplicateOf: JobOrigin | null;
+}
+
+export interface EndedPage {
+  readonly jobs: readonly EndedJob[];
+  readonly next: string | null;
+}
+
+/** `ended` is null if the queue does not remember how the job has ended. */
+export type FoundJob = Job | { readonly state: "done"; readonly ended: EndedJob | null };
+
+/** `routes/jobs.ts` explains the fields. The values are JSON texts, because parsing them would round their numbers. */
 export interface Report {
   readonly receipt: string;
   readonly seq: number | null;
-  readonly progress: readonly unknown[];
-  readonly result?: unknown;
+  /** Also reports that the attempt has started. A report without any value does so anyway. */
+  readonly isStart: boolean;
+  readonly progress: readonly string[];
+  readonly result: string | null;
 }
 
 export type ReportStatus = "running" | "finished" | "stale";
 
+/** Each event is the JSON text of a `JobEvent`. */
 export interface OutputPage {
-  readonly events: readonly JobEvent[];
+  readonly events: readonly string[];
   readonly next: number;
-  readonly end: JobEnd | null;
+  readonly end: string | null;
 }
 
 export interface JobService {
   list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage>;
-  /** Returns null if the job is done. */
-  find(ref: string): Promise<Job | null>;
+  /** Lists the jobs whose ends the queue remembers, latest end first. Purged jobs are not listed. */
+  listEnded(cursor: string | null, limit: number): Promise<EndedPage>;
+  find(ref: string): Promise<FoundJob>;
   /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
   change(ref: string, action: "cancel" | "retry"): Promise<JobState>;
   /** Returns the name of the stream. */
   openOutput(ref: string): Promise<string>;
   report(ref: string, report: Report): Promise<ReportStatus>;
-  readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage>;
+  /** Returns the JSON text of the response. */
+  readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
   locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;
 }
 
@@ -230,7 +272,7 @@ export interface QueueService {
   purge(queue: string, what: "messages" | "dead"): Promise<number>;
   /**
    * Also deletes the source and its default stream of dead letters, if the queue created and trims the source, no other queue reads them,
-   * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it.
+   * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it. The output of jobs goes with the source.
    */
   delete(queue: string, keepsSource?: boolean): Promise<void>;
   /** Whether the stream is the `{source}/dead` of a queue that the token covers. */

@@ -1,8 +1,8 @@
 /** Turns the settings that a request names into a queue's settings. Pure. */
 import { PicoError } from "../../lib/errors.ts";
 import {
+  ADDED_DEFAULTS,
   defaultDeadLetters,
-  NO_LIMITS,
   QUEUE_LABELS_BYTES_MAX,
   QUEUE_SETTINGS,
   type QueueSettings,
@@ -30,10 +30,11 @@ export function changedSettings(queue: string, current: QueueSettings, input: Qu
 
 /** Throws `conflict` unless the queue has the settings that the input names. */
 export function checkSameSettings(queue: string, current: QueueSettings, input: QueueSettingsInput): void {
+  const stored = { ...ADDED_DEFAULTS, ...current };
   const wanted = withInput(current, input);
-  const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], { ...NO_LIMITS, ...current }[each])) ?? [];
+  const [name, setting] = DECLARED.find(([each]) => !Bun.deepEquals(wanted[each], stored[each])) ?? [];
   if (name === undefined) return;
-  const difference = name === "labels" ? "other labels" : `${name} ${JSON.stringify(current[name])}`;
+  const difference = name === "labels" ? "other labels" : `${name} ${JSON.stringify(stored[name])}`;
   const remedy = setting?.isFixed
     ? "choose another name, or delete it first"
     : "leave that setting out, or allow a change (?update=true, ensure or --update)";
@@ -58,7 +59,7 @@ function withInput(base: QueueSettings, input: QueueSettingsInput): QueueSetting
   if (sizeBytes > QUEUE_LABELS_BYTES_MAX) {
     throw new PicoError("bad_request", `labels would have ${sizeBytes} bytes, the limit is ${QUEUE_LABELS_BYTES_MAX}`, { what: "labels" });
   }
-  return { ...NO_LIMITS, ...base, ...named, deadLetters, labels: Object.fromEntries(labels) };
+  return { ...ADDED_DEFAULTS, ...base, ...named, deadLetters, labels: Object.fromEntries(labels) };
 }
 
 function checkName(setting: string, name: string): void {

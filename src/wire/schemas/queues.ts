@@ -61,6 +61,13 @@ const settleFields = {
   ),
   reject: List(t.Object({ receipt: Receipt, error: Failure }, CLOSED), "Messages that become dead letters now"),
   release: List(Receipt, "Messages that were not attempted. Each is ready again at once, and the attempt does not count"),
+  snooze: List(
+    t.Object(
+      { receipt: Receipt, delayMs: t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "How long it waits" }) },
+      CLOSED,
+    ),
+    "Messages that cannot be handled yet. Each is delivered again after its delay, and the attempt does not count",
+  ),
   extend: List(
     t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, CLOSED),
     "Messages that need more time",
@@ -105,6 +112,7 @@ export const Received = t.Object(
           leaseMs: Count("The length of the lease"),
           alone: t.Optional(t.Boolean({ description: "This is the last attempt after an expired lease; run no other message next to it" })),
           ordered: t.Optional(t.Boolean({ description: "The later messages of its key wait for this one" })),
+          holdsKey: t.Optional(t.Boolean({ description: "It counts towards `keyConcurrencyMax` until it is settled" })),
           ...recordFields,
         },
         AS_IN_A_READ,
@@ -142,6 +150,8 @@ const statusFields = {
   dead: Count("Dead letters that have not been redriven or purged"),
   oldestAgeMs: Count("How long ago the oldest unsettled message first became due; 0 if there is none"),
   lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
+  succeeded: t.Optional(Count("Messages that have been acknowledged. Absent while an older release coordinates the queue")),
+  failed: t.Optional(Count("Attempts that have failed or whose lease has expired. Absent likewise")),
   stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
   held: Nullable(
     t.Object(

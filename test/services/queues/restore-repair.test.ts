@@ -32,6 +32,11 @@ async function startStage(onSecondNode: readonly string[]) {
       await stage.describe();
       return bodiesOf(messages);
     },
+    /** Returns the offsets of the remembered ends. */
+    ended: async () => (await settled(node.queues.jobs("jobs").listEnded(null, 10))).jobs.map(({ origin }) => origin.offset),
+    async sendUnique(body: string, name: string): Promise<void> {
+      await settled(node.queues.send("jobs", [{ key: null, headers: [textHeader("pico-unique", name)], body: Buffer.from(body) }]));
+    },
     describe: () => settled(node.queues.describe("jobs")),
     deadLetters: async () => bodiesOf((await settled(node.queues.deadLetters("jobs", null, 10))).messages),
     purgeDeadLetters: () => settled(node.queues.purge("jobs", "dead")),
@@ -103,4 +108,22 @@ test("the dead letters of a deleted stream do not come back after a crash", asyn
   await stage.describe();
   await stage.restoreAfter();
   expect([await stage.deadLetters(), await stage.describe()]).toMatchObject([[], { dead: 0, lost: 0 }]);
+});
+
+test("the ends and unique names of messages that the backup lacks are forgotten, because their offsets are used again", async () => {
+  using stage = await startStage(["/jobs"]);
+  await stage.send("kept");
+  await stage.restoreAfter(async () => {
+    await stage.send("gone");
+    await stage.receive("ack");
+    await stage.sendUnique("waiting", "sync");
+    await stage.describe();
+  });
+  expect(await stage.ended()).toEqual([0]);
+  await stage.restoreAfter();
+  await stage.send("first", "at the offset of the holder");
+  await stage.sendUnique("new", "sync");
+  expect(await stage.receive("ack")).toEqual(["first", "at the offset of the holder", "new"]);
+  await stage.restoreAfter();
+  expect(await stage.ended()).toEqual([3, 2, 1, 0]);
 });

@@ -1,7 +1,7 @@
 /** What a queue costs, and what it reports when it grows. */
 import { expect, spyOn, test } from "bun:test";
 import { findBusiestKey } from "../../../src/services/queues/coordinator/diagnosis.ts";
-import { Records } from "../../../src/services/queues/coordinator/records.ts";
+import { Records } from "../../../src/services/queues/messages/records.ts";
 import { Entry } from "../../../src/services/queues/state/entries.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { MESSAGE_HEADERS } from "../../../src/wire/queue-settings.ts";

@@ -1,20 +1,21 @@
-/** The routes under `/_sys/queues/{queue}/messages`, which concern single jobs and their output. */
+/** The routes under `/_sys/queues/{queue}/messages`, which concern single jobs. */
 import { Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX } from "../../../lib/limits.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { GroupAccess } from "../../../services/groups/group-access.ts";
-import type { Job, JobService } from "../../../services/queues/queue-service.ts";
-import { formatRef, LISTED_STATES, refPrefixOf } from "../../../wire/jobs.ts";
-import { QUEUE_RECEIVE_MAX, QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
-import { Count, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
+import type { EndedJob, Job } from "../../../services/queues/queue-service.ts";
+import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../wire/jobs.ts";
+import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
+import { Count, type Document, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { encodeBoundedJsonRecord } from "../codec/pico-json-batch.ts";
 import { failure } from "./framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
-import { FAMILY, messagesResponse, OF_QUEUE, type QueueCall, queuesOf, REF, requireInspect, WITH_BODY } from "./queues.ts";
+import { OUTPUT_ROUTES } from "./job-output.ts";
+import { send } from "./job-send.ts";
+import { FAMILY, jobsOf, messagesResponse, OF_QUEUE, queuesOf, REF, WITH_BODY } from "./queues.ts";
 
 const CLOSED = { additionalProperties: false };
 const Ref = t.String({ description: "The job's reference, which stays the same through retries and a redrive" });
-const State = OneOf([...LISTED_STATES, "done"], "`done` means only that the queue no longer holds the job");
+const State = OneOf([...LISTED_STATES, "done"], "`done` means that the queue no longer holds the job; `outcome` says why");
 const JobDocument = t.Object(
   {
     ref: Ref,
@@ -23,10 +24,12 @@ const JobDocument = t.Object(
     dueAt: t.Optional(Timestamp("When the delay or the lease ends")),
     deadAt: t.Optional(Timestamp("When it died")),
     error: t.Optional(t.String({ description: "The last error" })),
+    outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
+    endedAt: t.Optional(Timestamp("When it got that outcome")),
+    duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
   },
   { additionalProperties: true, description: "Unless the job is done, it also has the members of a record in a JSON read" },
 );
-const Event = t.Object({ type: t.String({ description: "started, progress, result, dead or removed" }) }, { additionalProperties: true });
 const JOB = { ref: REF, state: "ready", attempts: 0, seq: 0, body: "hello" } as const;
 const OF_CHANGE = {
   ...OF_QUEUE,
@@ -40,12 +43,20 @@ const OF_CHANGE = {
 
 const route = routeOf(FAMILY);
 
-function jobsOf(call: QueueCall): JobService {
-  return queuesOf(call).jobs(call.params.queue);
-}
-
 function membersOf({ state, attempts, dueAtMs, deadAtMs, error }: Job): object {
   return { state, attempts, dueAt: dueAtMs, deadAt: deadAtMs, error: error ?? undefined };
+}
+
+function endedDocument(queue: string, { origin, outcome, endedAtMs, attempts, duplicateOf }: EndedJob): Document<typeof JobDocument> {
+  const prefix = refPrefixOf(queue);
+  return {
+    ref: formatRef(prefix, origin),
+    state: "done",
+    outcome,
+    endedAt: endedAtMs,
+    ...(attempts !== null && { attempts }),
+    ...(duplicateOf !== null && { duplicateOf: formatRef(prefix, duplicateOf) }),
+  };
 }
 
 const locate = route({
@@ -90,7 +101,7 @@ const list = route({
   summary: "List jobs",
   description: "Returns one page of the jobs in one state, and leases nothing. A page may be short or empty and still have a `next`.",
   query: {
-    state: { description: "`ready` by default.", schema: OneOf(LISTED_STATES, "A state") },
+    state: { description: "`ready` by default. `done` lists the ends that the queue remembers, latest first.", schema: State },
     limit: { description: "100 by default.", schema: t.Integer({ minimum: 1, maximum: QUEUE_RECEIVE_MAX }) },
     cursor: { description: "The `next` of the previous page.", schema: t.String() },
   },
@@ -105,6 +116,10 @@ const list = route({
   async handle(call) {
     const { state = "ready", limit = 100, cursor } = call.query();
     const page = [cursor || null, limit] as const;
+    if (state === "done") {
+      const ended = await jobsOf(call).listEnded(...page);
+      return { messages: ended.jobs.map((job) => endedDocument(call.params.queue, job)), ...(ended.next !== null && { next: ended.next }) };
+    }
     const { messages, next } = await (state === "dead"
       ? queuesOf(call).deadLetters(call.params.queue, ...page)
       : jobsOf(call).list(state, ...page));
@@ -119,12 +134,13 @@ const find = route({
   permission: requireViewOfConsumers,
   traffic: "read",
   summary: "Look up a job",
-  description: "Returns its state, attempts, due time, last error and record.",
+  description: "Returns its state, attempts, due time, last error and record or, once it is done, how it has ended.",
   responses: { ...OF_QUEUE, 200: { description: "The job", schema: JobDocument, example: JOB } },
   async handle(call) {
-    const job = await jobsOf(call).find(call.params.ref);
-    const held = job && { ...membersOf(job), segment: job.segmentId ?? undefined, ...JSON.parse(encodeBoundedJsonRecord(job.record)) };
-    return { ref: call.params.ref, state: "done", ...held };
+    const { queue, ref } = call.params;
+    const job = await jobsOf(call).find(ref);
+    if (job.state === "done") return job.ended === null ? { ref, state: job.state } : endedDocument(queue, job.ended);
+    return { ref, ...membersOf(job), segment: job.segmentId ?? undefined, ...JSON.parse(encodeBoundedJsonRecord(job.record)) };
   },
 });
 
@@ -155,80 +171,4 @@ const retry = route({
   },
 });
 
-const openOutput = route({
-  method: "PUT",
-  path: "/_sys/queues/{queue}/messages/{ref}/output",
-  permission: requireInspect,
-  summary: "Create a job's output stream",
-  description: "Returns the name of the stream, which can then be signed and followed even if the job has not started.",
-  responses: {
-    ...OF_QUEUE,
-    200: { description: "It exists", schema: t.Object({ stream: t.String() }), example: { stream: "/emails/output/c-0-0-2" } },
-  },
-  handle: async (call) => ({ stream: new GroupAccess(call.exchange.grant).shown(await jobsOf(call).openOutput(call.params.ref)) }),
-});
-
-const report = route({
-  method: "POST",
-  path: "/_sys/queues/{queue}/messages/{ref}/output",
-  permission: requireConsume,
-  traffic: "append",
-  summary: "Report progress or a result",
-  description: "Acknowledge the job after its result. With neither, the request reports that an attempt has started.",
-  body: {
-    description: "Any JSON values. With `seq`, which must increase within a delivery, a repeated request appends nothing.",
-    schema: t.Object(
-      {
-        receipt: t.String(),
-        seq: t.Optional(Count("Numbers the request")),
-        progress: t.Optional(t.Array(t.Unknown(), { maxItems: 1000 })),
-        result: t.Optional(t.Unknown()),
-      },
-      CLOSED,
-    ),
-    example: { receipt: "12-11-0-1", progress: [50] },
-  },
-  responses: {
-    ...WITH_BODY,
-    409: failure("Someone else has closed the stream", "conflict", "nothing was appended to /emails/output/c-0-0-2"),
-    200: {
-      description: "The events are durable, unless the receipt is stale",
-      schema: t.Object({ status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") }),
-      example: { status: "running" },
-    },
-  },
-  async handle(call) {
-    const { receipt, seq = null, progress = [], result } = await call.body();
-    return { status: await jobsOf(call).report(call.params.ref, { receipt, seq, progress, result }) };
-  },
-});
-
-const readOutput = route({
-  method: "GET",
-  path: "/_sys/queues/{queue}/messages/{ref}/output",
-  permission: requireViewOfConsumers,
-  traffic: "read",
-  summary: "Read a job's progress and result",
-  description: "`end` is present once the job has a result, is dead, or has been removed.",
-  query: {
-    from: { description: "0, or the previous `next`. Without it, the latest events are returned.", schema: Count("A position") },
-    waitMs: { description: "How long to wait for the end or, with `from`, for an event; 30 s at most.", schema: Count("A duration") },
-  },
-  responses: {
-    ...OF_QUEUE,
-    200: {
-      description: "A page",
-      schema: t.Object({ events: t.Array(Event), next: Count("A position"), end: t.Optional(Event) }),
-      example: { events: [], next: 0 },
-    },
-  },
-  async handle(call) {
-    const { from = null, waitMs = 0 } = call.query();
-    const { end, ...page } = await call.holdOpen((signal) =>
-      jobsOf(call).readOutput(call.params.ref, from, Math.min(waitMs, QUEUE_WAIT_MS_MAX), signal),
-    );
-    return { ...page, ...(end && { end }) };
-  },
-});
-
-export const JOB_ROUTES: RouteFamily["routes"] = [locate, list, find, cancel, retry, openOutput, report, readOutput];
+export const JOB_ROUTES: RouteFamily["routes"] = [send, locate, list, find, cancel, retry, ...OUTPUT_ROUTES];

@@ -5,9 +5,16 @@ import { requireConsume, requireViewOfConsumers } from "../../../services/auth/g
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { originOf } from "../../../services/queues/message-format.ts";
 import { requireAction } from "../../../services/queues/queue-access.ts";
-import type { Message, QueueDescription, QueueService, SentMessage, Settlement } from "../../../services/queues/queue-service.ts";
+import type {
+  JobService,
+  Message,
+  QueueDescription,
+  QueueService,
+  SentMessage,
+  Settlement,
+} from "../../../services/queues/queue-service.ts";
 import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
-import { NO_LIMITS, QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { ADDED_DEFAULTS, QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Document } from "../../../wire/schemas/parts.ts";
 import {
   DeadLetters,
@@ -49,6 +56,8 @@ const QUEUE = {
   dead: 0,
   oldestAgeMs: 250,
   lost: 0,
+  succeeded: 12,
+  failed: 1,
   stalled: null,
   held: null,
   nodeId: 1,
@@ -66,7 +75,7 @@ const QUEUE = {
   trim: true,
   delayMs: 0,
   deduplicationMs: 300_000,
-  ...NO_LIMITS,
+  ...ADDED_DEFAULTS,
   labels: {},
 };
 
@@ -112,7 +121,7 @@ export const OF_QUEUE = {
 };
 const TOO_LARGE = failure("The body is larger than 4 MiB", "internal", "request body has 4194305 bytes, the limit is 4194304");
 export const WITH_BODY = { ...OF_QUEUE, 413: TOO_LARGE };
-const TrueOrFalse = Expecting("true or false", t.String({ pattern: "^(true|false)$" }));
+export const TrueOrFalse = Expecting("true or false", t.String({ pattern: "^(true|false)$" }));
 const THE_QUEUE = { description: "The queue", schema: Queue, example: QUEUE };
 
 const route = routeOf(FAMILY);
@@ -126,6 +135,10 @@ export function queuesOf({ context, exchange }: AnyCall): QueueService {
   return context.queues.authorizedBy(exchange.grant);
 }
 
+export function jobsOf(call: QueueCall): JobService {
+  return queuesOf(call).jobs(call.params.queue);
+}
+
 /** Applies a token's automatic prefix. */
 function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSettingsInput): QueueSettingsInput {
   const { source, deadLetters } = input;
@@ -136,13 +149,15 @@ function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSetting
 function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
   const access = new GroupAccess(exchange.grant);
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
-  const shown = { ...NO_LIMITS, ...settings, source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
+  const shown = { ...ADDED_DEFAULTS, ...settings, source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
   const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, held: description.held ?? null, nodeId };
-  return { queue: access.listedName(queue), ...counts, createdAtMs, updatedAtMs, ...shown, refPrefix: refPrefixOf(queue) };
+  const { succeeded, failed } = description;
+  const totals = succeeded === undefined || failed === undefined ? {} : { succeeded, failed };
+  return { queue: access.listedName(queue), ...counts, ...totals, createdAtMs, updatedAtMs, ...shown, refPrefix: refPrefixOf(queue) };
 }
 
-function settlementOf({ ack, retry, reject, release, extend, interrupt }: Static<typeof Settle>): Settlement | null {
-  const lists = Object.entries({ ack, retry, reject, release, extend, interrupt }).filter(
+function settlementOf({ ack, retry, reject, release, snooze, extend, interrupt }: Static<typeof Settle>): Settlement | null {
+  const lists = Object.entries({ ack, retry, reject, release, snooze, extend, interrupt }).filter(
     ([, list]) => list !== undefined && list !== null,
   );
   return lists.length === 0 ? null : Object.fromEntries(lists);
@@ -165,8 +180,8 @@ export function messagesResponse<Item extends SentMessage>(
   return protocol.respond(exchange, 200, body, { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
-function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered }: Message): string {
-  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}`;
+function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered, holdsKey }: Message): string {
+  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}${holdsKey ? ',"holdsKey":true' : ""}`;
   return `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}${flags}`;
 }
 
@@ -311,7 +326,8 @@ const settle = route({
   isDestructive: true,
   traffic: "settle",
   summary: "Settle messages",
-  description: "Acknowledges, retries, rejects or releases messages, or extends their leases. If a receipt is malformed, nothing is done.",
+  description:
+    "Acknowledges, retries, rejects, releases or snoozes messages, or extends their leases. If a receipt is malformed, nothing is done.",
   body: { description: "Lists of receipts.", schema: Settle, example: { ack: [] } },
   responses: { ...WITH_BODY, 200: { description: "The changes are durable", schema: Settled, example: { stale: [] } } },
   handle: async (call) => ({ stale: await queuesOf(call).settle(call.params.queue, settlementOf(await call.body()) ?? {}) }),

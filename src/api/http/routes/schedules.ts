@@ -5,8 +5,9 @@ import { requireConsume, requireViewOfConsumers } from "../../../services/auth/g
 import { stampSubject } from "../../../services/auth/subject.ts";
 import type { Schedule } from "../../../services/queues/queue-service.ts";
 import { tickAfter, toTiming } from "../../../services/queues/schedule-timing.ts";
+import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
 import { SCHEDULE_EVERY_MS } from "../../../wire/queue-settings.ts";
-import { type Document, Nullable, Timestamp } from "../../../wire/schemas/parts.ts";
+import { type Document, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Omissible } from "../../../wire/schemas/read-value.ts";
 import { decodeRecordMembers, encodePicoJsonRecord } from "../codec/pico-json-batch.ts";
 import { failure } from "./framework/operation-spec.ts";
@@ -29,20 +30,35 @@ const ScheduleDocument = t.Object({
   ...timingFields,
   nextTimesMs: t.Array(Timestamp("One of the next five ticks")),
   lastAtMs: Nullable(Timestamp("The latest tick"), "before the first"),
+  lastRun: Nullable(
+    t.Object(
+      {
+        ref: t.String({ description: "The job's reference" }),
+        outcome: OneOf(["succeeded", "dead"], "How it ended"),
+        endedAt: Timestamp("When"),
+      },
+      { description: "The tick that last succeeded or became a dead letter" },
+    ),
+    "if none has",
+  ),
   ...messageFields,
 });
 const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) });
 const INPUT = { cron: "0 9 * * MON-FRI", timeZone: "Europe/Berlin", body: "digest" };
-const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null };
+const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null, lastRun: null };
 const THE_SCHEDULE = { description: "The schedule", schema: ScheduleDocument, example };
 
 const route = routeOf(FAMILY);
 
-function scheduleDocument({ name, timing, nextAtMs, lastAtMs, record }: Schedule): Document<typeof ScheduleDocument> {
+function scheduleDocument(
+  queue: string,
+  { name, timing, nextAtMs, lastAtMs, lastRun, record }: Schedule,
+): Document<typeof ScheduleDocument> {
   const nextTimesMs = [nextAtMs];
   while (nextTimesMs.length < UPCOMING_TICKS) nextTimesMs.push(tickAfter(timing, nextTimesMs.at(-1) ?? nextAtMs));
   const { seq: _seq, timestamp: _timestamp, ...message } = JSON.parse(encodePicoJsonRecord({ ...record, offset: 0, timestampMs: 0 }));
-  return { name, ...timing, nextTimesMs, lastAtMs, ...message };
+  const run = lastRun && { ref: formatRef(refPrefixOf(queue), lastRun.origin), outcome: lastRun.outcome, endedAt: lastRun.endedAtMs };
+  return { name, ...timing, nextTimesMs, lastAtMs, lastRun: run ?? null, ...message };
 }
 
 function noSuchSchedule(name: string): PicoError {
@@ -72,7 +88,7 @@ const put = route({
     const sent = decodeRecordMembers(message, "schedule");
     const [record = sent] = stampSubject([sent], call.exchange.grant?.subject ?? null);
     const schedule = await queuesOf(call).putSchedule(call.params.queue, { name: call.params.schedule, timing, record });
-    return call.respond(schedule.isNew ? 201 : 200, scheduleDocument(schedule));
+    return call.respond(schedule.isNew ? 201 : 200, scheduleDocument(call.params.queue, schedule));
   },
 });
 
@@ -87,7 +103,8 @@ const list = route({
   async handle(call) {
     const found = await queuesOf(call).schedules(call.params.queue, call.query().cursor ?? "", PAGE_SCHEDULES + 1);
     const next = found[PAGE_SCHEDULES]?.name;
-    return { schedules: found.slice(0, PAGE_SCHEDULES).map(scheduleDocument), ...(next !== undefined && { next }) };
+    const schedules = found.slice(0, PAGE_SCHEDULES).map((schedule) => scheduleDocument(call.params.queue, schedule));
+    return { schedules, ...(next !== undefined && { next }) };
   },
 });
 
@@ -96,12 +113,12 @@ const describe = route({
   path: "/_sys/queues/{queue}/schedules/{schedule}",
   permission: requireViewOfConsumers,
   summary: "Describe a schedule",
-  description: "Returns its timing, its message and its next times.",
+  description: "Returns its timing, its message, its next times and its last run.",
   responses: { ...OF_QUEUE, 200: THE_SCHEDULE },
   async handle(call) {
     const [found] = await queuesOf(call).schedules(call.params.queue, call.params.schedule, 1);
     if (found?.name !== call.params.schedule) throw noSuchSchedule(call.params.schedule);
-    return scheduleDocument(found);
+    return scheduleDocument(call.params.queue, found);
   },
 });
 

@@ -1,7 +1,15 @@
 /**
- * Runs one queue on the owner of its hidden stream.
+ * Runs one queue on the owner of its hidden stream. Its parts change one `QueueState` in memory, and this class writes the changes.
  *
- * The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
+ * Invariants:
+ * - No result leaves before the state behind it is durable and known to be current. A request may read other streams first, but its last
+ *   step is `respond`.
+ * - A record holds everything that has changed since the previous one. The parts therefore await nothing between changes that must survive
+ *   together, such as a message's id and the move of the cursor past it, or a job's end and its outcome.
+ * - Nothing is appended to another stream before the state that calls for it is durable. So a coordinator that has been replaced cannot
+ *   send a tick, store a dead letter or end a job's output.
+ * - Each change is followed by `react`, which starts the work that it calls for and sets the one timer.
+ * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
 
 import { type Clock, POLL_TICK_MS, settlesWithin, type Timer } from "../../../lib/clock.ts";
@@ -9,15 +17,21 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { hasFeature, supports } from "../../../metadata/commands/features.ts";
-import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import { isFifoQueue, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import { Jobs } from "../jobs/jobs.ts";
+import { Outputs } from "../jobs/outputs.ts";
+import type { Floors, QueueContext } from "../messages/context.ts";
+import { discardMessages } from "../messages/dead-letter-queue.ts";
+import { DeadLetters } from "../messages/dead-letters.ts";
+import { Intake } from "../messages/intake.ts";
+import { hasCreatedSource, ownedStreams } from "../messages/owned-streams.ts";
+import { Records } from "../messages/records.ts";
 import {
   type DeadLetterPage,
   type QueueDescription,
@@ -27,25 +41,19 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
-import { changedSettings } from "../settings.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { advance } from "../state/settlement.ts";
 import { type MessageStatus, QueueState } from "../state/state.ts";
-import type { Floors, QueueContext } from "./context.ts";
-import { discardMessages } from "./dead-letter-queue.ts";
-import { DeadLetters } from "./dead-letters.ts";
-import { applyDelay, keepDelay } from "./delays.ts";
+import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
-import { findBusiestKey, findHeld } from "./diagnosis.ts";
-import { Intake } from "./intake.ts";
-import { Jobs } from "./jobs.ts";
 import { Limiter } from "./limiter.ts";
-import { Outputs } from "./outputs.ts";
-import { hasCreatedSource, ownedStreams } from "./owned-streams.ts";
+import { purgeMessages } from "./purge.ts";
+import { QueueTime } from "./queue-time.ts";
 import { Receivers } from "./receivers.ts";
-import { Records } from "./records.ts";
+import { RecordVersions } from "./record-versions.ts";
 import { repairAfterRestore } from "./restore-repair.ts";
 import { Scheduler } from "./scheduler.ts";
+import { changeSettings } from "./settings-change.ts";
 import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source. */
@@ -71,9 +79,10 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
 export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly jobs: Jobs;
   readonly outputs: Outputs;
-  readonly #context: QueueContext;
-  readonly #intake: Intake;
   readonly scheduler: Scheduler;
+  readonly #context: QueueContext;
+  readonly #versions: RecordVersions;
+  readonly #intake: Intake;
   readonly #limiter: Limiter;
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
@@ -93,6 +102,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     private readonly deps: CoordinatorDeps,
     log: StateLog<QueueRecord>,
     private readonly state: QueueState,
+    time: QueueTime,
+    versions: RecordVersions,
   ) {
     super(deps.clock, log);
     const { clock, metadata, cluster } = deps;
@@ -105,18 +116,19 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       cluster,
       records: new Records(cluster),
       ended: this.ended,
-      nowMs: () => Math.floor(metadata.databaseNowMs()),
+      nowMs: () => time.nowMs(),
       store: () => this.#store(),
       react: () => this.react(),
       inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
     };
+    this.#versions = versions;
     this.scheduler = new Scheduler(this.#context, metadata);
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = new DeadLetters(this.#context, deps.queues, (message) => this.outputs.noteDeath(message));
+    this.#deadLetters = new DeadLetters(this.#context, deps.queues);
     const parts = { intake: this.#intake, limiter: this.#limiter, receivers: this.#receivers, deadLetters: this.#deadLetters };
-    this.#delivery = new Delivery(this.#context, { ...parts, log, metadata, random: deps.random, write: () => this.#write() });
+    this.#delivery = new Delivery(this.#context, { ...parts, log, versions, random: deps.random, write: () => this.#write() });
     this.jobs = new Jobs(this.#context, deps, this.#intake, this.#deadLetters);
     this.outputs = new Outputs(this.#context, this.jobs);
     this.#loggedLost = state.totals.lost;
@@ -124,164 +136,149 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
-    const { metadata } = deps;
-    const state = new QueueState();
+    const { metadata, clock } = deps;
+    const state = new QueueState((streamId) => {
+      const entry = metadata.view.streamById(streamId);
+      return entry === null ? null : (entry.segment?.segmentId ?? 0);
+    });
     const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
     log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
-    const nowMs = Math.floor(metadata.databaseNowMs());
-    const depthOf = (streamId: number) =>
-      state.cursors.get(streamId)?.end === null ? (metadata.view.streamById(streamId)?.segment?.segmentId ?? 0) : Number.MAX_SAFE_INTEGER;
-    state.canStoreVersion2 = supports(metadata.view, "secondQueueRecord");
-    state.finishLoad(nowMs, nowMs + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs), depthOf);
+    const versions = new RecordVersions(metadata, clock, state);
+    const time = new QueueTime(metadata, clock, state);
+    // A parent segment has a lower id than its children, and redriven messages come last.
+    const depthOf = (streamId: number): number =>
+      state.cursors.get(streamId)?.end === null ? (state.segmentIdOf(streamId) ?? 0) : Number.MAX_SAFE_INTEGER;
+    state.finishLoad(time.nowMs(), depthOf);
+    time.followStepBack();
+    state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
     await repairAfterRestore(deps, log, state);
-    const change = state.takeChange();
+    const change = state.takeChange(time.nowMs());
     if (change !== null) log.write(change);
     await log.whenDurable();
-    return new Coordinator(deps, log, state);
+    return new Coordinator(deps, log, state, time, versions);
   }
 
   start(): void {
+    this.outputs.repeatRecentNotices(this.log.lastWrittenAtMs);
     this.react();
   }
 
   protected onEnd(): void {
     this.#timer?.cancel();
     this.#receivers.endAll();
+    this.outputs.wakeAll();
   }
 
-  async info(): Promise<QueueInfo> {
-    this.#begin();
-    return this.#stored(this.#info());
+  info(): Promise<QueueInfo> {
+    return this.#respondNow(() => this.#info());
   }
 
   /** Notes that a create of the queue has made this stream as its source. */
-  async adoptSource(sourceId: number): Promise<QueueInfo> {
-    this.#begin();
-    this.state.configure({ ...this.state.config, hasCreatedSource: true, sourceId });
-    return this.#stored(this.#info());
+  adoptSource(sourceId: number): Promise<QueueInfo> {
+    return this.#respondNow(() => {
+      this.state.configure({ ...this.state.config, hasCreatedSource: true, sourceId });
+      return this.#info();
+    });
   }
 
-  async ownedStreams(): Promise<string[]> {
-    this.#begin();
-    await refreshView(this.deps.metadata);
-    await this.#deadLetters.flush();
-    this.#isDeleteExpected = true;
-    return this.#stored(await ownedStreams(this.#context));
+  ownedStreams(): Promise<string[]> {
+    return this.#respondAfter(async () => {
+      await refreshView(this.deps.metadata);
+      await this.#deadLetters.flush();
+      this.#isDeleteExpected = true;
+      return ownedStreams(this.#context);
+    });
   }
 
-  async update(input: QueueSettingsInput): Promise<QueueInfo> {
-    const { state } = this;
-    this.#begin();
-    const isFifo = isFifoQueue(this.#context.queue, state.config.settings);
-    // The messages that have been sent keep the old deduplication, as far as the queue reads ahead.
-    if (input.deduplicationMs !== undefined) await this.#lookAhead();
-    if (!isFifo && input.delayMs !== undefined && input.delayMs !== state.config.settings.delayMs) await this.#keepDelay();
-    if (input.keyConcurrencyMax && !state.config.settings.keyConcurrencyMax) await this.#limiter.learnKeys();
-    const settings = changedSettings(this.#context.queue, state.config.settings, input);
-    if (settings.deadLetters !== state.config.settings.deadLetters) state.setTotals({ dead: 0 });
-    state.configure({ ...state.config, settings, updatedAtMs: this.#context.nowMs() });
-    state.entries.limitKeys(settings.keyConcurrencyMax);
-    if (isFifo && input.delayMs !== undefined) await applyDelay(this.#context);
-    return this.#stored(this.#info());
+  update(input: QueueSettingsInput): Promise<QueueInfo> {
+    return this.#respondAfter(async () => {
+      const deps = { metadata: this.deps.metadata, limiter: this.#limiter, lookAhead: () => this.#lookAhead() };
+      await changeSettings(this.#context, deps, input);
+      return this.#info();
+    });
   }
 
-  async #keepDelay(): Promise<void> {
-    const { state, cluster, view } = this.#context;
-    if (!hasFeature(view, "secondQueueRecord")) return this.#lookAhead();
-    await enableFeature(this.deps.metadata, "secondQueueRecord", this.deps.clock);
-    keepDelay(state, await cluster.requireTails(state.config.settings.source));
+  describe(): Promise<QueueDescription> {
+    return this.#respondAfter(async () => {
+      await refreshView(this.deps.metadata);
+      await this.#lookAhead();
+      const counts = await countMessages(this.#context, this.#intake, this.#deadLetters);
+      const stalled = this.#stall ?? this.#intake.failure;
+      return { ...this.#info(), ...counts, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
+    });
   }
 
-  async describe(): Promise<QueueDescription> {
-    const { state, cluster, nowMs, view } = this.#context;
-    this.#begin();
-    await refreshView(this.deps.metadata);
-    await this.#lookAhead();
-    await this.#deadLetters.catchUp();
-    this.#intake.followView();
-    const sealedEndOf = (streamId: number) => view.streamById(streamId)?.segment?.seal?.finalOffset;
-    const growing = [...state.cursors].filter(([streamId, { end }]) => end === null && sealedEndOf(streamId) === undefined);
-    const [tails, dead] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), this.#deadLetters.count()]);
-    const causes = { held: await findHeld(this.#context), busiestKey: await findBusiestKey(this.#context) };
-    let untaken = 0;
-    for (const [streamId, { position, end }] of state.cursors) {
-      const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
-      if (typeof tail === "number") untaken += state.marks.countLeft(streamId, position, tail);
-    }
-    const counts = { ...causes, ...state.count(nowMs()), blocked: state.entries.counts.blocked };
-    const stalled = this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure ?? this.#intake.failure;
-    const nodeId = this.deps.metadata.registration?.nodeId ?? 0;
-    return this.#stored({ ...this.#info(), ...counts, ready: counts.ready + untaken, dead, lost: state.totals.lost, stalled, nodeId });
-  }
-
+  /** This and `receive` respond through `Delivery`, which stops the time of their leases during the write. */
   async settle(settlement: Settlement): Promise<readonly string[]> {
-    this.#begin();
+    await this.#begin();
     return this.#delivery.settle(settlement);
   }
 
   async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
-    this.#begin();
+    await this.#begin();
     return this.#delivery.receive(request, signal);
   }
 
-  async purge(what: "messages" | "dead"): Promise<number> {
-    const { state, cluster } = this.#context;
-    this.#begin();
-    await refreshView(this.deps.metadata);
-    if (what === "dead") return this.#stored(await this.#deadLetters.takeAll("purge"));
-    const tails = await cluster.requireTails(state.config.settings.source);
+  purge(what: "messages" | "dead"): Promise<number> {
+    const { state, store } = this.#context;
+    return this.#respondAfter(async () => {
+      await refreshView(this.deps.metadata);
+      const count = what === "dead" ? await this.#deadLetters.takeAll("purge") : await this.#purgeMessages();
+      while (state.ids.hasRemovals) await store();
+      await this.outputs.catchUp();
+      return count;
+    });
+  }
+
+  async #purgeMessages(): Promise<number> {
+    const tails = await this.deps.cluster.requireTails(this.state.config.settings.source);
     this.#intake.followView();
-    const followed = this.outputs.unfinished();
-    let count = 0;
-    for (const [streamId, { position, end }] of state.cursors) {
-      const tail = end ?? tails.get(streamId) ?? 0;
-      count += state.discard(streamId, (offset, entry) => (end !== null || offset < tail) && entry?.state !== "dead");
-      count += state.marks.countLeft(streamId, position, tail);
-      if (tail > position) state.moveCursor(streamId, tail);
-    }
+    const count = purgeMessages(this.#context, tails);
     this.#intake.noteMove();
-    state.ids.forget(() => true);
-    while (state.ids.hasRemovals) await this.#store();
-    await this.outputs.notePurge(followed);
-    return this.#stored(count);
+    this.state.ids.forget(() => true);
+    return count;
   }
 
-  async redrive(): Promise<number> {
-    this.#begin();
-    await refreshView(this.deps.metadata);
-    const count = await this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
-    return this.#stored(count);
+  redrive(): Promise<number> {
+    return this.#respondAfter(async () => {
+      await refreshView(this.deps.metadata);
+      return this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
+    });
   }
 
-  async deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    this.#begin();
-    return this.#stored(await this.#deadLetters.list(cursor, limit));
+  deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    return this.#respondAfter(() => this.#deadLetters.list(cursor, limit));
   }
 
   /** Runs a request about single jobs. Looking ahead drops the duplicates among them. */
-  async withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
-    this.#begin();
-    if (looksAhead) await this.#lookAhead();
-    const enabling = this.state.isWaitingForVersion2 ? tryEnableFeature(this.deps.metadata, "secondQueueRecord") : null;
-    if (enabling !== null) this.#context.inBackground(enabling.then(() => this.#write()));
-    return this.#stored(await request(this.#context));
+  withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
+    return this.#respondAfter(async () => {
+      if (looksAhead) await this.#lookAhead();
+      const enabling = this.#versions.enable();
+      if (enabling !== null) this.#context.inBackground(enabling.then(() => this.#write()));
+      return request(this.#context);
+    });
   }
 
   /** This and `discard` serve the queues whose dead-letter queue this one is. */
-  async statuses(streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
-    this.#begin();
-    return this.#stored(offsets.map((offset) => this.state.statusOf(streamId, offset)));
+  statuses(streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
+    return this.#respondNow(() => offsets.map((offset) => this.state.statusOf(streamId, offset)));
   }
 
-  async discard(streamId: number, offsets: readonly number[]): Promise<void> {
-    this.#begin();
-    await discardMessages(this.#context, this.#intake, streamId, offsets);
-    await this.#store();
+  discard(streamId: number, offsets: readonly number[]): Promise<void> {
+    return this.#respondAfter(() => discardMessages(this.#context, this.#intake, streamId, offsets));
   }
 
+  /** Another queue of the source asks for these before each of its trims. Neither this nor `followSource` counts as use of the queue. */
   async floors(): Promise<Floors> {
     this.#intake.followView();
     return durableFloors(this.#context);
+  }
+
+  /** Notices now what a trim or a delete has removed from the source, and tells the readers of those jobs. */
+  followSource(): Promise<void> {
+    this.#intake.followView();
+    return this.#store();
   }
 
   /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
@@ -293,6 +290,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const rateDueAtMs = this.#limiter.nextDueAtMs;
     this.#receivers.distribute();
     this.#deadLetters.move();
+    this.outputs.passOnNotices();
     let dueInMs = Math.min(this.scheduler.poll(nowMs), state.entries.nextDueAtMs) - nowMs;
     if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
     if (this.#receivers.size > 0 && !this.#limiter.isReached) {
@@ -350,8 +348,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     }
     records.clear();
     inBackground(this.scheduler.keepUp());
-    state.ids.forgetBefore(this.#intake.horizonMs - state.config.settings.deduplicationMs - UPKEEP_MS);
-    const reason = this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure;
+    const takenUntilMs = this.#intake.horizonMs - UPKEEP_MS;
+    state.ids.forgetBefore(takenUntilMs - state.config.settings.deduplicationMs);
+    state.uniques.forgetBefore(takenUntilMs);
+    const reason = this.#stall;
     if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue, reason });
     this.#lastStall = reason;
     if (this.#isTrimming) return;
@@ -362,7 +362,45 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     inBackground(trimmed);
   }
 
-  #begin(): void {
+  get #stall(): string | null {
+    return this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure;
+  }
+
+  /** Runs a request that awaits nothing. */
+  #respondNow<Result>(request: () => Result): Promise<Result> {
+    const response = this.respond(() => {
+      advance(this.state, this.#context.nowMs());
+      try {
+        return request();
+      } finally {
+        this.#write();
+      }
+    });
+    this.react();
+    return response;
+  }
+
+  /** Runs a request that may read other streams first. */
+  async #respondAfter<Result>(request: () => Promise<Result>): Promise<Result> {
+    await this.#begin();
+    let outcome: () => Result;
+    try {
+      const result = await request();
+      outcome = () => result;
+    } catch (error) {
+      // These say nothing about the state, and `respond` could turn an unknown outcome into a claim that nothing was done.
+      if (!isPicoError(error) || error.code === "unknown_outcome" || error.code === "unavailable") throw error;
+      outcome = () => {
+        throw error;
+      };
+    }
+    return this.#respondNow(outcome);
+  }
+
+  /** The first request after an upgrade waits for the newest record version, so that even its jobs are remembered. */
+  async #begin(): Promise<void> {
+    const enabling = this.#versions.enable();
+    if (enabling !== null) await enabling;
     if (this.ended.aborted) throw changed(this.log.name);
     this.markUsed();
     advance(this.state, this.#context.nowMs());
@@ -380,15 +418,15 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   #write(): void {
-    this.state.canStoreVersion2 ||= supports(this.#context.view, "secondQueueRecord");
-    const change = this.ended.aborted ? null : this.state.takeChange();
+    this.#versions.followView();
+    const change = this.ended.aborted ? null : this.state.takeChange(this.#context.nowMs());
     if (change === null) return;
     this.write(change);
     this.#logLost();
   }
 
   protected writeSnapshot(): void {
-    this.log.writeSnapshotInParts(this.state.snapshot(), () => this.#write(), this.ended);
+    this.log.writeSnapshotInParts(this.state.snapshot(this.#context.nowMs), () => this.#write(), this.ended);
   }
 
   #logLost(): void {
@@ -400,15 +438,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.deps.log.warn("a queue lost unfinished messages to retention, a trim or a delete of its source", fields);
   }
 
+  /** The same as `respond`, for a step in the middle of a request or in the background. */
   #store(): Promise<void> {
     const stored = this.confirm(() => this.#write());
     this.react();
     return stored;
-  }
-
-  async #stored<Result>(result: Result): Promise<Result> {
-    await this.#store();
-    return result;
   }
 
   #noteFailure(error: unknown): void {

@@ -6,30 +6,28 @@
  * - Each delivery of a message has a higher lease id than the one before, so an old receipt never passes for the current one.
  */
 
+import type { StoredRecord } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
-import { settlesWithin } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
-import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
-import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { attemptsMaxOf } from "../message-format.ts";
+import { attemptsMaxOf, uniqueNameOf } from "../message-format.ts";
+import { messageOfEntry, noteOrigin, type QueueContext, removeMissing } from "../messages/context.ts";
+import type { DeadLetters } from "../messages/dead-letters.ts";
+import type { Intake } from "../messages/intake.ts";
 import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
 import { type Entry, isSuspect } from "../state/entries.ts";
 import type { QueueRecord } from "../state/record-format.ts";
 import { applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
-import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
-import type { DeadLetters } from "./dead-letters.ts";
-import type { Intake } from "./intake.ts";
 import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
+import type { RecordVersions } from "./record-versions.ts";
 
-const ENABLE_WAIT_MS = 1000;
 /** A receive without a wait gives up after this long, if all that it finds is delayed. */
 const SEARCH_MS_MAX = 10_000;
 /** A message whose record cannot be read is tried again after this long. */
@@ -38,7 +36,7 @@ const UNREADABLE_MS = 1000;
 const RECEIVE_BYTES = 4 * MIB;
 
 interface DeliveryDeps {
-  readonly metadata: Metadata;
+  readonly versions: RecordVersions;
   readonly random: Random;
   readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail">;
   readonly intake: Intake;
@@ -50,8 +48,6 @@ interface DeliveryDeps {
 }
 
 export class Delivery {
-  #enablingDetails: Promise<unknown> | null = null;
-
   constructor(
     private readonly context: QueueContext,
     private readonly deps: DeliveryDeps,
@@ -118,42 +114,44 @@ export class Delivery {
       const record = found.get(entry);
       // An acknowledgement or a purge has overtaken the read.
       if (entry.state !== "reserved") continue;
-      if (record === "missing") {
-        state.entries.remove(entry);
-        noteMissing(this.context, entry);
-      } else if (
-        record === undefined ||
-        record instanceof PicoError ||
-        roomBytes <= 0 ||
-        !(entry.previous === null || leased.has(entry.previous))
-      ) {
-        state.entries.putBack(entry, nowMs, record instanceof PicoError ? UNREADABLE_MS : 0);
-      } else {
-        // Each delivery of a message is in a later record of the log, so the tail is a new id.
-        assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
-        state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
+      const isNextOfKey = entry.previous === null || leased.has(entry.previous);
+      if (record === "missing") removeMissing(this.context, entry);
+      else if (record instanceof PicoError) state.entries.putBack(entry, nowMs, UNREADABLE_MS);
+      else if (record === undefined || roomBytes <= 0 || !isNextOfKey) state.entries.putBack(entry, nowMs, 0);
+      else {
+        leased.set(entry, this.#leaseOne(entry, record, nowMs, leaseMs));
         roomBytes -= sizeOf(record);
-        const { attempts: attempt, firstReceivedAtMs } = entry;
-        const { record: sent, segmentId } = messageOfEntry(this.context, entry, record);
-        // This is noted with each lease, because the entry may have been stored in a version that has no details.
-        const attemptsMax = attemptsMaxOf(sent);
-        if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
-        const [isAlone, isOrdered] = [isSuspect(entry), entry.keyHash !== 0];
-        leased.set(entry, {
-          record: sent,
-          segmentId,
-          receipt: this.#receiptOf(entry),
-          attempt,
-          leaseMs,
-          firstReceivedAtMs,
-          isAlone,
-          isOrdered,
-        });
       }
     }
     this.deps.limiter.noteLeased(leased.size, nowMs);
     this.deps.write();
     return leased;
+  }
+
+  #leaseOne(entry: Entry, stored: StoredRecord, nowMs: number, leaseMs: number): Message {
+    const { state } = this.context;
+    const message = messageOfEntry(this.context, entry, stored);
+    const { record, segmentId } = message;
+    // Each delivery of a message is in a later record of the log, so the tail is a new id.
+    assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
+    state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
+    // The entry may have been stored in a version that has neither its origin nor its details.
+    if (entry.sentAtMs === 0) noteOrigin(this.context, entry, message);
+    const attemptsMax = attemptsMaxOf(record);
+    if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
+    const uniqueName = uniqueNameOf(record);
+    if (uniqueName !== null) state.uniques.noteLease(uniqueName, entry.streamId, entry.offset, nowMs);
+    return {
+      record,
+      segmentId,
+      receipt: this.#receiptOf(entry),
+      attempt: entry.attempts,
+      leaseMs,
+      firstReceivedAtMs: entry.firstReceivedAtMs,
+      isAlone: isSuspect(entry),
+      isOrdered: entry.keyHash !== 0,
+      holdsKey: entry.slotKey !== 0 && state.entries.slots.isTracking,
+    };
   }
 
   #receiptOf({ streamId, offset, leaseId }: Entry): string {
@@ -170,15 +168,12 @@ export class Delivery {
 
   /** A worker cannot use or extend a lease before it has the response, so a slow write must not use the lease up. */
   async #storeLeases(entries: readonly Entry[]): Promise<void> {
-    const { state, nowMs } = this.context;
-    const resume = state.entries.pauseLeases(entries, nowMs());
-    if (state.isWaitingForVersion2) {
-      // The queue must work without the database, so it waits only once, and briefly.
-      const enabling = tryEnableFeature(this.deps.metadata, "secondQueueRecord");
-      this.#enablingDetails ??= enabling && settlesWithin(this.context.clock, enabling, ENABLE_WAIT_MS);
-      await this.#enablingDetails;
-    }
-    await this.context.store().finally(() => resume(nowMs()));
+    const { state, clock } = this.context;
+    const pausedAtMs = clock.monotonicMs();
+    const resume = state.entries.pauseLeases(entries);
+    const enabling = this.deps.versions.enable();
+    if (enabling !== null) await enabling;
+    await this.context.store().finally(() => resume(Math.floor(clock.monotonicMs() - pausedAtMs)));
     this.context.react();
   }
 }

@@ -6,9 +6,9 @@
  */
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
+import type { QueueContext } from "../messages/context.ts";
 import { keyHashOf } from "../state/key-slots.ts";
 import type { RateBucket } from "../state/record-format.ts";
-import type { QueueContext } from "./context.ts";
 
 const BUCKETS_PER_PERIOD = 25;
 /** A bucket counts for its own width beyond the period, up to this long, because deliveries take varying times to reach their handlers. */
@@ -35,9 +35,11 @@ export class Limiter {
     const { rateMax = null, ratePeriodMs } = state.config.settings;
     if (rateMax === null || count === 0) return;
     const rate = this.#window();
-    const isOpen = nowMs < (rate.at(-1)?.[0] ?? 0) + ratePeriodMs / BUCKETS_PER_PERIOD;
-    const [firstMs = nowMs, , earlier = 0] = (isOpen && rate.pop()) || [];
-    state.setTotals({ rate: [...rate, [firstMs, nowMs, earlier + count]] });
+    const [firstMs = 0, , earlierCount = 0] = rate.at(-1) ?? [];
+    const isLastBucketOpen = nowMs < firstMs + ratePeriodMs / BUCKETS_PER_PERIOD;
+    if (isLastBucketOpen) rate[rate.length - 1] = [firstMs, nowMs, earlierCount + count];
+    else rate.push([nowMs, nowMs, count]);
+    state.setTotals({ rate });
   }
 
   /** Leases count from the end of their write, or else a slow write and a fast one would bring two periods' messages close together. */

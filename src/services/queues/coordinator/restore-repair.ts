@@ -10,11 +10,13 @@ import { streamsOf } from "../../cluster/units.ts";
 import { countCrashed, findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { messageIdOf } from "../message-format.ts";
-import { Entry } from "../state/entries.ts";
+import { deadLetterProducerId } from "../messages/dead-letters.ts";
+import { originOfEntry } from "../state/endings.ts";
+import type { Entry } from "../state/entries.ts";
+import { fromEntryRow } from "../state/entry-rows.ts";
 import { digestOf } from "../state/message-ids.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord, STORED_DEAD } from "../state/record-format.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
 import type { QueueState } from "../state/state.ts";
-import { deadLetterProducerId } from "./dead-letters.ts";
 
 export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps;
 
@@ -28,19 +30,23 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
   const rewinds: Rewinds = new Map(await findRewinds(deps, log, [...positions]));
   const storedBatch = await findStoredBatch(deps, log, state);
   if (rewinds.size === 0 && storedBatch >= state.totals.lastBatch) return;
-  const history: QueueRecord[] = [];
-  await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => history.push(record));
+  const records: QueueRecord[] = [];
+  await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => records.push(record));
   const { lost, dead } = state.totals;
   // A message that is trimmed died before any backup of this metadata, so its dead letter was deleted rather than lost.
   const isMissing = ({ streamId, offset }: Entry) =>
     state.entries.find(streamId, offset) === undefined && offset >= (deps.metadata.view.streamById(streamId)?.startOffset ?? 0);
-  const missing = deathsAfter(history, storedBatch).filter(isMissing);
+  const missing = deathsAfter(records, storedBatch).filter(isMissing);
   if (rewinds.size === 0 && missing.length === 0) return;
   // They are appended again, unless the source has lost them too.
-  for (const entry of missing) state.entries.add(entry, "dead", 0);
+  for (const entry of missing) {
+    state.entries.add(entry, "dead", 0);
+    const origin = originOfEntry(state, entry);
+    if (origin !== null) state.history.forget({ ...origin, count: 1 });
+  }
   const [firstId = 0, appended = 0] = state.totals.appended ?? [];
   state.setTotals({ dead: Math.max(0, dead - missing.length), appended: [firstId, Math.max(0, appended - missing.length)] });
-  const lostIds = await findLostIds(deps.cluster, history, rewinds);
+  const lostIds = await findLostIds(deps.cluster, records, rewinds);
   state.ids.forget((digest) => lostIds.has(digest));
   // New messages get the offsets of the lost ones.
   for (const [streamId, to] of rewinds) {
@@ -49,6 +55,9 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
     state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
     state.noteLost(state.discard(streamId, (offset) => offset >= to) + untaken);
     state.moveCursor(streamId, Math.min(position, to), end === null ? null : Math.min(end, to));
+    state.uniques.forget((holder) => holder.streamId === streamId && holder.offset >= to);
+    const segmentId = end === null ? state.segmentIdOf(streamId) : null;
+    if (segmentId !== null) state.history.forget({ segmentId, offset: to, count: Number.POSITIVE_INFINITY });
   }
   const counts = { lost: state.totals.lost - lost, missingDeadLetters: missing.length, forgottenIds: lostIds.size };
   deps.log.warn("repaired a queue that was ahead of its streams", { reader: log.name, ...counts });
@@ -74,17 +83,20 @@ async function findStoredBatch(deps: RestoreRepairDeps, log: StateLog<QueueRecor
 }
 
 /** Returns the messages of the later batches, in order. Leaves out those that were redriven, purged or repaired since. */
-function deathsAfter(history: readonly QueueRecord[], storedBatch: number): Entry[] {
+function deathsAfter(records: readonly QueueRecord[], storedBatch: number): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;
-  for (const { totals, entries = [], marks = [] } of history) {
+  for (const { totals, entries = [], marks = [] } of records) {
     // A new mark means that only one letter was taken.
     if (totals !== undefined && totals.dead < deadCount && marks.every(([, , mark]) => mark === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
-    for (const [streamId, first, count, kind, attempts, leaseId, batch, firstReceivedAtMs, sinceMs, keyHash, error] of entries) {
-      if (kind !== STORED_DEAD || batch <= storedBatch) continue;
+    for (const row of entries) {
+      const [streamId, first, count] = row;
       for (let offset = first; offset < first + count; offset++) {
-        const entry = Object.assign(new Entry(streamId, offset, sinceMs, keyHash), { attempts, leaseId, firstReceivedAtMs, error });
+        const { entry, kind } = fromEntryRow(row, offset);
+        // The `dueAtMs` of a dead entry is the number of its batch.
+        if (kind !== "dead" || entry.dueAtMs <= storedBatch) break;
+        entry.dueAtMs = 0;
         deaths.set(`${streamId}-${offset}`, entry);
       }
     }
@@ -93,11 +105,11 @@ function deathsAfter(history: readonly QueueRecord[], storedBatch: number): Entr
 }
 
 /** An id is stored with the move of the cursor that took its message. The surviving records of such a move show which ids are not lost. */
-async function findLostIds(cluster: ClusterStreams, history: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
+async function findLostIds(cluster: ClusterStreams, records: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
   const lostIds = new Set<string>();
   const positions = new Map<number, number>();
   const surviving = new Map<number, { readonly from: number; readonly to: number }>();
-  for (const { cursors = [], ids = [] } of history) {
+  for (const { cursors = [], ids = [] } of records) {
     if (ids.length > 0 && cursors.some(([streamId, position]) => position > (rewinds.get(streamId) ?? position))) {
       for (const [digest] of ids) lostIds.add(digest);
       for (const [streamId, position] of cursors) {

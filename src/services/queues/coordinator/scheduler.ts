@@ -19,11 +19,11 @@ import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { hasSchedules } from "../directory.ts";
-import { textHeader } from "../message-format.ts";
+import { textHeader, tickIdOf } from "../message-format.ts";
+import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
 import { latestTick, tickAfter } from "../schedule-timing.ts";
 import type { StoredSchedule } from "../state/record-format.ts";
-import type { QueueContext } from "./context.ts";
 
 const SCHEDULES_MAX = 10_000;
 const MESSAGE_BYTES_MAX = 64 * KIB;
@@ -62,8 +62,9 @@ export class Scheduler {
     const headers = record.headers.map((header) => [header.name, toText(header.value)] as const);
     const put = { name, timing, nextAtMs, lastAtMs, sizeBytes, key: toText(record.key), headers, body: toText(record.body) };
     if (!Bun.deepEquals(before, put)) state.schedules.change({ put });
+    const lastRun = state.schedules.lastRuns.get(name);
     await store();
-    return { ...toSchedule(put), isNew: before === undefined };
+    return { ...toSchedule(put), lastRun, isNew: before === undefined };
   }
 
   /** A message that the source rejects would hold up the other schedules. */
@@ -87,10 +88,12 @@ export class Scheduler {
   }
 
   async list(from: string, limit: number): Promise<Schedule[]> {
-    const found = [...this.context.state.schedules.byName.values()].filter(({ name }) => name >= from);
+    const { byName, lastRuns } = this.context.state.schedules;
+    const found = [...byName.values()].filter(({ name }) => name >= from);
     found.sort((left, right) => (left.name < right.name ? -1 : 1));
+    const page = found.slice(0, limit).map((schedule) => ({ ...toSchedule(schedule), lastRun: lastRuns.get(schedule.name) }));
     await this.context.store();
-    return found.slice(0, limit).map(toSchedule);
+    return page;
   }
 
   /** Corrects the mark in the view, which a queue loses in this way after its last schedule. */
@@ -157,7 +160,7 @@ export class Scheduler {
     const schedule = this.context.state.schedules.byName.get(name);
     if (schedule === undefined) return null;
     const { record } = toSchedule(schedule);
-    const id = textHeader(MESSAGE_HEADERS.messageId, `tick-${this.context.queueId}-${atMs}-${name}`);
+    const id = textHeader(MESSAGE_HEADERS.messageId, tickIdOf(this.context.queueId, atMs, name));
     return { ...record, headers: [...record.headers, textHeader(TICK_HEADERS.name, name), textHeader(TICK_HEADERS.time, atMs), id] };
   }
 }

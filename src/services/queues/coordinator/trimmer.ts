@@ -4,8 +4,8 @@ import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
-import type { Floors, OtherQueues, QueueContext } from "./context.ts";
-import { ownsDeadLetters } from "./owned-streams.ts";
+import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
+import { ownsDeadLetters } from "../messages/owned-streams.ts";
 
 export interface TrimmerDeps {
   readonly metadata: Metadata;

@@ -9,11 +9,12 @@ import { EagerLoader, type EagerLoaderDeps } from "../../coordination/eager-load
 import { changed } from "../../coordination/state-log.ts";
 import type { StreamService } from "../../streams/stream-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
-import type { OtherQueues } from "../coordinator/context.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { hasSchedules, queuesOf } from "../directory.ts";
+import type { OtherQueues } from "../messages/context.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
 import { defineJobCalls } from "./job-service.ts";
+import { followRemovals } from "./source-removals.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
   EagerLoaderDeps &
@@ -45,6 +46,10 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     statuses: define("statuses", (queue, [streamId, offsets]: [number, number[]]) => queue.statuses(streamId, offsets)),
     discard: define("discard", (queue, [streamId, offsets]: [number, number[]]) => queue.discard(streamId, offsets)),
   };
+  followRemovals(
+    deps,
+    define("followSource", (queue) => queue.followSource()),
+  );
   return {
     info: queues.info,
     jobs: defineJobCalls(define),

@@ -15,32 +15,49 @@ import type { SentStamp } from "../../cluster/cluster-streams.ts";
 import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
-import { listJobs } from "../coordinator/job-list.ts";
-import { type NamedPage, outputName } from "../coordinator/outputs.ts";
 import { sourceOfQueue } from "../directory.ts";
+import { listEnded, listJobs } from "../jobs/job-list.ts";
+import { wantsOutput } from "../message-format.ts";
+import { followedJobs } from "../messages/followed-jobs.ts";
+import { decodeNamedPage, decodeReport, encodeNamedPage, encodeReport, outputName } from "../output-streams.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
-import type { Job, JobPage, JobService, OutputPage, Report, ReportStatus } from "../queue-service.ts";
+import type { EndedPage, FoundJob, JobPage, JobService, Report, ReportStatus } from "../queue-service.ts";
 
 export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
   return {
     list: define("listJobs", (queue, values: [ListedState, string | null, number]) =>
       queue.withJobs((context) => listJobs(context, ...values)),
     ),
-    find: define("findJob", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.jobs.find(origin))),
+    listEnded: define("listEndedJobs", (queue, values: [string | null, number]) =>
+      queue.withJobs(async (context) => listEnded(context, ...values)),
+    ),
+    // An older node calls this without `withEnd`, and responds to it with null for a job that is done.
+    find: define("findJob", (queue, [origin, withEnd]: [JobOrigin, boolean?]) =>
+      queue.withJobs(async (): Promise<FoundJob | null> => {
+        const job = await queue.jobs.find(origin);
+        return job.state === "done" && withEnd !== true ? null : job;
+      }),
+    ),
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
       queue.withJobs(async (): Promise<JobState> => {
         const job = await queue.jobs.change(origin, action);
-        if (job !== null && action === "cancel") await queue.outputs.noteCancel(job);
+        if (job !== null && action === "cancel" && wantsOutput(job.record)) await queue.outputs.catchUp();
         return job?.state ?? "done";
       }),
     ),
+    followed: define("followedJobs", (queue) =>
+      queue.withJobs(async (context) => followedJobs(context).map(({ origin }) => origin), false),
+    ),
     open: define("openOutput", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.outputs.open(origin))),
-    // Users' values travel as text, because a member named `record` has a meaning between nodes.
+    // Users' values travel as text, which keeps their digits. Besides, a member named `record` has a meaning between nodes.
     write: define("writeOutput", (queue, [origin, report]: [JobOrigin, string]) =>
-      queue.withJobs(() => queue.outputs.write(origin, JSON.parse(report)), false),
+      queue.withJobs(() => queue.outputs.write(origin, decodeReport(report)), false),
     ),
     read: define("readOutput", (queue, values: [JobOrigin, number | null, number], signal) =>
-      queue.withJobs(async () => JSON.stringify(await queue.outputs.read(...values, signal))),
+      queue.withJobs(async () => {
+        const { name, page } = await queue.outputs.read(...values, signal);
+        return encodeNamedPage(name, page);
+      }),
     ),
   };
 }
@@ -58,8 +75,14 @@ export class QueueJobs implements JobService {
     return this.#call("view", this.calls.list, [state, cursor, limit]);
   }
 
-  find(ref: string): Promise<Job | null> {
-    return this.#call("view", this.calls.find, [this.#parse(ref)]);
+  async listEnded(cursor: string | null, limit: number): Promise<EndedPage> {
+    await this.findQueue("view");
+    requireFeature(this.deps.metadata.view, "thirdQueueRecord");
+    return this.#call("view", this.calls.listEnded, [cursor, limit]);
+  }
+
+  async find(ref: string): Promise<FoundJob> {
+    return (await this.#call("view", this.calls.find, [this.#parse(ref), true])) ?? { state: "done", ended: null };
   }
 
   change(ref: string, action: "cancel" | "retry"): Promise<JobState> {
@@ -75,14 +98,14 @@ export class QueueJobs implements JobService {
 
   async report(ref: string, report: Report): Promise<ReportStatus> {
     await this.#checkOutput(ref, "consume", ["create", "append"]);
-    return this.#call("consume", this.calls.write, [this.#parse(ref), JSON.stringify(report)]);
+    return this.#call("consume", this.calls.write, [this.#parse(ref), encodeReport(report)]);
   }
 
-  async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<OutputPage> {
+  async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string> {
     await this.#checkOutput(ref, "view", ["view"]);
-    const { name, page }: NamedPage = JSON.parse(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
+    const { name, document } = decodeNamedPage(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
     this.access.require("view", name);
-    return page;
+    return document;
   }
 
   /** Finds the records of a producer's last request. Each stream knows when it stored its part, and the digests tell them from others of that time. */

@@ -2,17 +2,19 @@
 
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
 import type { BackgroundLoop } from "../../../lib/async/background-loop.ts";
+import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { requireFeature } from "../../../metadata/commands/features.ts";
+import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import {
+  ADDED_DEFAULTS,
   defaultDeadLetters,
   defaultSource,
   hasLimits,
+  hasOwnHistoryMax,
   MESSAGE_HEADERS,
-  NO_LIMITS,
   type QueueSettingsInput,
 } from "../../../wire/queue-settings.ts";
 import type { Grant } from "../../auth/grant.ts";
@@ -23,6 +25,7 @@ import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
 import { textHeader } from "../message-format.ts";
+import { listOutputs, outputName } from "../output-streams.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
   type DeadLetterPage,
@@ -41,6 +44,10 @@ import { changedSettings, checkSameSettings, newSettings } from "../settings.ts"
 import { type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 import { QueueJobs } from "./job-service.ts";
+import { deleteOutputs, endOutputs } from "./output-cleanup.ts";
+
+/** The time that live readers get for the last event of an output stream, before it is deleted. */
+const LAST_EVENT_MS = 1000;
 
 export class Queues implements QueueService {
   constructor(
@@ -64,8 +71,8 @@ export class Queues implements QueueService {
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
     let info = await this.#call(queue, "consume", this.calls.info, []);
-    // A queue that an older version created has no stored limits.
-    const current = { ...NO_LIMITS, ...info.settings };
+    // A queue that an older version created lacks the later settings.
+    const current = { ...ADDED_DEFAULTS, ...info.settings };
     if (updates && !Bun.deepEquals(changedSettings(queue, current, input), current)) info = await this.update(queue, input);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
@@ -86,7 +93,7 @@ export class Queues implements QueueService {
     // An older node could be given the queue's stream, and would not coordinate it.
     requireFeature(metadata.view, "queues");
     await enableFeature(metadata, "queues", clock);
-    if (hasLimits(input)) await enableFeature(metadata, "queueLimits", clock);
+    await this.#enableSettings(input);
     const starts = streamsOf(metadata.view, source).map(({ streamId, startOffset }) => [streamId, startOffset] as const);
     const positions = settings.start === "now" ? [...(await cluster.requireTails(source))] : starts;
     const nowMs = Math.floor(metadata.databaseNowMs());
@@ -106,10 +113,17 @@ export class Queues implements QueueService {
   async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
     const { queueId, settings } = await this.#call(queue, "configure", this.calls.info, []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.deps.cluster.exists(name));
-    if (hasLimits(input)) await enableFeature(this.deps.metadata, "queueLimits", this.deps.clock);
+    await this.#enableSettings(input);
     const done = await this.calls.update(queueId, [input]);
     if (done === null) throw noSuchQueue(queue);
     return done.result;
+  }
+
+  /** An older coordinator would store these settings, and ignore them. */
+  async #enableSettings(input: QueueSettingsInput): Promise<void> {
+    const { metadata, clock } = this.deps;
+    if (hasLimits(input)) await enableFeature(metadata, "queueLimits", clock);
+    if (hasOwnHistoryMax(input)) await enableFeature(metadata, "thirdQueueRecord", clock);
   }
 
   async putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }> {
@@ -152,6 +166,7 @@ export class Queues implements QueueService {
   }
 
   async receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+    if (hasSnoozes(request.settle)) await this.#enableSnoozing(queue);
     try {
       return await this.#call(queue, "consume", this.calls.receive, [request], signal);
     } catch (error) {
@@ -161,8 +176,15 @@ export class Queues implements QueueService {
     }
   }
 
-  settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
+  async settle(queue: string, settlement: Settlement): Promise<readonly string[]> {
+    if (hasSnoozes(settlement)) await this.#enableSnoozing(queue);
     return this.#call(queue, "consume", this.calls.settle, [settlement]);
+  }
+
+  /** An older coordinator would ignore the list, and report that it had worked. */
+  async #enableSnoozing(queue: string): Promise<void> {
+    await this.#find(queue, "consume");
+    await enableFeature(this.deps.metadata, "thirdQueueRecord", this.deps.clock);
   }
 
   jobs(queue: string): QueueJobs {
@@ -182,18 +204,37 @@ export class Queues implements QueueService {
   }
 
   async delete(queue: string, keepsSource = false): Promise<void> {
-    const { metadata, topics, cluster } = this.deps;
+    const { clock, metadata, topics, cluster } = this.deps;
     await refreshView(metadata);
-    const { streamId } = await this.#find(queue, "delete");
-    // The streams come first, so that a delete that is repeated after a crash still finds them.
+    const entry = await this.#find(queue, "delete");
+    const { streamId } = entry;
+    const source = sourceOfQueue(entry);
     const owned = keepsSource ? [] : await this.#call(queue, "consume", this.calls.ownedStreams, []);
     for (const name of owned) this.access.require("delete", name);
+    const followed = await this.#followedOutputs(queue, source, streamId);
+    // The streams come first, so that a delete that is repeated after a crash still finds them.
+    const unfollowed = owned.includes(source) ? listOutputs(metadata.view, source, null).filter(({ name }) => !followed.has(name)) : [];
+    await deleteOutputs(this.deps, unfollowed);
     for (const name of owned) await cluster.delete(name);
     try {
       await topics.changeStream(streamId, { kind: "delete" });
     } catch (error) {
       if (!isPicoError(error) || this.#entryOf(queue)?.streamId === streamId) throw error;
     }
+    // Only now is it certain that these jobs will never run.
+    await endOutputs(this.deps, [...followed]);
+    if (!owned.includes(source)) return;
+    if (followed.size > 0) await sleep(clock, LAST_EVENT_MS);
+    // A new queue of this name may have jobs by now.
+    await deleteOutputs(this.deps, listOutputs(metadata.view, source, streamId));
+  }
+
+  /** Returns the output streams of the queue's unsettled jobs. */
+  async #followedOutputs(queue: string, source: string, queueId: number): Promise<Set<string>> {
+    const { view } = this.deps.metadata;
+    if (!hasFeature(view, "thirdQueueRecord") || listOutputs(view, source, queueId, 1).length === 0) return new Set();
+    const origins = await this.#call(queue, "delete", this.calls.jobs.followed, []);
+    return new Set(origins.map((origin) => outputName(source, queueId, origin)));
   }
 
   async list(
@@ -247,6 +288,10 @@ export class Queues implements QueueService {
       if (done !== null) return done.result;
     }
   }
+}
+
+function hasSnoozes(settlement: Settlement | undefined): boolean {
+  return settlement?.snooze !== undefined && settlement.snooze.length > 0;
 }
 
 function noSuchQueue(queue: string): PicoError {

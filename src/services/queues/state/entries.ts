@@ -13,6 +13,7 @@ import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
+import type { JobTraits } from "./record-format.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -50,6 +51,11 @@ export class Entry {
   /** The end of the delay or of the lease. For a dead entry, the number of its batch of dead letters, or 0 if it has none yet. */
   dueAtMs = 0;
   firstReceivedAtMs = 0;
+  /** The timestamp in the job's reference. It is 0, and the traits are unknown, if an older release has stored the entry. */
+  sentAtMs = 0;
+  traits: JobTraits | null = null;
+  /** Whether this coordinator has seen that the job's result is stored. */
+  hasResult = false;
   /** Only for a dead entry and for a suspect. */
   error: string | null = null;
   /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
@@ -223,18 +229,32 @@ export class EntryTable {
   }
 
   /** Stops the time of these leases until the returned function is called. The later ends are not worth a write of their own. */
-  pauseLeases(entries: readonly Entry[], fromMs: number): (nowMs: number) => void {
+  pauseLeases(entries: readonly Entry[]): (pausedMs: number) => void {
     const paused = entries.filter(({ state }) => state === "leased");
     for (const entry of paused) {
       entry.pauseCount += 1;
       this.#timers.remove(entry);
     }
-    return (nowMs) => {
+    return (pausedMs) => {
       for (const entry of paused) {
         entry.pauseCount -= 1;
-        if (entry.state === "leased") this.#move(entry, "leased", entry.dueAtMs + Math.max(0, nowMs - fromMs));
+        if (entry.state === "leased") this.#move(entry, "leased", entry.dueAtMs + pausedMs);
       }
     };
+  }
+
+  /** Makes each lease last until `untilMs` at least. The later ends are not worth a write. */
+  prolongLeases(untilMs: number): void {
+    for (const entry of this.all()) if (entry.state === "leased" && entry.dueAtMs < untilMs) this.#move(entry, "leased", untilMs);
+  }
+
+  /** Moves the end of each lease, backoff and snooze. These are durations, whereas the delay of a new message ends at a given time. */
+  shiftTimers(byMs: number): void {
+    for (const entry of this.all()) {
+      if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
+      this.#move(entry, entry.state, entry.dueAtMs + byMs);
+      this.#noteChange(entry);
+    }
   }
 
   /** Ends a reservation or a lease. */
@@ -353,7 +373,8 @@ export class EntryTable {
     this.#trackIsolation(entry, state, dueAtMs);
     this.counts[entry.state] -= 1;
     this.counts[state] += 1;
-    const [before, after] = [SHOWN_STATES[entry.state], SHOWN_STATES[state]];
+    const before = SHOWN_STATES[entry.state];
+    const after = SHOWN_STATES[state];
     if (before !== after && before !== null) this.indexes[before].count(entry.streamId, entry.offset, -1);
     if (before !== after && after !== null) this.indexes[after].count(entry.streamId, entry.offset, 1);
     entry.state = state;

@@ -1,4 +1,5 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
@@ -12,12 +13,16 @@ export function digestOf(id: Uint8Array): string {
 
 export class MessageIds {
   /** By digest, in the order in which they were taken. */
-  readonly #sentAtMs = new Map<string, number>();
+  readonly #rows = new Map<string, StoredId>();
   /** One iterator for all evictions, because a new one would pass over the deleted slots again. */
   #oldest: MapIterator<string> | null = null;
   #added: StoredId[] = [];
   /** The digests whose removal has not been stored. */
   readonly #removed: string[] = [];
+
+  get size(): number {
+    return this.#rows.size;
+  }
 
   /** While this is true, `takeAdded` has more to store. */
   get hasRemovals(): boolean {
@@ -25,32 +30,41 @@ export class MessageIds {
   }
 
   sentAtMs(digest: string): number | undefined {
-    return this.#sentAtMs.get(digest);
+    const [, timestampMs] = this.#rows.get(digest) ?? [];
+    return timestampMs;
   }
 
-  /** Returns false for a duplicate. Otherwise it remembers the id. */
-  admit(id: Uint8Array, timestampMs: number, windowMs: number): boolean {
+  /** Returns the job that has this id. Returns null if there is none, or if its position was not stored. */
+  jobOf(id: Uint8Array): JobOrigin | null {
+    const [, timestampMs, segmentId, offset] = this.#rows.get(digestOf(id)) ?? [];
+    return timestampMs === undefined || segmentId === undefined || offset === undefined ? null : { segmentId, offset, timestampMs };
+  }
+
+  /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job if that is given. */
+  admit(id: Uint8Array, timestampMs: number, windowMs: number, position?: Pick<JobOrigin, "segmentId" | "offset">): boolean {
     const digest = digestOf(id);
-    const earlierMs = this.#sentAtMs.get(digest);
+    const earlierMs = this.sentAtMs(digest);
     if (earlierMs !== undefined && Math.abs(timestampMs - earlierMs) < windowMs) return false;
-    this.put([digest, timestampMs]);
-    this.#added.push([digest, timestampMs]);
+    const row: StoredId = position === undefined ? [digest, timestampMs] : [digest, timestampMs, position.segmentId, position.offset];
+    this.put(row);
+    this.#added.push(row);
     return true;
   }
 
-  put([digest, timestampMs]: StoredId): void {
-    this.#sentAtMs.delete(digest);
-    if (timestampMs !== 0) this.#sentAtMs.set(digest, timestampMs);
-    if (this.#sentAtMs.size <= QUEUE_IDS_MAX) return;
-    this.#oldest ??= this.#sentAtMs.keys();
-    this.#sentAtMs.delete(this.#oldest.next().value ?? "");
+  put(row: StoredId): void {
+    const [digest, timestampMs] = row;
+    this.#rows.delete(digest);
+    if (timestampMs !== 0) this.#rows.set(digest, row);
+    if (this.#rows.size <= QUEUE_IDS_MAX) return;
+    this.#oldest ??= this.#rows.keys();
+    this.#rows.delete(this.#oldest.next().value ?? "");
   }
 
   /** A forgotten id is stored with the time 0, which is outside every window. */
   forget(isForgotten: (digest: string, sentAtMs: number) => boolean): void {
-    for (const [digest, sentAtMs] of this.#sentAtMs) {
+    for (const [digest, sentAtMs] of this.#rows.values()) {
       if (!isForgotten(digest, sentAtMs)) continue;
-      this.#sentAtMs.delete(digest);
+      this.#rows.delete(digest);
       this.#removed.push(digest);
     }
   }
@@ -58,26 +72,26 @@ export class MessageIds {
   /** Does nothing if a later message has the id by now. */
   forgetOne(id: Uint8Array, sentAtMs: number): void {
     const digest = digestOf(id);
-    if (this.#sentAtMs.get(digest) === sentAtMs && this.#sentAtMs.delete(digest)) this.#removed.push(digest);
+    if (this.sentAtMs(digest) === sentAtMs && this.#rows.delete(digest)) this.#removed.push(digest);
   }
 
   forgetBefore(timestampMs: number): void {
-    // An iterator that stands still keeps the map's earlier tables in memory.
+    // An iterator that is not advanced keeps the map's earlier tables in memory.
     this.#oldest = null;
-    for (const [digest, sentAtMs] of this.#sentAtMs) {
+    for (const [digest, sentAtMs] of this.#rows.values()) {
       if (sentAtMs >= timestampMs) return;
-      this.#sentAtMs.delete(digest);
+      this.#rows.delete(digest);
     }
   }
 
   takeAdded(): readonly StoredId[] {
     const added = this.#added;
     this.#added = [];
-    for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#sentAtMs.has(digest)) added.push([digest, 0]);
+    for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#rows.has(digest)) added.push([digest, 0]);
     return added;
   }
 
   all(): IteratorObject<StoredId> {
-    return this.#sentAtMs.entries();
+    return this.#rows.values();
   }
 }

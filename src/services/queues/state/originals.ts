@@ -19,7 +19,7 @@ export class Originals {
 
   of(duplicate: JobOrigin): JobOrigin | null {
     const row = this.#rows.get(formatRef("", duplicate));
-    return row === undefined ? null : { segmentId: row[1], offset: row[2], timestampMs: row[3] };
+    return row === undefined ? null : originOfRow(row);
   }
 
   noteOriginal(id: Uint8Array, { segmentId, offset, timestampMs }: JobOrigin): void {
@@ -28,7 +28,14 @@ export class Originals {
 
   noteDuplicate(id: Uint8Array, duplicate: JobOrigin): void {
     const row = this.#rows.get(digestOf(id));
-    if (row !== undefined && this.#isCurrent(row)) this.#add([formatRef("", duplicate), row[1], row[2], row[3]]);
+    if (row === undefined || !this.#isCurrent(row)) return;
+    const original = originOfRow(row);
+    // The job with that id may itself have been dropped, for its unique name.
+    this.share(duplicate, this.of(original) ?? original);
+  }
+
+  share(duplicate: JobOrigin, { segmentId, offset, timestampMs }: JobOrigin): void {
+    this.#add([formatRef("", duplicate), segmentId, offset, timestampMs]);
   }
 
   put(row: StoredOriginal): void {
@@ -65,4 +72,8 @@ export class Originals {
     this.#rows.delete(key);
     this.#changed.delete(key);
   }
+}
+
+function originOfRow([, segmentId, offset, timestampMs]: StoredOriginal): JobOrigin {
+  return { segmentId, offset, timestampMs };
 }

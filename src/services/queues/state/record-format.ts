@@ -4,17 +4,43 @@
  * is harmless too.
  */
 
-import { hasLimits, type QueueSettings } from "../../../wire/queue-settings.ts";
+import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import { hasLimits, hasOwnHistoryMax, type QueueSettings } from "../../../wire/queue-settings.ts";
+import type { LastRun } from "../queue-service.ts";
 import type { Timing } from "../schedule-timing.ts";
 
-export const QUEUE_RECORD_VERSION = 2;
+export const QUEUE_RECORD_VERSION = 3;
 
-/** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`. */
-export function versionOfRecord({ config, totals, entries, schedules, marks, details, originals }: QueueRecord): number {
-  if (marks !== undefined || details !== undefined || originals !== undefined) return 2;
-  if (schedules !== undefined || totals?.rate !== undefined || (config !== undefined && hasLimits(config.settings))) return 2;
-  if (entries?.some((row) => row[9] < 0)) return 2;
-  return config?.earlierDelays === undefined ? 1 : 2;
+/** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, and 3 `thirdQueueRecord`. */
+export function versionOfRecord(record: QueueRecord): number {
+  if (needsVersion3(record)) return 3;
+  return needsVersion2(record) ? 2 : 1;
+}
+
+function needsVersion2({ config, totals, entries, schedules, marks, details, originals }: QueueRecord): boolean {
+  if (marks !== undefined || details !== undefined || originals !== undefined) return true;
+  if (schedules !== undefined || totals?.rate !== undefined) return true;
+  if (config !== undefined && (hasLimits(config.settings) || config.earlierDelays !== undefined)) return true;
+  return entries?.some(hasSlotKey) === true;
+}
+
+function needsVersion3({ atMs, config, entries, schedules, ids, attempts, ends, purged, uniques }: QueueRecord): boolean {
+  if (atMs !== undefined || attempts !== undefined || ends !== undefined || purged !== undefined || uniques !== undefined) return true;
+  if (config !== undefined && hasOwnHistoryMax(config.settings)) return true;
+  if (schedules?.some((change) => "ran" in change)) return true;
+  return entries?.some(hasSentTime) === true || ids?.some(hasPosition) === true;
+}
+
+function hasSlotKey([, , , , , , , , , storedKey]: StoredEntries): boolean {
+  return storedKey < 0;
+}
+
+function hasSentTime([, , , , , , , , , , , sentAtMs]: StoredEntries): boolean {
+  return sentAtMs !== undefined;
+}
+
+function hasPosition([, , segmentId]: StoredId): boolean {
+  return segmentId !== undefined;
 }
 
 /** The queue's delay when the stream's messages below `end` were sent. */
@@ -60,8 +86,9 @@ export interface StoredSchedule {
 /** The latest batch. It has no ticks once they are appended. */
 export type TickBatch = { readonly epoch: number; readonly ticks: readonly (readonly [name: string, atMs: number])[] };
 
-/** Since version 2. */
+/** Since version 2, and `ran` since version 3. */
 export type ScheduleChange =
+  | { readonly ran: { readonly name: string; readonly run: LastRun } }
   | { readonly put: StoredSchedule }
   | { readonly remove: string }
   | { readonly advance: Pick<StoredSchedule, "name" | "nextAtMs" | "lastAtMs"> }
@@ -74,7 +101,19 @@ export const STORED_WAITING = 0;
 export const STORED_LEASED = 1;
 export const STORED_DEAD = 2;
 
-/** `count` consecutive messages in the same state. `Entry` explains the fields. Since version 2, a negative `keyHash` is a `slotKey`. */
+/** What the queue must know about a job when it ends, and could otherwise learn only from its record. Most jobs have none of these. */
+export interface JobTraits {
+  readonly hasOutput?: true;
+  /** The name of this queue's schedule that has sent it. */
+  readonly schedule?: string;
+  /** Where a redriven job was sent. Its entry has the position of its dead letter. */
+  readonly sentTo?: readonly [segmentId: number, offset: number];
+}
+
+/**
+ * `count` consecutive messages in the same state. `Entry` explains the fields. `storedKey` is the `keyHash` or, since version 2, the
+ * negative of the `slotKey`. `sentAtMs` and `traits` are since version 3.
+ */
 export type StoredEntries = [
   streamId: number,
   offset: number,
@@ -85,8 +124,10 @@ export type StoredEntries = [
   dueAtMs: number,
   firstReceivedAtMs: number,
   sinceMs: number,
-  keyHash: number,
+  storedKey: number,
   error: string | null,
+  sentAtMs?: number,
+  traits?: JobTraits,
 ];
 
 export type StoredRange = [streamId: number, offset: number, count: number];
@@ -94,8 +135,54 @@ export type StoredRange = [streamId: number, offset: number, count: number];
 /** A mask of 0 removes the block. */
 export type StoredBlock = readonly [streamId: number, base: number, mask: number, dueAtMs: number];
 
-/** An id with the timestamp 0 matches no message, so that removes it. */
-export type StoredId = readonly [digest: string, timestampMs: number];
+/** An id with the timestamp 0 matches no message, so that removes it. The position of its job is since version 3. */
+export type StoredId = readonly [digest: string, timestampMs: number, segmentId?: number, offset?: number];
+
+/**
+ * The latest job that has held a unique name. `leasedAtMs` is the time of its first delivery, or 0 if it has had none. A row with only
+ * the digest removes the name.
+ */
+export type StoredUnique = readonly [digest: string, holder?: UniqueHolder];
+
+export interface UniqueHolder extends JobOrigin {
+  readonly streamId: number;
+  readonly hasOutput: boolean;
+  readonly leasedAtMs: number;
+}
+
+/**
+ * `count` consecutive jobs that were sent together, and ended together in the same way. The queue numbers the ends, and `number` is that
+ * of the first. A row replaces an earlier one of the same number, and a count of 0 removes that. `owesEvent` is 1 if the jobs have output,
+ * and the queue knew of no result.
+ */
+export type StoredEnds = readonly [
+  number: number,
+  segmentId: number,
+  offset: number,
+  count: number,
+  timestampMs: number,
+  outcome: Exclude<JobOutcome, "purged">,
+  endedAtMs: number,
+  attempts: number,
+  owesEvent: 0 | 1,
+  duplicateOf?: JobOrigin,
+];
+
+/** `count` consecutive offsets that a purge has discarded. None of their jobs was sent before `sentFromMs`. Numbered like `StoredEnds`. */
+export type StoredPurge = readonly [
+  number: number,
+  segmentId: number,
+  offset: number,
+  count: number,
+  sentFromMs: number,
+  endedAtMs: number,
+];
+
+/** Running totals. */
+export interface AttemptCounts {
+  readonly succeeded: number;
+  readonly failed: number;
+}
 
 /** Where a job with an id and output was sent. The key is the id's digest, or a duplicate's reference without its prefix. */
 export type StoredOriginal = readonly [key: string, segmentId: number, offset: number, timestampMs: number];
@@ -110,6 +197,8 @@ export type StoredDetails = readonly [error: string | null, attemptsMax: number 
 
 /** The members are applied in this order. */
 export interface QueueRecord {
+  /** The cluster's time when a record with entries was written, which shows a later step back of that clock. Since version 3. */
+  readonly atMs?: number;
   readonly config?: QueueConfig;
   readonly totals?: Totals;
   readonly schedules?: readonly ScheduleChange[];
@@ -124,4 +213,9 @@ export interface QueueRecord {
   readonly marks?: readonly StoredMark[];
   readonly details?: readonly StoredDetails[];
   readonly originals?: readonly StoredOriginal[];
+  /** These four are since version 3. */
+  readonly attempts?: AttemptCounts;
+  readonly ends?: readonly StoredEnds[];
+  readonly purged?: readonly StoredPurge[];
+  readonly uniques?: readonly StoredUnique[];
 }

@@ -1,10 +1,13 @@
 /** The stored part of a queue's schedules. Pure. */
+import type { LastRun } from "../queue-service.ts";
 import type { ScheduleChange, StoredSchedule, TickBatch } from "./record-format.ts";
 
 const SNAPSHOT_ROWS = 50;
 
 export class ScheduleTable {
   readonly byName = new Map<string, StoredSchedule>();
+  /** By name. They are separate from the schedules, so that one outlasts a replacement of its schedule. */
+  readonly lastRuns = new Map<string, LastRun>();
   batch: TickBatch = { epoch: 0, ticks: [] };
   #changes: ScheduleChange[] = [];
   /** Null after a change. */
@@ -21,10 +24,16 @@ export class ScheduleTable {
   }
 
   apply(change: ScheduleChange): void {
+    if ("ran" in change) {
+      this.lastRuns.set(change.ran.name, change.ran.run);
+      return;
+    }
     this.#nextDueAtMs = null;
     if ("put" in change) this.byName.set(change.put.name, change.put);
-    else if ("remove" in change) this.byName.delete(change.remove);
-    else if ("batch" in change) this.batch = change.batch;
+    else if ("remove" in change) {
+      this.byName.delete(change.remove);
+      this.lastRuns.delete(change.remove);
+    } else if ("batch" in change) this.batch = change.batch;
     else {
       const schedule = this.byName.get(change.advance.name);
       if (schedule !== undefined) this.byName.set(schedule.name, { ...schedule, ...change.advance });
@@ -40,5 +49,6 @@ export class ScheduleTable {
     const rows: ScheduleChange[] = [];
     for (const put of this.byName.values()) if (rows.push({ put }) === SNAPSHOT_ROWS) yield rows.splice(0);
     if (rows.length > 0) yield rows;
+    if (this.lastRuns.size > 0) yield Array.from(this.lastRuns, ([name, run]) => ({ ran: { name, run } }));
   }
 }

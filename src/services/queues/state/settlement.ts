@@ -4,6 +4,7 @@ import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/qu
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Settlement } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
+import { kill, succeed } from "./endings.ts";
 import type { Entry } from "./entries.ts";
 import type { QueueState } from "./state.ts";
 
@@ -24,7 +25,7 @@ export interface SettledQueue {
 export function applySettlement(
   state: QueueState,
   { queueId, isDeleted }: SettledQueue,
-  { ack = [], retry = [], reject = [], release = [], extend = [], acceptsOldReceipts = false }: Settlement,
+  { ack = [], retry = [], reject = [], release = [], snooze = [], extend = [], acceptsOldReceipts = false }: Settlement,
   nowMs: number,
   fraction: () => number,
 ): string[] {
@@ -55,24 +56,31 @@ export function applySettlement(
       (entry, leaseId) => {
         // Removing the message would free its key while another worker still has it.
         if (entry.keyHash !== 0 && entry.state === "leased" && entry.leaseId !== leaseId) stale.push(receipt);
-        else entries.remove(entry);
+        else succeed(state, entry, nowMs);
       },
       !acceptsOldReceipts,
     );
   }
   for (const { receipt, delayMs, error } of retry) {
     plan(receipt, isLeased, (entry) => {
-      fail(
-        state,
-        entry,
-        error || "the worker gave no error",
-        nowMs,
-        delayMs ?? backoffMs(state.config.settings, entry.attempts, fraction()),
-      );
+      const waitMs = delayMs ?? backoffMs(state.config.settings, entry.attempts, fraction());
+      fail(state, entry, error || "the worker gave no error", nowMs, waitMs);
     });
   }
-  for (const { receipt, error } of reject) plan(receipt, isLeased, (entry) => entries.kill(entry, cut(error || "the worker rejected it")));
+  for (const { receipt, error } of reject) {
+    plan(receipt, isLeased, (entry) => {
+      state.countAttempt("failed");
+      kill(state, entry, cut(error || "the worker rejected it"), nowMs);
+    });
+  }
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
+  for (const { receipt, delayMs } of snooze) {
+    plan(receipt, isLeased, (entry) => {
+      // The worker has chosen this wait, so it does not count towards the age of the backlog.
+      if (delayMs > 0) entry.sinceMs = nowMs + delayMs;
+      releaseLease(state, entry, nowMs, delayMs);
+    });
+  }
   const isExtendable = (entry: Entry, leaseId: number) =>
     isLeased(entry, leaseId) || (acceptsOldReceipts && isAckable(entry, leaseId) && keepsKeyOrder(entry, leaseId));
   for (const { receipt, leaseMs } of extend) {
@@ -106,18 +114,22 @@ export function advance(state: QueueState, nowMs: number): void {
 }
 
 /** Ends a lease without counting its attempt. */
-export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: number): void {
+export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   entry.attempts -= 1;
-  entries.putBack(entry, nowMs, 0);
+  entries.putBack(entry, nowMs, delayMs);
 }
 
-function fail({ entries, config, details }: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
+function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
+  const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
-  // This makes the entry a suspect.
-  entry.error = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry) ? error : null;
-  if (attemptsMax !== null && entry.attempts >= attemptsMax) entries.kill(entry, cut(error));
-  else entries.putBack(entry, nowMs, delayMs);
-  if (entry.state !== "dead") details.noteError(entry, cut(error));
+  const becomesSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
+  entry.error = becomesSuspect ? error : null;
+  state.countAttempt("failed");
+  if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, cut(error), nowMs);
+  else {
+    entries.putBack(entry, nowMs, delayMs);
+    details.noteError(entry, cut(error));
+  }
 }
 
 function backoffMs({ backoffMs: storedMs, backoffMaxMs, labels }: QueueSettings, attempts: number, fraction: number): number {

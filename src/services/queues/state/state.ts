@@ -6,29 +6,22 @@
  */
 
 import { assert } from "../../../lib/assert.ts";
+import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import { ADDED_DEFAULTS } from "../../../wire/queue-settings.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
-import { Entry, EntryTable } from "./entries.ts";
+import { type Entry, EntryTable } from "./entries.ts";
+import { fromEntryRow, type LoadedEntry, toEntryRows, toRanges } from "./entry-rows.ts";
+import { History } from "./history.ts";
 import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
 import { Originals } from "./originals.ts";
-import {
-  type QueueConfig,
-  type QueueRecord,
-  STORED_DEAD,
-  STORED_LEASED,
-  STORED_WAITING,
-  type StoredCursor,
-  type StoredDetails,
-  type StoredEntries,
-  type StoredRange,
-  type Totals,
-} from "./record-format.ts";
+import type { AttemptCounts, QueueConfig, QueueRecord, StoredCursor, StoredDetails, StoredEntries, Totals } from "./record-format.ts";
 import { ScheduleTable } from "./schedule-table.ts";
+import { UniqueNames } from "./unique-names.ts";
 
 /** The rows in one record of a snapshot. */
 const SNAPSHOT_ROWS = 10_000;
-const KINDS = { [STORED_WAITING]: "waiting", [STORED_LEASED]: "leased", [STORED_DEAD]: "dead" } as const;
 
 export interface Cursor {
   readonly position: number;
@@ -39,6 +32,12 @@ export interface Cursor {
 /** A message that is about to become a dead letter counts as settled. */
 export type MessageStatus = "waiting" | "leased" | "settled";
 
+/** Says that a job with output has ended, and that its stream and its readers do not know yet. */
+export interface Notice {
+  readonly origin: JobOrigin;
+  readonly cause: JobOutcome | "dead" | "lost";
+}
+
 export class QueueState {
   readonly schedules = new ScheduleTable();
   readonly entries = new EntryTable();
@@ -47,8 +46,21 @@ export class QueueState {
   readonly marks = new Marks();
   readonly details = new Details();
   readonly originals = new Originals(this.ids);
+  readonly history = new History(() => this.config.settings.historyMax ?? ADDED_DEFAULTS.historyMax);
+  readonly uniques = new UniqueNames(({ streamId, offset }) => this.#isUndelivered(streamId, offset));
+  /** The coordinator takes these. They are not stored. */
+  readonly notices: Notice[] = [];
+  /** Set when jobs have left in bulk. A reader may be waiting for one that has no output stream yet, and so gets no notice. */
+  hasRemovedUnread = false;
   /** False while an older node may have to read the records. Until then, details and originals are only in memory. */
   canStoreVersion2 = false;
+  /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */
+  canStoreVersion3 = false;
+  /** The latest `atMs` among the loaded records, or 0 if none has one. */
+  loadedAtMs = 0;
+  readonly #segmentIds = new Map<number, number>();
+  readonly #attempts = { succeeded: 0, failed: 0 };
+  #haveAttemptsChanged = false;
   readonly #cursors = new Map<number, Cursor>();
   readonly #movedCursors = new Set<number>();
   #config: QueueConfig | null = null;
@@ -57,6 +69,9 @@ export class QueueState {
   /** The stored entries by stream and offset, until `finishLoad`. */
   readonly #loaded = new Map<number, Map<number, StoredEntries>>();
   readonly #loadedDetails = new Map<string, StoredDetails>();
+
+  /** `findSegmentId` returns 0 for a plain stream, and null for a stream that is gone. */
+  constructor(private readonly findSegmentId: (streamId: number) => number | null = () => 0) {}
 
   get isWaitingForVersion2(): boolean {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
@@ -71,13 +86,26 @@ export class QueueState {
     return this.#totals;
   }
 
+  get attempts(): AttemptCounts {
+    return this.#attempts;
+  }
+
   get cursors(): ReadonlyMap<number, Cursor> {
     return this.#cursors;
   }
 
   /** About the number of rows that `takeChange` would return. */
   get changedCount(): number {
-    return this.entries.changedCount + this.blocks.changedCount;
+    return this.entries.changedCount + this.blocks.changedCount + this.history.changedCount + this.uniques.changedCount;
+  }
+
+  /** Returns the segment in the references of the stream's jobs. It never changes, so the view is asked only once. */
+  segmentIdOf(streamId: number): number | null {
+    const known = this.#segmentIds.get(streamId);
+    if (known !== undefined) return known;
+    const found = this.findSegmentId(streamId);
+    if (found !== null) this.#segmentIds.set(streamId, found);
+    return found;
   }
 
   configure(config: QueueConfig): void {
@@ -94,13 +122,22 @@ export class QueueState {
     if (count > 0) this.setTotals({ lost: this.#totals.lost + count });
   }
 
+  countAttempt(result: keyof AttemptCounts): void {
+    if (!this.canStoreVersion3) return;
+    this.#attempts[result] += 1;
+    this.#haveAttemptsChanged = true;
+  }
+
   moveCursor(streamId: number, position: number, end: number | null = this.#cursors.get(streamId)?.end ?? null): void {
     this.#cursors.set(streamId, { position, end });
     this.marks.clear(streamId, 0, position);
     this.#movedCursors.add(streamId);
   }
 
-  /** Removes the stream's messages for which `isDiscarded` returns true, and returns their number. */
+  /**
+   * Removes the stream's messages for which `isDiscarded` returns true, and returns their number. It calls that once for each message,
+   * with null for one that is in a delayed block.
+   */
   discard(streamId: number, isDiscarded: (offset: number, entry: Entry | null) => boolean): number {
     let count = 0;
     for (const entry of this.entries.of(streamId)) {
@@ -109,8 +146,9 @@ export class QueueState {
       count += 1;
     }
     for (const block of this.blocks.of(streamId)) {
-      const isKept = (offset: number) => !isDiscarded(offset, null);
-      if (!offsetsOf(block).every(isKept)) count += this.blocks.retain(block, isKept);
+      const offsets = offsetsOf(block);
+      const kept = offsets.filter((offset) => !isDiscarded(offset, null));
+      if (kept.length < offsets.length) count += this.blocks.retain(block, (offset) => kept.includes(offset));
     }
     return count;
   }
@@ -119,6 +157,7 @@ export class QueueState {
   drop(streamId: number): void {
     this.noteLost(this.discard(streamId, () => true));
     this.#cursors.delete(streamId);
+    this.#segmentIds.delete(streamId);
     this.marks.clear(streamId, 0, Number.POSITIVE_INFINITY);
     this.#movedCursors.add(streamId);
   }
@@ -129,6 +168,12 @@ export class QueueState {
     const state = this.entries.find(streamId, offset)?.state;
     if (state === undefined || state === "dead") return "settled";
     return state === "leased" || state === "reserved" ? "leased" : "waiting";
+  }
+
+  #isUndelivered(streamId: number, offset: number): boolean {
+    const entry = this.entries.find(streamId, offset);
+    if (entry === undefined) return this.blocks.find(streamId, offset) !== undefined;
+    return entry.leaseId === 0 && entry.state !== "dead";
   }
 
   /** Returns the lowest offset of the stream that is not settled. */
@@ -155,41 +200,68 @@ export class QueueState {
   }
 
   /** Returns a record with everything that has changed since the last call, or null if nothing has. */
-  takeChange(): QueueRecord | null {
-    const changed = this.entries.takeChanged();
-    for (const entry of changed) if (entry.state === "settled") this.details.delete(entry);
-    const moved = [...this.#movedCursors];
-    const lists = {
-      schedules: this.schedules.takeChanged(),
-      cursors: this.#storedCursors(moved),
-      dropped: moved.filter((streamId) => !this.#cursors.has(streamId)),
-      entries: changed.length === 0 ? [] : Array.from(entryRows(changed.filter(({ state }) => state !== "settled"))),
-      settled: changed.length === 0 ? [] : rangesOf(changed.filter(({ state }) => state === "settled")),
-      blocks: this.blocks.takeChanged(),
-      ids: this.ids.takeAdded(),
-      marks: this.marks.takeChanged(),
-      details: this.canStoreVersion2 ? this.details.takeChanged() : [],
-      originals: this.canStoreVersion2 && this.originals.hasChanges ? this.originals.takeChanged() : [],
+  takeChange(nowMs: number): QueueRecord | null {
+    const record: { -readonly [Member in keyof QueueRecord]: QueueRecord[Member] } = this.#pending;
+    const put = <Member extends keyof QueueRecord>(member: Member, rows: Required<QueueRecord>[Member] & readonly unknown[]): void => {
+      if (rows.length > 0) record[member] = rows;
     };
-    // Each request calls this several times, and mostly nothing has changed.
-    if (Object.keys(this.#pending).length === 0 && Object.values(lists).every(({ length }) => length === 0)) return null;
-    const record = { ...this.#pending, ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0)) };
-    this.#movedCursors.clear();
+    put("schedules", this.schedules.takeChanged());
+    if (this.#movedCursors.size > 0) {
+      const moved = [...this.#movedCursors];
+      const dropped = moved.filter((streamId) => !this.#cursors.has(streamId));
+      put("cursors", this.#storedCursors(moved));
+      put("dropped", dropped);
+      this.#movedCursors.clear();
+    }
+    if (this.entries.changedCount > 0) {
+      const changed = this.entries.takeChanged();
+      const held = changed.filter(({ state }) => state !== "settled");
+      const settled = changed.filter(({ state }) => state === "settled");
+      for (const entry of settled) this.details.delete(entry);
+      put("entries", toEntryRows(held, this.canStoreVersion3));
+      put("settled", toRanges(settled));
+      if (held.length > 0 && this.canStoreVersion3) record.atMs = nowMs;
+    }
+    put("blocks", this.blocks.takeChanged());
+    put("ids", this.ids.takeAdded());
+    put("marks", this.marks.takeChanged());
+    if (this.canStoreVersion2) put("details", this.details.takeChanged());
+    if (this.canStoreVersion2 && this.originals.hasChanges) put("originals", this.originals.takeChanged());
+    if (this.#haveAttemptsChanged) record.attempts = { ...this.#attempts };
+    put("ends", this.history.takeChangedEnds());
+    put("purged", this.history.takeChangedPurges());
+    put("uniques", this.uniques.takeChanged());
+    this.#haveAttemptsChanged = false;
+    if (Object.keys(record).length === 0) return null;
     this.#pending = {};
     return record;
   }
 
   /** Take each record directly after `takeChange`. The state may change between two of them. */
-  *snapshot(): Generator<QueueRecord> {
-    yield { config: this.config, totals: this.#totals, cursors: this.#storedCursors([...this.#cursors.keys()]) };
+  *snapshot(nowMs: () => number): Generator<QueueRecord> {
+    const hasAttempts = this.#attempts.succeeded + this.#attempts.failed > 0;
+    const purged = this.history.allPurges();
+    yield {
+      config: this.config,
+      totals: this.#totals,
+      cursors: this.#storedCursors([...this.#cursors.keys()]),
+      ...(hasAttempts && { attempts: { ...this.#attempts } }),
+      ...(purged.length > 0 && { purged }),
+    };
     for (const entries of chunksOf(this.entries.all())) {
       const details = this.canStoreVersion2 ? this.details.rowsOf(entries) : [];
-      yield { entries: [...entryRows(entries)], ...(details.length > 0 && { details }) };
+      yield {
+        ...(this.canStoreVersion3 && { atMs: nowMs() }),
+        entries: toEntryRows(entries, this.canStoreVersion3),
+        ...(details.length > 0 && { details }),
+      };
     }
     for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.all())) yield { ids };
     if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
+    for (const ends of chunksOf(this.history.allEnds())) yield { ends };
+    for (const uniques of chunksOf(this.uniques.current())) yield { uniques };
     for (const schedules of this.schedules.snapshot()) yield { schedules };
   }
 
@@ -202,6 +274,7 @@ export class QueueState {
 
   /** Applies a stored record. Call `finishLoad` after the last one. */
   apply(record: QueueRecord): void {
+    this.loadedAtMs = record.atMs ?? this.loadedAtMs;
     this.#config = record.config ?? this.#config;
     for (const change of record.schedules ?? []) this.schedules.apply(change);
     this.#totals = record.totals ?? this.#totals;
@@ -222,24 +295,26 @@ export class QueueState {
     for (const row of record.originals ?? []) this.originals.put(row);
     for (const mark of record.marks ?? []) this.marks.put(mark);
     for (const row of record.details ?? []) for (const position of row[2]) this.#loadedDetails.set(position.join("-"), row);
+    Object.assign(this.#attempts, record.attempts);
+    this.history.apply(record);
+    for (const row of record.uniques ?? []) this.uniques.put(row);
   }
 
-  /** `depthOf` orders the streams, so that a parent's messages precede its children's. No lease ends before `leasesUntilMs`. */
-  finishLoad(nowMs: number, leasesUntilMs: number, depthOf: (streamId: number) => number): void {
-    const delivered: [Entry, StoredEntries][] = [];
-    const undelivered: typeof delivered = [];
+  /** `depthOf` orders the streams, so that a parent's messages precede its children's. */
+  finishLoad(nowMs: number, depthOf: (streamId: number) => number): void {
+    const delivered: LoadedEntry[] = [];
+    const undelivered: LoadedEntry[] = [];
     for (const [streamId, rows] of [...this.#loaded].sort(([left], [right]) => depthOf(left) - depthOf(right))) {
       for (const [offset, row] of [...rows].sort(([left], [right]) => left - right)) {
-        const [, , , kind, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, keyHash, error] = row;
-        const entry = Object.assign(new Entry(streamId, offset, sinceMs, keyHash), { attempts, leaseId, firstReceivedAtMs, error });
-        entry.dueAtMs = kind === STORED_LEASED ? Math.max(dueAtMs, leasesUntilMs) : dueAtMs;
+        const loaded = fromEntryRow(row, offset);
         const details = this.#loadedDetails.size === 0 ? undefined : this.#loadedDetails.get(`${streamId}-${offset}`);
-        if (details !== undefined) this.details.set(entry, details[0], details[1]);
-        (leaseId === 0 ? undelivered : delivered).push([entry, row]);
+        if (details !== undefined) this.details.set(loaded.entry, details[0], details[1]);
+        (loaded.entry.leaseId === 0 ? undelivered : delivered).push(loaded);
       }
     }
-    for (const [entry, [, , , kind]] of delivered.concat(undelivered)) this.entries.add(entry, KINDS[kind], nowMs);
+    for (const { entry, kind } of delivered.concat(undelivered)) this.entries.add(entry, kind, nowMs);
     this.entries.blockLeasedKeys();
+    this.history.finishLoad();
     this.#loaded.clear();
     this.#loadedDetails.clear();
     this.details.takeChanged();
@@ -247,37 +322,6 @@ export class QueueState {
     this.entries.takeChanged();
     this.blocks.takeChanged();
   }
-}
-
-/** Consecutive entries that were sent and received together share a row. */
-function* entryRows(entries: Iterable<Entry>): Generator<StoredEntries> {
-  let row: StoredEntries | null = null;
-  for (const { streamId, offset, state, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, storedKey, error } of entries) {
-    const kind = state === "leased" ? STORED_LEASED : state === "dead" ? STORED_DEAD : STORED_WAITING;
-    const next: StoredEntries = [streamId, offset, 1, kind, attempts, leaseId, dueAtMs, firstReceivedAtMs, sinceMs, storedKey, error];
-    if (row !== null && continues(row, next)) row[2] += 1;
-    else {
-      if (row !== null) yield row;
-      row = next;
-    }
-  }
-  if (row !== null) yield row;
-}
-
-function continues(row: StoredEntries, next: StoredEntries): boolean {
-  if (row[0] !== next[0] || row[1] + row[2] !== next[1]) return false;
-  for (let field = 3; field < row.length; field++) if (row[field] !== next[field]) return false;
-  return true;
-}
-
-function rangesOf(entries: Entry[]): StoredRange[] {
-  const ranges: StoredRange[] = [];
-  for (const { streamId, offset } of entries.sort((left, right) => left.streamId - right.streamId || left.offset - right.offset)) {
-    const last = ranges.at(-1);
-    if (last !== undefined && last[0] === streamId && last[1] + last[2] === offset) last[2] += 1;
-    else ranges.push([streamId, offset, 1]);
-  }
-  return ranges;
 }
 
 function* chunksOf<Row>(rows: Iterable<Row>): Generator<Row[]> {

@@ -1,5 +1,6 @@
 /** What a route's handler gets. The query and the body are checked when it asks for them, so it can report other errors first. */
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import { decodeUtf8 } from "../../../../lib/bytes.ts";
 import type { JsonObject } from "../../../../lib/json-value.ts";
 import { parseObject } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
@@ -47,15 +48,26 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
   };
 
   /** Checks only that the body is a JSON object. */
-  readonly uncheckedBody = async (): Promise<JsonObject> => {
-    const { example, bodyBytesMax, isBodyOptional } = this.expected;
-    const body = await this.context.bodies.read(this.exchange);
-    return isBodyOptional === true && body.length === 0 ? {} : parseObject(body, JSON.stringify(example), bodyBytesMax);
+  readonly uncheckedBody = async (): Promise<JsonObject> => this.#parse(await this.context.bodies.read(this.exchange));
+
+  /** Like `body`, and also returns its JSON text. Only that has the digits of a number that a double cannot hold. */
+  readonly bodyWithText = async (): Promise<{ readonly body: Static<Body>; readonly text: string }> => {
+    const bytes = await this.context.bodies.read(this.exchange);
+    return { body: readValue(this.expected.schema, this.#parse(bytes), "the body"), text: decodeUtf8(bytes) ?? "" };
   };
+
+  #parse(body: Uint8Array): JsonObject {
+    const { example, bodyBytesMax, isBodyOptional } = this.expected;
+    return isBodyOptional === true && body.length === 0 ? {} : parseObject(body, JSON.stringify(example), bodyBytesMax);
+  }
 
   /** Builds a response with a status or headers of the handler's choice. It has no body if `document` is undefined. */
   readonly respond = (status: number, document?: unknown, head: ResponseHeaders = {}): Response =>
     jsonResponse(this.protocol, this.exchange, status, document, head);
+
+  /** Responds with 200 and a document that is JSON text already. */
+  readonly respondWithText = (text: string): Response =>
+    this.protocol.respond(this.exchange, 200, text, { "content-type": "application/json", "cache-control": NO_STORE });
 
   /** Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. */
   readonly holdOpen = async <T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> => {

@@ -10,14 +10,15 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type JobOrigin, type JobState, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { messageIdOf, toRedriven } from "../message-format.ts";
-import type { Job } from "../queue-service.ts";
+import { messageIdOf, originOf, toRedriven, wantsOutput } from "../message-format.ts";
+import type { OtherQueues, QueueContext } from "../messages/context.ts";
+import { findDeadLetterQueue } from "../messages/dead-letter-queue.ts";
+import type { DeadLetters } from "../messages/dead-letters.ts";
+import type { Intake } from "../messages/intake.ts";
+import type { FoundJob, Job } from "../queue-service.ts";
+import { noteEnd } from "../state/endings.ts";
 import type { Mark } from "../state/record-format.ts";
-import type { OtherQueues, QueueContext } from "./context.ts";
-import { findDeadLetterQueue } from "./dead-letter-queue.ts";
-import type { DeadLetters } from "./dead-letters.ts";
-import type { Intake } from "./intake.ts";
-import { jobAt, readRecords } from "./job-list.ts";
+import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 import { LetterIndex, type Located } from "./letter-index.ts";
 
 /** For each stream. */
@@ -41,9 +42,17 @@ export class Jobs {
     this.#letters = new LetterIndex(context);
   }
 
-  /** Returns null if the job is done. */
-  async find(origin: JobOrigin): Promise<Job | null> {
-    return (await this.#findHeld(origin))?.job ?? null;
+  async find(origin: JobOrigin): Promise<FoundJob> {
+    return (await this.#findHeld(origin))?.job ?? { state: "done", ended: this.context.state.history.find(origin) };
+  }
+
+  /** Finds a job that has output and an entry in the source, without a read. Returns null for any other, which `findLatest` then finds. */
+  summaryOfOutputJob({ segmentId, offset, timestampMs }: JobOrigin): JobSummary | null {
+    const { state } = this.context;
+    this.intake.followView();
+    const streamId = this.#streamIdOf(segmentId);
+    const entry = streamId === undefined ? undefined : state.entries.find(streamId, offset);
+    return entry?.sentAtMs === timestampMs && entry.traits?.hasOutput === true ? summaryOf(this.context, entry) : null;
   }
 
   /** Returns the job as it was before, or null if it was done. */
@@ -59,9 +68,22 @@ export class Jobs {
       if (job.state !== "dead") this.#changeWaiting(held, job.state, action);
       else if (this.deadLetters.isBeingTaken || state.entries.find(held.streamId, held.record.offset) !== undefined) {
         throw unavailable(this.deadLetters.failure ?? "the job's dead letter is being moved");
-      } else await this.#changeDead(held, action);
+      } else if (held.holderId === null) this.#changeLetter(held, action);
+      else await this.#changeHeldLetter(held, held.holderId, action);
+      // Nothing is awaited between a change of the state and this, so that they share a record.
+      if (action === "cancel") this.#noteCancel(job);
       return job;
     }
+  }
+
+  /** The job's id is free again, so that its sender can correct it and send it once more. */
+  #noteCancel(job: Job): void {
+    const { state, nowMs } = this.context;
+    const { record, attempts } = job;
+    const id = messageIdOf(record);
+    if (id !== null) state.ids.forgetOne(id, record.timestampMs);
+    const origin = originOf(job);
+    noteEnd(state, { origin, outcome: "cancelled", endedAtMs: nowMs(), attempts, duplicateOf: null, owesEvent: wantsOutput(record) });
   }
 
   #changeWaiting(held: Held, from: JobState, action: "cancel" | "retry"): void {
@@ -76,30 +98,31 @@ export class Jobs {
     } else if (entry === undefined) this.#mark(held, action === "retry" ? "now" : "skip");
     else if (action === "retry") state.entries.reschedule(entry, Math.min(entry.sinceMs, nowMs()), 0, nowMs());
     else state.entries.remove(entry);
-    const id = action === "cancel" && (entry ?? block) !== undefined ? messageIdOf(record) : null;
-    if (id !== null) state.ids.forgetOne(id, record.timestampMs);
   }
 
-  async #changeDead(held: Held, action: "cancel" | "retry"): Promise<void> {
-    const { state, cluster, view, store } = this.context;
+  #changeLetter(letter: Located, action: "cancel" | "retry"): void {
+    const { state, view } = this.context;
+    const { streamId, record } = letter;
+    this.#mark(letter, "skip");
+    const start = view.streamById(streamId)?.startOffset ?? 0;
+    const { position = start, end = start } = state.cursors.get(streamId) ?? {};
+    // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
+    let next = position;
+    while (state.marks.of(streamId)?.has(next) === true) next += 1;
+    state.moveCursor(streamId, next, Math.max(next, end ?? 0));
+    this.intake.noteMove();
+    if (action === "retry") this.intake.takeNow(streamId, record);
+    state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
+  }
+
+  /** For a letter that waits in a dead-letter queue. */
+  async #changeHeldLetter({ streamId, record }: Located, holderId: number, action: "cancel" | "retry"): Promise<void> {
+    const { state, cluster, store } = this.context;
     const { source, deadLetters } = state.config.settings;
-    const { streamId, record, holderId } = held;
-    if (holderId === null) {
-      this.#mark(held, "skip");
-      const start = view.streamById(streamId)?.startOffset ?? 0;
-      const { position = start, end = start } = state.cursors.get(streamId) ?? {};
-      // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
-      let next = position;
-      while (state.marks.of(streamId)?.has(next) === true) next += 1;
-      state.moveCursor(streamId, next, Math.max(next, end ?? 0));
-      this.intake.noteMove();
-      if (action === "retry") this.intake.takeNow(streamId, record);
-    } else {
-      // A coordinator that has been replaced must not change other streams.
-      await store();
-      if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
-      await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
-    }
+    // A coordinator that has been replaced must not change other streams.
+    await store();
+    if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
+    await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
     state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
   }
 
@@ -131,6 +154,8 @@ export class Jobs {
     for (let found = await this.#findInSource(origin); ; ) {
       const job = found === null ? null : jobAt(this.context, found);
       if (found !== null && job !== null) return { ...found, job };
+      // A dead letter has no outcome, so a job that has one need not be looked for among them.
+      if (this.context.state.history.find(origin) !== null) return null;
       const letter = await this.#letters.find(origin);
       if (letter === null || (letter.streamId === found?.streamId && letter.record.offset === found.record.offset)) return null;
       found = letter;
@@ -138,12 +163,12 @@ export class Jobs {
   }
 
   /** Returns null if the queue has finished with that record. */
-  async #findInSource({ segmentId, offset, timestampMs }: JobOrigin): Promise<Located | null> {
-    const { state, view, cluster } = this.context;
-    const lookUp = () => streamsOf(view, state.config.settings.source).find(({ segment }) => (segment?.segmentId ?? 0) === segmentId);
-    if (lookUp() === undefined) await requireCurrentView(this.deps.metadata);
+  async #findInSource(origin: JobOrigin): Promise<Located | null> {
+    const { state, cluster } = this.context;
+    const { segmentId, offset, timestampMs } = origin;
+    if (this.#streamIdOf(segmentId) === undefined) await requireCurrentView(this.deps.metadata);
     this.intake.followView();
-    const streamId = lookUp()?.streamId;
+    const streamId = this.#streamIdOf(segmentId);
     if (streamId === undefined) return null;
     if (state.statusOf(streamId, offset) === "settled" && state.entries.find(streamId, offset) === undefined) return null;
     const position = state.cursors.get(streamId)?.position ?? 0;
@@ -152,6 +177,14 @@ export class Jobs {
     const record = offset < tail ? (await readRecords(this.context, streamId, [offset])).get(offset) : undefined;
     if (record === null) return null;
     if (record?.timestampMs === timestampMs) return { streamId, record };
+    // Another job has the position now. A range of purged offsets cannot tell the two apart, but a row of the history can.
+    const outcome = state.history.find(origin)?.outcome;
+    if (outcome !== undefined && outcome !== "purged") return null;
     throw new PicoError("not_found", "the queue has no job with this reference; its source may have been created again or restored");
+  }
+
+  #streamIdOf(segmentId: number): number | undefined {
+    const { state, view } = this.context;
+    return streamsOf(view, state.config.settings.source).find(({ segment }) => (segment?.segmentId ?? 0) === segmentId)?.streamId;
   }
 }

@@ -15,12 +15,14 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { attemptsMaxOf, dueTimeOf, isDeadLetterOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
+import { attemptsMaxOf, dueTimeOf, isDeadLetterOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
-import { messageOfEntry, noteMissing, type QueueContext } from "./context.ts";
+import { messageOfEntry, noteMissing, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
+import { dropIfDuplicate } from "./duplicates.ts";
+import { removeUnread } from "./followed-jobs.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
@@ -160,24 +162,32 @@ export class Intake {
     for (const [streamId, { position, end }] of state.cursors) {
       const entry = liveEntry(view, streamId);
       if (entry === null) {
-        state.drop(streamId);
+        removeUnread(this.context, "lost", () => state.drop(streamId));
         this.#progress.delete(streamId);
         continue;
       }
-      const { startOffset } = entry;
-      const progress = this.#progressOf(streamId);
-      // A worker that has a message can still settle it.
-      const isLost = (offset: number, message: Entry | null) => offset < startOffset && message?.state !== "leased";
-      if (startOffset > progress.startOffset) state.noteLost(state.discard(streamId, isLost));
-      progress.startOffset = startOffset;
-      if (position < startOffset) {
-        if (end === null) state.noteLost(state.marks.countLeft(streamId, position, startOffset));
-        state.moveCursor(streamId, startOffset);
-      }
-      if (end !== null && Math.max(position, startOffset) < end) redriven.push(streamId);
+      this.#followTrim(streamId, entry.startOffset);
+      if (end !== null && Math.max(position, entry.startOffset) < end) redriven.push(streamId);
     }
     const units = unitsOf(view, source, state.cursors).filter(({ blockedBy }) => blockedBy.length === 0);
     this.#openIds = [...units.map(({ entry }) => entry.streamId), ...redriven];
+  }
+
+  #followTrim(streamId: number, startOffset: number): void {
+    const { state } = this.context;
+    const progress = this.#progressOf(streamId);
+    const { position = 0, end = null } = state.cursors.get(streamId) ?? {};
+    const isNew = startOffset > progress.startOffset || position < startOffset;
+    progress.startOffset = startOffset;
+    // Most trims are the queue's own, and remove only what it has settled.
+    if (!isNew || state.floorOf(streamId) >= startOffset) return;
+    removeUnread(this.context, "lost", () => {
+      // A worker that has a message can still settle it.
+      state.noteLost(state.discard(streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased"));
+      if (position >= startOffset) return;
+      if (end === null) state.noteLost(state.marks.countLeft(streamId, position, startOffset));
+      state.moveCursor(streamId, startOffset);
+    });
   }
 
   #progressOf(streamId: number): Progress {
@@ -249,7 +259,8 @@ export class Intake {
     let hasMore = false;
     let hasMoved = false;
     for (const [at, { streamId, from }] of parts.entries()) {
-      const [page, progress] = [pages[at], read[at]];
+      const page = pages[at];
+      const progress = read[at];
       if (page === undefined || progress === undefined) continue;
       // A purge or a trim has overtaken the read.
       if (state.cursors.get(streamId)?.position !== from) hasMore = true;
@@ -269,7 +280,6 @@ export class Intake {
 
   #takePage(streamId: number, from: number, { records, next }: SourcePage): void {
     const { state, view, queueId } = this.context;
-    const { deduplicationMs } = state.config.settings;
     const delayAt = delaysOf(state, streamId);
     const end = state.cursors.get(streamId)?.end ?? null;
     const nowMs = this.context.nowMs();
@@ -281,8 +291,7 @@ export class Intake {
         if (record.offset < end && isDeadLetterOf(queueId, record)) this.#addEntry(streamId, record, nowMs, nowMs);
         continue;
       }
-      const id = deduplicationMs === 0 ? null : messageIdOf(record);
-      if (id !== null && !this.#admit(id, streamId, record)) continue;
+      if (record.headers.length > 0 && dropIfDuplicate(state, streamId, record, nowMs)) continue;
       const due = mark === "now" ? nowMs : dueTimeOf(record, delayAt(record.offset));
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
@@ -291,17 +300,6 @@ export class Intake {
     }
     if (next > from) state.moveCursor(streamId, Math.min(next, end ?? next));
     if (next >= (end ?? view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
-  }
-
-  /** Returns false for a duplicate. */
-  #admit(id: Uint8Array, streamId: number, record: StoredRecord): boolean {
-    const { ids, originals, config } = this.context.state;
-    const isNew = ids.admit(id, record.timestampMs, config.settings.deduplicationMs);
-    if (!wantsOutput(record)) return isNew;
-    const origin = originOf(messageOfEntry(this.context, { streamId }, record));
-    if (isNew) originals.noteOriginal(id, origin);
-    else originals.noteDuplicate(id, origin);
-    return isNew;
   }
 
   /** Makes an entry that is due now. The caller must keep the record from being taken again. */
@@ -316,6 +314,7 @@ export class Intake {
     const dueAtMs = typeof due === "number" ? due : 0;
     const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
     if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
+    noteOrigin(this.context, entry, messageOfEntry(this.context, entry, record));
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
     if (typeof due === "string") entry.error = due;
     const attemptsMax = attemptsMaxOf(record);

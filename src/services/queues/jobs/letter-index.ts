@@ -5,7 +5,7 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
-import type { QueueContext } from "./context.ts";
+import type { QueueContext } from "../messages/context.ts";
 
 const PAGE_RECORDS = 1000;
 

@@ -3,20 +3,33 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { ListedState } from "../../../wire/jobs.ts";
+import { invalidField } from "../../../wire/schema-check.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { dueTimeOf, fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
-import type { Job, JobPage } from "../queue-service.ts";
+import { messageOfEntry, parsePageCursor, type QueueContext } from "../messages/context.ts";
+import { delaysOf } from "../messages/delays.ts";
+import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { SHOWN_STATES } from "../state/entries.ts";
+import { type Entry, SHOWN_STATES } from "../state/entries.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
-import { messageOfEntry, parsePageCursor, type QueueContext } from "./context.ts";
-import { delaysOf } from "./delays.ts";
 import type { Located } from "./letter-index.ts";
 
 const PAGE_BYTES = 4 * MIB;
 /** Only its record shows whether a job of the backlog is delayed. A page ends early after this many that are in another state. */
 const MISSES_MAX = 2000;
+
+/** What the queue knows about a job without its record. */
+export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "dueAtMs" | "receipt">;
+
+export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
+  const { streamId, offset, leaseId, attempts } = entry;
+  const shown = SHOWN_STATES[entry.state] ?? "dead";
+  const error = entry.error ?? state.details.of(entry)?.error ?? null;
+  const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
+  const isTimed = shown === "leased" || shown === "delayed";
+  return { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
+}
 
 /** Returns null if the queue no longer holds this record, which is one of the source or a dead letter. */
 export function jobAt(context: QueueContext, { streamId, record }: Located): Job | null {
@@ -28,13 +41,7 @@ export function jobAt(context: QueueContext, { streamId, record }: Located): Job
   if (entry === undefined && state.statusOf(streamId, offset) === "settled") return null;
   if (end !== null && !isDeadLetterOf(context.queueId, record)) return null;
   const message = messageOfEntry(context, { streamId }, record);
-  if (entry !== undefined) {
-    const shown = SHOWN_STATES[entry.state] ?? "dead";
-    const error = entry.error ?? state.details.of(entry)?.error ?? null;
-    const receipt = formatReceipt({ queueId: context.queueId, streamId, offset, leaseId: entry.leaseId });
-    const isTimed = shown === "leased" || shown === "delayed";
-    return { ...message, state: shown, attempts: entry.attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
-  }
+  if (entry !== undefined) return { ...message, ...summaryOf(context, entry) };
   if (end !== null && offset >= end) return { ...fromDeadLetter(record), state: "dead" };
   const dueAtMs = end !== null || mark === "now" ? 0 : Number(dueTimeOf(record, delaysOf(state, streamId)(offset)));
   const isDelayed = offset < position || dueAtMs > context.nowMs();
@@ -46,7 +53,8 @@ export async function listJobs(context: QueueContext, wanted: ListedState, curso
   const [firstId, firstOffset] = parsePageCursor(cursor);
   const tails = wanted === "leased" ? null : await cluster.requireTails(state.config.settings.source);
   const messages: Job[] = [];
-  let [sizeBytes, misses] = [0, 0];
+  let sizeBytes = 0;
+  let misses = 0;
   for (const streamId of [...state.cursors.keys()].filter((each) => each >= firstId).sort((left, right) => left - right)) {
     for (let from = streamId === firstId ? firstOffset : 0; ; ) {
       const { position = 0, end = null } = state.cursors.get(streamId) ?? {};
@@ -70,6 +78,14 @@ export async function listJobs(context: QueueContext, wanted: ListedState, curso
     }
   }
   return { messages, next: null };
+}
+
+export function listEnded({ state }: QueueContext, cursor: string | null, limit: number): EndedPage {
+  if (cursor !== null && !/^\d{1,15}$/.test(cursor)) {
+    throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
+  }
+  const { jobs, next } = state.history.list(cursor === null ? Number.POSITIVE_INFINITY : Number(cursor), limit);
+  return { jobs, next: next === null ? null : String(next) };
 }
 
 /** Returns the first of the records, up to the size of a page. One that no longer exists is null. */

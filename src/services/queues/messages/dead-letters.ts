@@ -16,10 +16,10 @@ import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { fromDeadLetter, isDeadLetterOf, toDeadLetter, toRedriven } from "../message-format.ts";
-import type { DeadLetter, DeadLetterPage, SentMessage } from "../queue-service.ts";
+import { fromDeadLetter, isDeadLetterOf, messageIdOf, originOf, toDeadLetter, toRedriven, wantsOutput } from "../message-format.ts";
+import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
-import { messageOfEntry, noteMissing, type OtherQueues, parsePageCursor, type QueueContext } from "./context.ts";
+import { messageOfEntry, type OtherQueues, parsePageCursor, type QueueContext, removeMissing } from "./context.ts";
 import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
@@ -34,6 +34,8 @@ const MOVE_RECORDS = 2000;
 const PAGE_BYTES = 4 * MIB;
 /** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
 const PAGE_READS_MAX = 64;
+/** A letter's time may come from another node than that of its job. */
+const CLOCK_MARGIN_MS = 1000;
 
 export function deadLetterProducerId(queueId: number): string {
   return `pico-queue-${queueId}`;
@@ -46,6 +48,20 @@ interface Letters {
   /** How many were left out because a worker of the dead-letter queue has them. */
   readonly leasedCount: number;
   readonly next: number;
+}
+
+interface SentId {
+  readonly id: Uint8Array;
+  readonly timestampMs: number;
+}
+
+/** Each id is a copy, so that it does not keep its page in memory. */
+function idsOf(letters: readonly StoredRecord[]): SentId[] {
+  return letters.flatMap((letter) => {
+    const { record } = fromDeadLetter(letter);
+    const id = messageIdOf(record);
+    return id === null ? [] : [{ id: Uint8Array.from(id), timestampMs: record.timestampMs }];
+  });
 }
 
 export class DeadLetters {
@@ -62,7 +78,6 @@ export class DeadLetters {
   constructor(
     private readonly context: QueueContext,
     private readonly queues: OtherQueues,
-    private readonly onStored: (message: SentMessage) => void,
   ) {}
 
   get isBeingTaken(): boolean {
@@ -149,15 +164,14 @@ export class DeadLetters {
       throw error;
     }
     for (const [entry, record] of batch) {
-      if (record === "missing" && entry.state === "dead") noteMissing(this.context, entry);
+      if (record === "missing" && entry.state === "dead") removeMissing(this.context, entry);
       state.entries.remove(entry);
+      if (record === "missing" || record instanceof PicoError || !wantsOutput(record)) continue;
+      state.notices.push({ origin: originOf(messageOfEntry(this.context, entry, record)), cause: "dead" });
     }
     if (name === this.#name) state.setTotals({ dead: state.totals.dead + letters.length });
     noteDeadLetters(this.context, name, letters.length);
     await store();
-    for (const [entry, record] of batch) {
-      if (record !== "missing" && !(record instanceof PicoError)) this.onStored(messageOfEntry(this.context, entry, record));
-    }
   }
 
   /** Returns the batch that was begun earlier, or else begins one. */
@@ -237,7 +251,8 @@ export class DeadLetters {
     const { state, cluster, store } = this.context;
     const name = this.#name;
     const counted = state.totals.dead;
-    let [taken, left] = [0, 0];
+    let taken = 0;
+    let left = 0;
     for (const [streamId, tail] of [...(await cluster.requireTails(name))].sort(([first], [second]) => first - second)) {
       for (let from = this.#startOf(streamId); from < tail; ) {
         // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
@@ -249,6 +264,7 @@ export class DeadLetters {
           const copies = batch.map((letter) => toRedriven(streamId, letter));
           if (action === "redrive") await this.context.cluster.appendCopies(state.config.settings.source, name, copies, null);
           await this.queues.discard(holderId, [streamId, batch.map(({ offset }) => offset)]);
+          if (action === "purge") for (const sent of idsOf(batch)) state.ids.forgetOne(sent.id, sent.timestampMs);
         }
         taken += letters.length;
         left += leasedCount;
@@ -276,6 +292,7 @@ export class DeadLetters {
     const { state, cluster } = this.context;
     const counted = state.totals.dead;
     const tails = await cluster.requireTails(this.#name);
+    const freedIds = action === "purge" ? await this.#recentIds(tails) : [];
     let size = 0;
     for (const [streamId, tail] of tails) {
       const start = this.#startOf(streamId);
@@ -289,7 +306,25 @@ export class DeadLetters {
       state.moveCursor(streamId, action === "purge" ? tail : position, tail);
     }
     state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
+    for (const { id, timestampMs } of freedIds) state.ids.forgetOne(id, timestampMs);
     return Math.min(counted, size);
+  }
+
+  /** Returns the ids of the letters below `tails` that could still make a new job a duplicate. */
+  async #recentIds(tails: ReadonlyMap<number, number>): Promise<SentId[]> {
+    const { state, cluster, nowMs } = this.context;
+    if (state.ids.size === 0) return [];
+    const sinceMs = Math.max(0, nowMs() - state.config.settings.deduplicationMs - CLOCK_MARGIN_MS);
+    const firstRecent = await cluster.knownTails([...tails.keys()], { sinceMs });
+    const ids: SentId[] = [];
+    for (const [streamId, tail] of tails) {
+      for (let from = Math.max(this.#startOf(streamId), firstRecent.get(streamId) ?? 0); from < tail; ) {
+        const { letters, next } = await this.#read(null, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+        ids.push(...idsOf(letters));
+        from = next;
+      }
+    }
+    return ids;
   }
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
@@ -298,7 +333,8 @@ export class DeadLetters {
     await this.flush();
     const holderId = await findDeadLetterQueue(this.context, this.queues);
     const messages: DeadLetter[] = [];
-    let [sizeBytes, readCount] = [0, 0];
+    let sizeBytes = 0;
+    let readCount = 0;
     for (const [streamId, tail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
       let from = streamId < firstId ? tail : Math.max(this.#startOf(streamId), streamId === firstId ? firstOffset : 0);
       while (from < tail) {

@@ -6,11 +6,16 @@ import type { View } from "../../../metadata/state/view.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
-import { fromDeadLetter } from "../message-format.ts";
+import { fromDeadLetter, scheduleOf, wantsOutput } from "../message-format.ts";
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
+import { originOfEntry } from "../state/endings.ts";
 import type { Entry } from "../state/entries.ts";
+import type { JobTraits } from "../state/record-format.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
+
+/** One object serves all such jobs, so that consecutive ones share a row. */
+const ONLY_OUTPUT: JobTraits = { hasOutput: true };
 
 /** For each stream that a queue reads, the lowest offset that it has not durably settled. */
 export type Floors = readonly (readonly [streamId: number, offset: number])[];
@@ -54,6 +59,32 @@ export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick
   if (state.cursors.get(streamId)?.end === null) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
   const letter = fromDeadLetter(record);
   return { record: letter.record, segmentId: letter.segmentId };
+}
+
+/** Notes on the entry what the queue must know when its job ends. `message` is what `messageOfEntry` returns for it. */
+export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, { record, segmentId }: SentMessage): void {
+  const hasOutput = wantsOutput(record);
+  const schedule = scheduleOf(queueId, record);
+  const isRedriven = state.cursors.get(entry.streamId)?.end !== null;
+  entry.sentAtMs = record.timestampMs;
+  if (schedule === null && !isRedriven) {
+    entry.traits = hasOutput ? ONLY_OUTPUT : null;
+    return;
+  }
+  entry.traits = {
+    ...(hasOutput && { hasOutput }),
+    ...(schedule !== null && { schedule }),
+    ...(isRedriven && { sentTo: [segmentId ?? 0, record.offset] }),
+  };
+}
+
+/** Removes an entry whose record is gone. */
+export function removeMissing(context: QueueContext, entry: Entry): void {
+  const { state } = context;
+  const origin = entry.traits?.hasOutput === true ? originOfEntry(state, entry) : null;
+  state.entries.remove(entry);
+  noteMissing(context, entry);
+  if (origin !== null) state.notices.push({ origin, cause: "lost" });
 }
 
 /** Call it for a message whose record is gone. One that compaction has removed counts as settled, and any other as lost. */

@@ -1,0 +1,97 @@
+/** The routes under `/_sys/queues/{queue}/messages/{ref}/output`, for a job's progress and result. */
+import { Type as t } from "@sinclair/typebox";
+import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
+import { GroupAccess } from "../../../services/groups/group-access.ts";
+import { valuesOfReport } from "../../../services/queues/output-streams.ts";
+import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
+import { Count, OneOf } from "../../../wire/schemas/parts.ts";
+import { failure } from "./framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { FAMILY, jobsOf, OF_QUEUE, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
+
+const CLOSED = { additionalProperties: false };
+const Event = t.Object({ type: t.String({ description: "started, progress, result, dead or removed" }) }, { additionalProperties: true });
+
+const route = routeOf(FAMILY);
+
+const openOutput = route({
+  method: "PUT",
+  path: "/_sys/queues/{queue}/messages/{ref}/output",
+  permission: requireInspect,
+  summary: "Create a job's output stream",
+  description: "Returns the name of the stream, which can then be signed and followed even if the job has not started.",
+  responses: {
+    ...OF_QUEUE,
+    200: { description: "It exists", schema: t.Object({ stream: t.String() }), example: { stream: "/emails/output/c-0-0-2" } },
+  },
+  handle: async (call) => ({ stream: new GroupAccess(call.exchange.grant).shown(await jobsOf(call).openOutput(call.params.ref)) }),
+});
+
+const report = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/messages/{ref}/output",
+  permission: requireConsume,
+  traffic: "append",
+  summary: "Report progress or a result",
+  description: "Acknowledge the job after its result. With neither, the request reports that an attempt has started.",
+  query: { started: { description: "`true` also reports the start of the attempt, which saves a request.", schema: TrueOrFalse } },
+  body: {
+    description:
+      "Any JSON values, which are stored as they are written. With `seq`, which must increase within a delivery, a repeated request appends nothing.",
+    schema: t.Object(
+      {
+        receipt: t.String(),
+        seq: t.Optional(Count("Numbers the request")),
+        progress: t.Optional(t.Array(t.Unknown(), { maxItems: 1000 })),
+        result: t.Optional(t.Unknown()),
+      },
+      CLOSED,
+    ),
+    example: { receipt: "12-11-0-1", progress: [50] },
+  },
+  responses: {
+    ...WITH_BODY,
+    409: failure("Someone else has closed the stream", "conflict", "nothing was appended to /emails/output/c-0-0-2"),
+    200: {
+      description: "Any progress and result are durable, unless the receipt is stale",
+      schema: t.Object({ status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") }),
+      example: { status: "running" },
+    },
+  },
+  async handle(call) {
+    const isStart = call.query().started === "true";
+    const { body, text } = await call.bodyWithText();
+    const report = { receipt: body.receipt, seq: body.seq ?? null, isStart, ...valuesOfReport(text) };
+    return { status: await jobsOf(call).report(call.params.ref, report) };
+  },
+});
+
+const readOutput = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}/messages/{ref}/output",
+  permission: requireViewOfConsumers,
+  traffic: "read",
+  summary: "Read a job's progress and result",
+  description: "`end` is present once the job has a result, is dead, or has been removed.",
+  query: {
+    from: { description: "0, or the previous `next`. Without it, the latest events are returned.", schema: Count("A position") },
+    waitMs: { description: "How long to wait for the end or, with `from`, for an event; 30 s at most.", schema: Count("A duration") },
+  },
+  responses: {
+    ...OF_QUEUE,
+    200: {
+      description: "A page",
+      schema: t.Object({ events: t.Array(Event), next: Count("A position"), end: t.Optional(Event) }),
+      example: { events: [], next: 0 },
+    },
+  },
+  async handle(call) {
+    const { from = null, waitMs = 0 } = call.query();
+    const page = await call.holdOpen((signal) =>
+      jobsOf(call).readOutput(call.params.ref, from, Math.min(waitMs, QUEUE_WAIT_MS_MAX), signal),
+    );
+    return call.respondWithText(page);
+  },
+});
+
+export const OUTPUT_ROUTES: RouteFamily["routes"] = [openOutput, report, readOutput];

@@ -1,0 +1,94 @@
+/** `POST /_sys/queues/{queue}/messages`, which sends one job and returns its reference. */
+import { type Static, Type as t } from "@sinclair/typebox";
+import type { RecordHeader } from "../../../engine/records/record.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { invalidBody } from "../../../lib/errors.ts";
+import { RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
+import { stampSubject } from "../../../services/auth/subject.ts";
+import { textHeader } from "../../../services/queues/message-format.ts";
+import type { QueueService } from "../../../services/queues/queue-service.ts";
+import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../wire/jobs.ts";
+import { invalidMember } from "../../../wire/json-object.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
+import { Nullable } from "../../../wire/schemas/parts.ts";
+import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
+import { decodeRecordMembers } from "../codec/pico-json-batch.ts";
+import { failure } from "./framework/operation-spec.ts";
+import { routeOf } from "./framework/route.ts";
+import { FAMILY, queuesOf, REF, WITH_BODY } from "./queues.ts";
+
+const Text = (description: string) => Omissible(t.String({ description }));
+const BodyText = Expecting("a string; to send JSON, encode it as a string first", t.String({ description: "The text of the message" }));
+
+const NewJob = t.Object(
+  {
+    body: t.Optional(Nullable(BodyText, "if it has no body")),
+    body_b64: Text("The message in base64, instead of `body`"),
+    key: Text("Its key"),
+    key_b64: Text("The key in base64"),
+    headers: Omissible(t.Array(t.Unknown(), { description: "Record headers, as in a JSON batch" })),
+    delayMs: Omissible(t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "Replaces the queue's `delayMs`" })),
+    id: Text("The job is a duplicate if one with this id was sent less than `deduplicationMs` before it"),
+    unique: Text("The job is a duplicate if one with this name still waits for its first delivery"),
+    attemptsMax: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_SETTINGS.attemptsMax.type.max, description: "Replaces the queue's" })),
+    output: Omissible(t.Boolean({ description: "Stores the job's progress and result" })),
+  },
+  { additionalProperties: false },
+);
+
+/** Returns null if the member is absent. An empty text is an error, because it is mostly an unset variable and would protect nothing. */
+function encodeName(member: "id" | "unique", text: string | null): Uint8Array | null {
+  if (text === null) return null;
+  const bytes = utf8Encoder.encode(text);
+  if (text.isWellFormed() && bytes.length > 0 && bytes.length <= QUEUE_MESSAGE_ID_BYTES_MAX) return bytes;
+  throw invalidMember(member, `a text of 1 to ${QUEUE_MESSAGE_ID_BYTES_MAX} bytes`, text);
+}
+
+function headersOf(
+  queues: QueueService,
+  { delayMs = null, id = null, unique = null, attemptsMax = null, output }: Static<typeof NewJob>,
+): RecordHeader[] {
+  const headers = queues.messageHeaders(delayMs, encodeName("id", id));
+  const uniqueName = encodeName("unique", unique);
+  if (uniqueName !== null) headers.push({ name: JOB_HEADERS.unique, value: uniqueName });
+  if (attemptsMax !== null) headers.push(textHeader(JOB_HEADERS.attemptsMax, attemptsMax));
+  if (output === true) headers.push(textHeader(JOB_HEADERS.output, "true"));
+  return headers;
+}
+
+export const send = routeOf(FAMILY)({
+  method: "POST",
+  path: "/_sys/queues/{queue}/messages",
+  permission: (grant) => grant.require("append"),
+  // An option in the query, such as `?delayMs=`, would otherwise be ignored.
+  isDestructive: true,
+  traffic: "append",
+  summary: "Send a job",
+  description: "Appends one record to the queue's source. Only an `id` makes the request safe to repeat.",
+  body: { description: "The members of a record in a JSON batch, and the job's options.", schema: NewJob, example: { body: "hello" } },
+  responses: {
+    ...WITH_BODY,
+    201: {
+      description: "The job is durable. If it is a duplicate, the queue drops it later",
+      schema: t.Object({ ref: t.String({ description: "The job's reference" }) }),
+      example: { ref: REF },
+    },
+    409: failure("The source is closed", "closed", "stream /emails is closed"),
+  },
+  async handle(call) {
+    const { queue } = call.params;
+    const queues = queuesOf(call);
+    const job = await call.body();
+    if (job.body === undefined && job.body_b64 === undefined) {
+      throw invalidBody('the job has no body; send JSON such as {"body":"hello"}, or "body":null for none');
+    }
+    const given = decodeRecordMembers(job, "job");
+    const headers = [...given.headers, ...headersOf(queues, job)];
+    if (headers.length > RECORD_HEADERS_MAX) {
+      throw invalidBody(`the job has ${headers.length} headers with those of its options, the limit is ${RECORD_HEADERS_MAX}; send fewer`);
+    }
+    const records = stampSubject([{ ...given, headers }], call.exchange.grant?.subject ?? null);
+    const { segmentId = 0, offset, timestampMs } = await queues.send(queue, records);
+    return call.respond(201, { ref: formatRef(refPrefixOf(queue), { segmentId, offset, timestampMs }) });
+  },
+});

@@ -1,0 +1,55 @@
+/**
+ * The cluster's time as one queue uses it.
+ *
+ * A lease is a duration, but is stored as the time at which it ends, because another node must be able to take it over. So when that clock
+ * is stepped, the leases move with it. Otherwise a step ahead would deliver running jobs again, and after a step back no lease would end.
+ */
+import type { Clock } from "../../../lib/clock.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { RateBucket } from "../state/record-format.ts";
+import type { QueueState } from "../state/state.ts";
+
+/** A smaller difference is left alone. The estimate of the database's clock moves by that much in normal operation. */
+const STEP_MS_MIN = 500;
+
+export class QueueTime {
+  /** The cluster's time minus the monotonic time, as of the last step. */
+  #offsetMs: number;
+
+  constructor(
+    private readonly metadata: Pick<Metadata, "databaseNowMs">,
+    private readonly clock: Clock,
+    private readonly state: QueueState,
+  ) {
+    this.#offsetMs = metadata.databaseNowMs() - clock.monotonicMs();
+  }
+
+  /** Applies any step first, so that a caller never compares or stores times of two scales. */
+  nowMs(): number {
+    const beforeMs = this.clock.monotonicMs();
+    const nowMs = Math.floor(this.metadata.databaseNowMs());
+    if (Math.abs(nowMs - beforeMs - this.#offsetMs) < STEP_MS_MIN) return nowMs;
+    // If the process was paused between the two readings, they only look like a step.
+    const afterMs = this.clock.monotonicMs();
+    if (afterMs - beforeMs > STEP_MS_MIN / 2) return this.nowMs();
+    const stepMs = Math.round(nowMs - afterMs - this.#offsetMs);
+    this.#offsetMs += stepMs;
+    this.#applyStep(stepMs);
+    return nowMs;
+  }
+
+  /** Call it after the load. A step ahead cannot be told from the time that the queue spent without a coordinator, but a step back can. */
+  followStepBack(): void {
+    const stepMs = this.nowMs() - this.state.loadedAtMs;
+    if (stepMs <= -STEP_MS_MIN) this.#applyStep(stepMs);
+  }
+
+  #applyStep(stepMs: number): void {
+    const { state } = this;
+    state.entries.shiftTimers(stepMs);
+    const rate = state.totals.rate?.map(([firstMs, lastMs, count]): RateBucket => [firstMs + stepMs, lastMs + stepMs, count]);
+    if (rate !== undefined) state.setTotals({ rate });
+    // Records from after the step would look as if they had been sent before these deliveries.
+    if (stepMs < 0) state.uniques.forget(({ leasedAtMs }) => leasedAtMs !== 0);
+  }
+}

@@ -1,0 +1,283 @@
+/**
+ * The output of jobs. Each job that asks for it has an ordinary stream of `JobEvent`s with a TTL. The coordinator writes them, so only the
+ * holder of the lease can report progress, and waiting readers need not poll.
+ *
+ * The stream is the truth about a result, and the queue's state is the truth about any other end. The events `dead` and `removed` only
+ * pass that on to readers of the stream, so a read adds one that a crash has left out.
+ */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { settlesWithin, sleep } from "../../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { wantsOutput } from "../message-format.ts";
+import type { QueueContext } from "../messages/context.ts";
+import {
+  type EventText,
+  fromEventRecord,
+  isFinal,
+  OUTPUT_TTL_SECONDS,
+  outputName,
+  plainEvent,
+  type Removal,
+  removedEvent,
+  toEventRecord,
+  valueEvent,
+} from "../output-streams.ts";
+import type { OutputPage, Report, ReportStatus } from "../queue-service.ts";
+import { parseReceipt } from "../receipt.ts";
+import type { Notice } from "../state/state.ts";
+import type { JobSummary } from "./job-list.ts";
+import type { Jobs } from "./jobs.ts";
+
+const PAGE_EVENTS = 1000;
+/** A read without a position gets this many of the latest events. */
+const LATEST_EVENTS = 20;
+/** How long a cancel or a purge waits for its events. They go on in the background after that. */
+const NOTICE_WAIT_MS = 2000;
+/** How long the report of a start waits for the database to create the stream. The job must run even if that is down. */
+const START_WAIT_MS = 1000;
+const CONCURRENT_NOTICES_MAX = 100;
+/** The previous coordinator may have stopped before it had passed on the ends of this long before its last write. */
+const RECENT_END_MS = 30_000;
+/** Older ends are not passed on again, because that would keep their streams from expiring. */
+const NOTICE_AGE_MS_MAX = 3600 * 1000;
+
+export interface NamedPage {
+  /** The stream, which for a duplicate is the original's. */
+  readonly name: string;
+  readonly page: OutputPage;
+}
+
+interface Events {
+  readonly events: readonly EventText[];
+  readonly next: number;
+  /** The last event that was read, which the caller may have had already. */
+  readonly last: EventText | undefined;
+  readonly isAll: boolean;
+}
+
+/** Makes an append do nothing if it is a repeat. */
+interface AppendGuard {
+  readonly streamSeq?: string | null;
+  readonly matchTail?: number;
+}
+
+export class Outputs {
+  /** The waiting reads, by the name of their stream. */
+  readonly #waiters = new Map<string, Set<AbortController>>();
+  /** The causes in the notices that are being passed on, by the name of their stream. The history may lack them. */
+  readonly #causes = new Map<string, Removal>();
+  readonly #passing = new Set<Promise<unknown>>();
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly jobs: Jobs,
+  ) {}
+
+  /** Creates the stream, because a browser cannot wait for one that does not exist. Returns its name. */
+  async open(sent: JobOrigin): Promise<string> {
+    const origin = this.context.state.originals.of(sent) ?? sent;
+    const name = this.#nameOf(origin);
+    await this.#find(origin);
+    await this.#create(name);
+    await this.#read(origin, null);
+    return name;
+  }
+
+  async write(origin: JobOrigin, { receipt, seq, isStart, progress, result }: Report): Promise<ReportStatus> {
+    const { clock, cluster, inBackground } = this.context;
+    const leaseId = parseReceipt(receipt)?.leaseId;
+    const job = await this.#find(origin);
+    if (!leaseId || job === null || job.state === "dead") return "stale";
+    const isCurrent = job.receipt === receipt;
+    // A handler that blocks beyond its lease would be late in every attempt, so the result of an earlier delivery counts too.
+    const isOfSameEntry = job.receipt?.startsWith(receipt.replace(/\d+$/, "")) === true;
+    if (!isCurrent && !(isOfSameEntry && result !== null)) return "stale";
+
+    const isOnlyStart = progress.length === 0 && result === null;
+    const events = progress.map((value) => valueEvent("progress", value));
+    if (isCurrent && (isStart || isOnlyStart)) events.unshift(plainEvent({ type: "started", attempt: job.attempts }));
+    if (result !== null) events.push(valueEvent("result", result));
+    const streamSeq = seq === null || !isCurrent ? null : [leaseId, seq].map((each) => String(each).padStart(16, "0")).join("-");
+
+    const name = this.#nameOf(origin);
+    const hasStream = cluster.exists(name);
+    const written = this.#writeEvents(name, events, streamSeq).then((status) => {
+      if (status === "finished") this.#noteResult(receipt);
+      return status;
+    });
+    if (hasStream || !isOnlyStart) return written;
+    // Without a stream there is no result, which is all that the worker has to know.
+    inBackground(written);
+    await settlesWithin(clock, written, START_WAIT_MS);
+    return "running";
+  }
+
+  async #writeEvents(name: string, events: readonly EventText[], streamSeq: string | null): Promise<ReportStatus> {
+    await Promise.all([this.context.store(), this.#create(name)]);
+    const hasResult = isFinal(events.at(-1));
+    const appended = await this.#append(name, events, { streamSeq });
+    if (appended === "stored") return hasResult ? "finished" : "running";
+    if (appended === "repeat" && !hasResult) return "running";
+    const { last } = await this.#events(name, null);
+    if (last?.type === "result") return "finished";
+    if (last?.type === "removed") return "stale";
+    throw new PicoError("conflict", `nothing was appended to ${name}, because it has been closed or seq did not increase`);
+  }
+
+  /** The job's acknowledgement then has nothing to add to its stream. */
+  #noteResult(text: string): void {
+    const receipt = parseReceipt(text);
+    const entry = receipt === null ? undefined : this.context.state.entries.find(receipt.streamId, receipt.offset);
+    if (entry !== undefined) entry.hasResult = true;
+  }
+
+  /** Waits for an event at `from`, or for the job's end. Without `from`, it waits only for the end. */
+  async read(sent: JobOrigin, from: number | null, waitMs: number, signal: AbortSignal): Promise<NamedPage> {
+    const { clock, state, ended } = this.context;
+    const untilMs = clock.monotonicMs() + waitMs;
+    for (;;) {
+      const origin = state.originals.of(sent) ?? sent;
+      const name = this.#nameOf(origin);
+      using waiter = this.#addWaiter(name, signal);
+      const page = await this.#read(origin, from);
+      // The queue may have dropped the job as a duplicate during that read.
+      if (origin === sent && state.originals.of(sent) !== null) continue;
+      const leftMs = signal.aborted || ended.aborted ? 0 : untilMs - clock.monotonicMs();
+      const hasNews = page.end !== null || (from !== null && page.next > from);
+      if (hasNews || leftMs < 1) return { name, page };
+      await sleep(clock, leftMs, waiter.woken);
+    }
+  }
+
+  /** `woken` aborts when the stream or its job may have changed, or when `signal` does. */
+  #addWaiter(name: string, signal: AbortSignal): Disposable & { readonly woken: AbortSignal } {
+    const waiter = new AbortController();
+    const waiters = this.#waiters.get(name) ?? new Set<AbortController>();
+    const wake = (): void => waiter.abort();
+    this.#waiters.set(name, waiters.add(waiter));
+    signal.addEventListener("abort", wake);
+    const remove = (): void => {
+      signal.removeEventListener("abort", wake);
+      if (waiters.delete(waiter) && waiters.size === 0) this.#waiters.delete(name);
+    };
+    return { woken: waiter.signal, [Symbol.dispose]: remove };
+  }
+
+  #wake(name: string): void {
+    for (const waiter of this.#waiters.get(name) ?? []) waiter.abort();
+  }
+
+  wakeAll(): void {
+    for (const name of this.#waiters.keys()) this.#wake(name);
+  }
+
+  /** Gives notice again of the ends that were stored last before this coordinator began. */
+  repeatRecentNotices(lastWrittenAtMs: number): void {
+    const { state, nowMs } = this.context;
+    const sinceMs = Math.max(lastWrittenAtMs - RECENT_END_MS, nowMs() - NOTICE_AGE_MS_MAX);
+    for (const { origin, outcome } of state.history.owingEvents(sinceMs)) state.notices.push({ origin, cause: outcome });
+  }
+
+  /** Passes the state's notices on to the jobs' streams and readers. This is the one path for every end but a result. */
+  passOnNotices(): void {
+    const { state, inBackground } = this.context;
+    if (state.hasRemovedUnread) this.wakeAll();
+    state.hasRemovedUnread = false;
+    if (state.notices.length === 0) return;
+    const notices = state.notices.splice(0);
+    for (const { origin, cause } of notices) {
+      const name = this.#nameOf(origin);
+      if (cause !== "dead") this.#causes.set(name, cause);
+      this.#wake(name);
+    }
+    const passing = mapConcurrently(notices, CONCURRENT_NOTICES_MAX, (notice) => this.#passOn(notice));
+    this.#passing.add(passing);
+    inBackground(passing.finally(() => this.#passing.delete(passing)));
+  }
+
+  /** Waits briefly for the notices so far. A cancel or a purge must succeed even if its events cannot be written. */
+  async catchUp(): Promise<void> {
+    this.passOnNotices();
+    if (this.#passing.size > 0) await settlesWithin(this.context.clock, Promise.allSettled(this.#passing), NOTICE_WAIT_MS);
+  }
+
+  /** If this fails, the next read of the output adds the event. */
+  async #passOn({ origin, cause }: Notice): Promise<void> {
+    const { cluster, ended, store } = this.context;
+    const name = this.#nameOf(origin);
+    try {
+      if (ended.aborted) return;
+      // These two outcomes get a stream even if nobody follows the job yet, because its sender may ask after the history has moved on.
+      if (cause === "succeeded" || cause === "cancelled") await store().then(() => this.#create(name));
+      if (cluster.exists(name)) await this.#read(origin, null);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+    } finally {
+      this.#causes.delete(name);
+    }
+  }
+
+  async #read(origin: JobOrigin, from: number | null): Promise<OutputPage> {
+    const { state, cluster, store } = this.context;
+    const name = this.#nameOf(origin);
+    // The state comes first, because a result is stored before its job leaves the queue.
+    const job = await this.#find(origin);
+    const { events, next, last, isAll } = await this.#events(name, from);
+    const pageWith = (end: EventText | null): OutputPage => ({ events: events.map(({ text }) => text), next, end: end?.text ?? null });
+    if (!isAll) return pageWith(null);
+    if (isFinal(last)) return pageWith(last);
+    if (job !== null && job.state !== "dead") return pageWith(null);
+    const cause = state.history.find(origin)?.outcome ?? this.#causes.get(name) ?? "unknown";
+    // The letter is gone, for example because a dead-letter queue has trimmed it. Its error is still why there is no result.
+    if (job === null && last?.type === "dead" && (cause === "unknown" || cause === "lost")) return pageWith(last);
+    const end = job === null ? removedEvent(cause) : plainEvent({ type: "dead", error: job.error ?? "" });
+    await store();
+    if (last?.type === end.type || !cluster.exists(name)) return pageWith(end);
+    // A report that was in flight may come first, and may even be the result.
+    const isOvertaken = (await this.#append(name, [end], { matchTail: next })) !== "stored";
+    const hasGrown = isOvertaken && (await this.#events(name, null)).next > next;
+    return hasGrown ? this.#read(origin, from) : pageWith(end);
+  }
+
+  async #events(name: string, from: number | null): Promise<Events> {
+    const { cluster } = this.context;
+    const [[streamId, tail] = [0, 0]] = await cluster.requireTails(name);
+    const first = from ?? Math.max(0, tail - LATEST_EVENTS);
+    // The last event is read even if the caller has it, because it tells whether the job has ended.
+    let page = await cluster.readRange(streamId, Math.max(0, Math.min(first, tail - 1)), Math.min(tail, first + PAGE_EVENTS));
+    if (from === null && page.next < tail) page = await cluster.readRange(streamId, tail - 1, tail);
+    const events = page.records.map(fromEventRecord);
+    const callerHasLast = first >= tail;
+    return { events: callerHasLast ? events.slice(1) : events, next: page.next, last: events.at(-1), isAll: page.next >= tail };
+  }
+
+  async #create(name: string): Promise<void> {
+    await this.context.cluster.ensure(name, "application/json", OUTPUT_TTL_SECONDS);
+  }
+
+  async #append(name: string, events: readonly EventText[], guard: AppendGuard): Promise<"stored" | "repeat" | "closed"> {
+    const terms = { ...guard, close: isFinal(events.at(-1)), isSettlement: true };
+    try {
+      await this.context.cluster.append(name, events.map(toEventRecord), null, undefined, terms);
+      this.#wake(name);
+      return "stored";
+    } catch (error) {
+      if (isPicoError(error, "closed")) return "closed";
+      if (isPicoError(error, "stream_seq_conflict") || isPicoError(error, "match_failed")) return "repeat";
+      throw error;
+    }
+  }
+
+  async #find(origin: JobOrigin): Promise<JobSummary | null> {
+    const known = this.jobs.summaryOfOutputJob(origin);
+    if (known !== null) return known;
+    const job = (await this.jobs.findLatest(origin))?.job ?? null;
+    if (job === null || wantsOutput(job.record)) return job;
+    throw new PicoError("bad_request", "the job has no output; send it with output: true, or pico queue send --output");
+  }
+
+  #nameOf(origin: JobOrigin): string {
+    return outputName(this.context.state.config.settings.source, this.context.queueId, origin);
+  }
+}

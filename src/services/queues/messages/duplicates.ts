@@ -1,0 +1,39 @@
+/** Decides whether a record of the source is a duplicate, by its id or by its unique name. Pure. */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
+import { noteEnd } from "../state/endings.ts";
+import type { QueueState } from "../state/state.ts";
+
+/**
+ * Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record.
+ *
+ * The id comes first, and stays even if the job is then dropped for its name. So a send that is repeated does not start another run.
+ */
+export function dropIfDuplicate(state: QueueState, streamId: number, record: StoredRecord, nowMs: number): boolean {
+  const { ids, originals, uniques, canStoreVersion3 } = state;
+  const { deduplicationMs } = state.config.settings;
+  const id = deduplicationMs === 0 ? null : messageIdOf(record);
+  const name = canStoreVersion3 ? uniqueNameOf(record) : null;
+  if (id === null && name === null) return false;
+
+  const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };
+  const hasOutput = wantsOutput(record);
+  const drop = (duplicateOf: JobOrigin | null): true => {
+    noteEnd(state, { origin, outcome: "duplicate", endedAtMs: nowMs, attempts: 0, duplicateOf, owesEvent: hasOutput });
+    return true;
+  };
+
+  if (id !== null) {
+    const isNew = ids.admit(id, record.timestampMs, deduplicationMs, canStoreVersion3 ? origin : undefined);
+    if (hasOutput && isNew) originals.noteOriginal(id, origin);
+    if (hasOutput && !isNew) originals.noteDuplicate(id, origin);
+    if (!isNew) return drop(ids.jobOf(id));
+  }
+
+  const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput });
+  if (holder === null) return false;
+  const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
+  if (hasOutput && holder.hasOutput) originals.share(origin, original);
+  return drop(original);
+}

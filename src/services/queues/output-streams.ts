@@ -1,0 +1,115 @@
+/** The streams that hold the output of jobs: their names and events, and how reports and pages travel between nodes. Pure. */
+import type { NewRecord } from "../../engine/records/record.ts";
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { elementsOf, membersOf, toJsonLine } from "../../lib/json-text.ts";
+import { isObject, tryParseJson } from "../../lib/json-value.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../wire/jobs.ts";
+import type { OutputPage, Report } from "./queue-service.ts";
+
+export const OUTPUT_TTL_SECONDS = 86_400n;
+
+/** Why a job has left its queue without a result. */
+export type Removal = JobOutcome | "lost" | "deleted" | "unknown";
+
+const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
+  succeeded: "the job succeeded, but without a result: its worker did not store one, or its output has expired. Do not send it again",
+  cancelled: "the job was cancelled",
+  purged: "the job was purged",
+  duplicate: "the job was dropped as a duplicate",
+  lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
+  deleted: "the job's queue was deleted",
+  unknown: "the job is done without a result, and the queue does not remember how it ended. It may have succeeded",
+};
+
+/** An event with its JSON text. Users' values are never parsed and printed again, because that would round their numbers. */
+export interface EventText {
+  readonly type: string;
+  readonly text: string;
+}
+
+export interface OutputStream {
+  readonly name: string;
+  readonly origin: JobOrigin;
+}
+
+export function outputName(source: string, queueId: number, origin: JobOrigin): string {
+  return `${source}/output/${formatRef(queueId.toString(36), origin)}`;
+}
+
+/** Returns the output streams of one queue or, if `queueId` is null, of every queue that has ever read this source. */
+export function listOutputs(view: View, source: string, queueId: number | null, limit = Number.POSITIVE_INFINITY): OutputStream[] {
+  const directory = `${source}/output/`;
+  const prefix = queueId === null ? directory : `${directory}${queueId.toString(36)}-`;
+  return view.listStreams(prefix, null, limit).flatMap(({ name, settings }) => {
+    const origin = parseRef(name.slice(directory.length));
+    return origin === null || settings.ttlSeconds === null ? [] : [{ name, origin }];
+  });
+}
+
+export function plainEvent(event: Exclude<JobEvent, { readonly value: unknown }>): EventText {
+  return { type: event.type, text: JSON.stringify(event) };
+}
+
+export function valueEvent(type: "progress" | "result", value: string): EventText {
+  return { type, text: `{"type":"${type}","value":${toJsonLine(value)}}` };
+}
+
+export function removedEvent(removal: Removal): EventText {
+  const outcome = JOB_OUTCOMES.find((each) => each === removal);
+  return plainEvent({ type: "removed", error: REMOVAL_TEXTS[removal], ...(outcome !== undefined && { outcome }) });
+}
+
+/** Such an event closes its stream. */
+export function isFinal(event: EventText | undefined): event is EventText & { readonly type: "result" | "removed" } {
+  return event?.type === "result" || event?.type === "removed";
+}
+
+export function toEventRecord({ text }: EventText): NewRecord {
+  return { key: null, headers: [], body: utf8Encoder.encode(text) };
+}
+
+/** Anyone with the right can append to the stream, so a record that is not an event counts as progress. */
+export function fromEventRecord({ body }: NewRecord): EventText {
+  const text = utf8Decoder.decode(body ?? undefined);
+  const value = tryParseJson(text);
+  if (isObject(value) && typeof value.type === "string") return { type: value.type, text };
+  return valueEvent("progress", value === undefined ? JSON.stringify(text) : text);
+}
+
+/** Returns the texts of `progress` and `result` in a report's JSON text, which must be valid. */
+export function valuesOfReport(text: string): Pick<Report, "progress" | "result"> {
+  const members = membersOf(text);
+  return { progress: elementsOf(members.get("progress") ?? "[]"), result: members.get("result") ?? null };
+}
+
+/** The coordinator may run an older release, which parses this text as it is, and ignores `isStart`. */
+export function encodeReport({ receipt, seq, isStart, progress, result }: Report): string {
+  const head = JSON.stringify({ receipt, seq, isStart }).slice(0, -1);
+  return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;
+}
+
+export function decodeReport(text: string): Report {
+  const members = membersOf(text);
+  return {
+    receipt: JSON.parse(members.get("receipt") ?? '""'),
+    seq: JSON.parse(members.get("seq") ?? "null"),
+    isStart: members.get("isStart") === "true",
+    progress: elementsOf(members.get("progress") ?? "[]"),
+    result: members.get("result") ?? null,
+  };
+}
+
+/** `name` is the stream, which for a duplicate is the original's. */
+export function encodeNamedPage(name: string, { events, next, end }: OutputPage): string {
+  return `{"name":${JSON.stringify(name)},"page":{"events":[${events.join(",")}],"next":${next},"end":${end ?? "null"}}}`;
+}
+
+/** Returns the stream's name, and the page as clients get it: without `end` if that is null. */
+export function decodeNamedPage(text: string): { readonly name: string; readonly document: string } {
+  const members = membersOf(text);
+  const page = members.get("page") ?? "{}";
+  const withoutEnd = ',"end":null}';
+  const document = page.endsWith(withoutEnd) ? `${page.slice(0, -withoutEnd.length)}}` : page;
+  return { name: JSON.parse(members.get("name") ?? '""'), document };
+}

@@ -1,0 +1,243 @@
+/**
+ * How a queue's latest jobs have ended. Pure.
+ *
+ * Invariants:
+ * - A job has an outcome only if the queue saw that end. Whatever is in doubt is forgotten, because no outcome is better than a wrong one.
+ * - A row does not grow once it has been taken for a record, and its number gives its order. So a replay may meet rows twice and in any
+ *   order, as it does if changes come between the parts of a snapshot.
+ *
+ * A lookup scans the rows from the latest one. An index would cost every job two changes of a map, and few jobs are ever looked up.
+ */
+import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import type { EndedJob } from "../queue-service.ts";
+import type { QueueRecord, StoredEnds, StoredPurge } from "./record-format.ts";
+
+export const PURGED_RANGES_MAX = 1000;
+
+/** The end of a single job. */
+export interface End extends EndedJob {
+  readonly outcome: Exclude<JobOutcome, "purged">;
+  readonly attempts: number;
+  /** The job has output, and the queue knows of no result. So its stream needs the event `removed`. */
+  readonly owesEvent: boolean;
+}
+
+export interface HistoryPage {
+  readonly jobs: readonly EndedJob[];
+  /** The `before` of the next page, or null on the last. */
+  readonly next: number | null;
+}
+
+/** Consecutive offsets of one segment. */
+export interface Span {
+  readonly segmentId: number;
+  readonly offset: number;
+  readonly count: number;
+}
+
+interface Row extends Span {
+  readonly number: number;
+  readonly endedAtMs: number;
+  count: number;
+}
+
+/** `StoredEnds` and `StoredPurge` explain the fields. */
+interface EndsRow extends Row, Omit<End, "origin"> {
+  readonly timestampMs: number;
+  count: number;
+}
+
+interface PurgeRow extends Row {
+  readonly sentFromMs: number;
+}
+
+export class History {
+  /** Oldest first. Those before `#firstIndex` are forgotten, and are removed once they are half of all. */
+  #ends: EndsRow[] = [];
+  #firstIndex = 0;
+  #nextNumber = 0;
+  #purges: PurgeRow[] = [];
+  #changedEnds: EndsRow[] = [];
+  #changedPurges: PurgeRow[] = [];
+  /** The stored rows by number, until `finishLoad`. */
+  readonly #loadedEnds = new Map<number, StoredEnds>();
+  readonly #loadedPurges = new Map<number, StoredPurge>();
+
+  /** `limit` returns the queue's `historyMax`. */
+  constructor(private readonly limit: () => number) {}
+
+  get changedCount(): number {
+    return this.#changedEnds.length;
+  }
+
+  /** The number of the oldest end that is remembered. */
+  get #firstNumber(): number {
+    return this.#nextNumber - this.limit();
+  }
+
+  add(end: End): void {
+    if (this.limit() === 0) return;
+    const last = this.#changedEnds.at(-1);
+    if (last !== undefined && last.number + last.count === this.#nextNumber && continues(last, end)) last.count += 1;
+    else {
+      const { segmentId, offset, timestampMs } = end.origin;
+      const { outcome, endedAtMs, attempts, owesEvent, duplicateOf } = end;
+      const number = this.#nextNumber;
+      const row = { number, segmentId, offset, count: 1, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf };
+      this.#ends.push(row);
+      this.#changedEnds.push(row);
+    }
+    this.#nextNumber += 1;
+  }
+
+  /** None of the purged jobs was sent before `sentFromMs`. */
+  addPurged({ segmentId, offset, count }: Span, sentFromMs: number, endedAtMs: number): void {
+    if (this.limit() === 0) return;
+    const number = (this.#purges.at(-1)?.number ?? -1) + 1;
+    const row = { number, segmentId, offset, count, sentFromMs, endedAtMs };
+    if (this.#purges.push(row) > PURGED_RANGES_MAX) this.#purges.shift();
+    if (this.#changedPurges.push(row) > PURGED_RANGES_MAX) this.#changedPurges.shift();
+  }
+
+  /** Returns null if the job's end is not remembered. */
+  find(origin: JobOrigin): EndedJob | null {
+    const firstNumber = this.#firstNumber;
+    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#ends[index];
+      if (row === undefined || row.timestampMs !== origin.timestampMs || !covers(row, origin)) continue;
+      const position = origin.offset - row.offset;
+      return row.number + position >= firstNumber ? jobOf(row, position) : null;
+    }
+    const purge = this.limit() === 0 ? undefined : this.#purges.findLast((row) => covers(row, origin));
+    if (purge === undefined || origin.timestampMs < purge.sentFromMs) return null;
+    return { origin, outcome: "purged", endedAtMs: purge.endedAtMs, attempts: null, duplicateOf: null };
+  }
+
+  /** Lists the ends whose numbers are below `before`, latest first. Purged jobs are not listed. */
+  list(before: number, limit: number): HistoryPage {
+    const firstNumber = this.#firstNumber;
+    const jobs: EndedJob[] = [];
+    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#ends[index];
+      if (row === undefined) break;
+      const lowest = Math.max(row.number, firstNumber);
+      for (let number = Math.min(row.number + row.count, before) - 1; number >= lowest; number--) {
+        if (jobs.length === limit) return { jobs, next: number + 1 };
+        jobs.push(jobOf(row, number - row.number));
+      }
+    }
+    return { jobs, next: null };
+  }
+
+  /** Yields the jobs that have ended from `sinceMs` on and whose streams needed an event, latest first. */
+  *owingEvents(sinceMs: number): Generator<EndedJob> {
+    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#ends[index];
+      if (row === undefined || row.endedAtMs < sinceMs) return;
+      for (let position = 0; row.owesEvent && position < row.count; position++) yield jobOf(row, position);
+    }
+  }
+
+  /** Forgets the ends of these offsets, and any later ones that share a row with them. */
+  forget(span: Span): void {
+    this.#changedEnds = this.#changedEnds.concat(cutRows(this.#ends, span));
+    this.#changedPurges = this.#changedPurges.concat(cutRows(this.#purges, span));
+  }
+
+  takeChangedEnds(): StoredEnds[] {
+    const rows = this.#changedEnds.map(storedEnds);
+    this.#changedEnds = [];
+    if (rows.length > 0) this.#dropOldEnds();
+    return rows;
+  }
+
+  takeChangedPurges(): StoredPurge[] {
+    return this.#changedPurges.splice(0).map(storedPurge);
+  }
+
+  #dropOldEnds(): void {
+    const firstNumber = this.#firstNumber;
+    for (let row = this.#ends[this.#firstIndex]; row !== undefined; row = this.#ends[this.#firstIndex]) {
+      if (row.number + row.count > firstNumber) break;
+      this.#firstIndex += 1;
+    }
+    if (2 * this.#firstIndex < this.#ends.length) return;
+    this.#ends = this.#ends.slice(this.#firstIndex);
+    this.#firstIndex = 0;
+  }
+
+  /** Yields the rows that exist at the first call. Later ones are in the records that are written meanwhile. */
+  *allEnds(): Generator<StoredEnds> {
+    this.#dropOldEnds();
+    for (const row of this.#ends.slice(this.#firstIndex)) yield storedEnds(row);
+  }
+
+  allPurges(): StoredPurge[] {
+    return this.#purges.map(storedPurge);
+  }
+
+  apply({ ends = [], purged = [] }: QueueRecord): void {
+    for (const row of ends) this.#loadedEnds.set(row[0], row);
+    for (const row of purged) this.#loadedPurges.set(row[0], row);
+  }
+
+  finishLoad(): void {
+    const byNumber = (left: Row, right: Row): number => left.number - right.number;
+    this.#ends = Array.from(this.#loadedEnds.values(), loadedEnds).sort(byNumber);
+    this.#purges = Array.from(this.#loadedPurges.values(), loadedPurge).sort(byNumber).slice(-PURGED_RANGES_MAX);
+    this.#loadedEnds.clear();
+    this.#loadedPurges.clear();
+    const last = this.#ends.at(-1);
+    if (last === undefined) return;
+    // A row that has been removed keeps its number, so that the numbers of all rows differ.
+    this.#nextNumber = last.number + Math.max(1, last.count);
+    this.#dropOldEnds();
+  }
+}
+
+function covers(row: Span, { segmentId, offset }: JobOrigin): boolean {
+  return row.segmentId === segmentId && row.offset <= offset && offset < row.offset + row.count;
+}
+
+function continues(row: EndsRow, { origin, outcome, endedAtMs, attempts, owesEvent, duplicateOf }: End): boolean {
+  return (
+    row.offset + row.count === origin.offset &&
+    row.segmentId === origin.segmentId &&
+    row.timestampMs === origin.timestampMs &&
+    row.outcome === outcome &&
+    row.endedAtMs === endedAtMs &&
+    row.attempts === attempts &&
+    row.owesEvent === owesEvent &&
+    row.duplicateOf === duplicateOf
+  );
+}
+
+/** Ends each row that overlaps the span where the span begins. Returns those rows. */
+function cutRows<Cut extends Row>(rows: readonly Cut[], { segmentId, offset, count }: Span): Cut[] {
+  const cut = rows.filter((row) => row.segmentId === segmentId && row.offset < offset + count && offset < row.offset + row.count);
+  for (const row of cut) row.count = Math.max(0, offset - row.offset);
+  return cut;
+}
+
+function jobOf({ segmentId, offset, timestampMs, outcome, endedAtMs, attempts, duplicateOf }: EndsRow, position: number): EndedJob {
+  return { origin: { segmentId, offset: offset + position, timestampMs }, outcome, endedAtMs, attempts, duplicateOf };
+}
+
+function storedEnds(row: EndsRow): StoredEnds {
+  const { number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf } = row;
+  const stored = [number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent ? 1 : 0] as const;
+  return duplicateOf === null ? stored : [...stored, duplicateOf];
+}
+
+function loadedEnds(stored: StoredEnds): EndsRow {
+  const [number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf = null] = stored;
+  return { number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent: owesEvent === 1, duplicateOf };
+}
+
+function storedPurge({ number, segmentId, offset, count, sentFromMs, endedAtMs }: PurgeRow): StoredPurge {
+  return [number, segmentId, offset, count, sentFromMs, endedAtMs];
+}
+
+function loadedPurge([number, segmentId, offset, count, sentFromMs, endedAtMs]: StoredPurge): PurgeRow {
+  return { number, segmentId, offset, count, sentFromMs, endedAtMs };
+}

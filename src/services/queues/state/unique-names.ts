@@ -1,0 +1,95 @@
+/**
+ * The jobs that hold unique names. A job is a duplicate if it was sent while an earlier one of its name waited for its first delivery. Pure.
+ *
+ * The queue may take a record long after it was sent. So it remembers when each holder was first delivered, until it has taken all
+ * records up to that time. A holder that has left the queue without a delivery needs no such care: it no longer waits, so its name is free.
+ */
+import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
+import { digestOf } from "./message-ids.ts";
+import type { StoredUnique, UniqueHolder } from "./record-format.ts";
+
+/** The times of a record and of a lease may come from two nodes. Within this margin both jobs run, because dropping one could lose a run. */
+const DOUBT_MS = 1000;
+/** At the limit, this many of the oldest names are forgotten together. */
+const EVICTED_NAMES = 1000;
+
+export class UniqueNames {
+  /** By digest, in the order in which they were taken. Some may have left the queue since. */
+  readonly #undelivered = new Map<string, UniqueHolder>();
+  /** By digest, in the order of their first deliveries. */
+  readonly #delivered = new Map<string, UniqueHolder>();
+  readonly #changed = new Set<string>();
+
+  /** `isWaiting` tells whether the queue holds the job, and has never delivered it. */
+  constructor(private readonly isWaiting: (holder: UniqueHolder) => boolean) {}
+
+  get changedCount(): number {
+    return this.#changed.size;
+  }
+
+  /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the holder, and the result is null. */
+  admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">): UniqueHolder | null {
+    const digest = digestOf(name);
+    const undelivered = this.#undelivered.get(digest);
+    if (undelivered !== undefined && this.isWaiting(undelivered)) return undelivered;
+    const delivered = this.#delivered.get(digest);
+    if (delivered !== undefined && job.timestampMs < delivered.leasedAtMs - DOUBT_MS) return delivered;
+    this.#change(digest, { ...job, leasedAtMs: 0 });
+    return null;
+  }
+
+  /** Call it for each delivery of a job with a unique name. */
+  noteLease(name: Uint8Array, streamId: number, offset: number, nowMs: number): void {
+    const digest = digestOf(name);
+    const holder = this.#undelivered.get(digest);
+    if (holder?.streamId === streamId && holder.offset === offset) this.#change(digest, { ...holder, leasedAtMs: nowMs });
+  }
+
+  forget(isForgotten: (holder: UniqueHolder) => boolean): void {
+    for (const holders of [this.#undelivered, this.#delivered]) {
+      for (const [digest, holder] of holders) if (isForgotten(holder)) this.#change(digest, undefined);
+    }
+  }
+
+  /** Call it once the queue has taken every record that is older than `horizonMs`. The removals need not be stored. */
+  forgetBefore(horizonMs: number): void {
+    for (const [digest, { leasedAtMs }] of this.#delivered) {
+      if (leasedAtMs >= horizonMs) return;
+      this.#delivered.delete(digest);
+    }
+  }
+
+  put([digest, holder]: StoredUnique): void {
+    this.#undelivered.delete(digest);
+    this.#delivered.delete(digest);
+    if (holder === undefined) return;
+    (holder.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, holder);
+    if (this.#undelivered.size + this.#delivered.size <= QUEUE_IDS_MAX) return;
+    const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
+    for (const oldest of larger.keys().take(EVICTED_NAMES)) larger.delete(oldest);
+  }
+
+  takeChanged(): StoredUnique[] {
+    if (this.#changed.size === 0) return [];
+    const rows = Array.from(this.#changed, (digest): StoredUnique => {
+      const holder = this.#undelivered.get(digest) ?? this.#delivered.get(digest);
+      return holder === undefined ? [digest] : [digest, holder];
+    });
+    this.#changed.clear();
+    return rows;
+  }
+
+  /** Yields the rows for a snapshot, and forgets the holders that have left the queue without a delivery. */
+  *current(): Generator<StoredUnique> {
+    for (const [digest, holder] of this.#undelivered) {
+      if (this.isWaiting(holder)) yield [digest, holder];
+      else this.#undelivered.delete(digest);
+    }
+    yield* this.#delivered;
+  }
+
+  #change(digest: string, holder: UniqueHolder | undefined): void {
+    this.put(holder === undefined ? [digest] : [digest, holder]);
+    this.#changed.add(digest);
+  }
+}

@@ -1,0 +1,115 @@
+/** The stored records of a queue: their bytes, their versions, and replays of a snapshot that changes have interrupted. */
+import { expect, test } from "bun:test";
+import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
+import { succeed } from "../../../src/services/queues/state/endings.ts";
+import { Entry } from "../../../src/services/queues/state/entries.ts";
+import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
+import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QueueState } from "../../../src/services/queues/state/state.ts";
+
+const STREAM = 7;
+const SEGMENT = 2;
+const NAME = Uint8Array.of(1);
+
+function load(records) {
+  const state = new QueueState(() => SEGMENT);
+  for (const record of records) state.apply(JSON.parse(JSON.stringify(record)));
+  state.finishLoad(0, () => 0);
+  state.canStoreVersion2 = true;
+  state.canStoreVersion3 = true;
+  return state;
+}
+
+function lease(state, offset, sentAtMs, traits = null) {
+  const entry = Object.assign(new Entry(STREAM, offset, 900, 0), { sentAtMs, traits });
+  state.entries.add(entry, "waiting", 1000);
+  state.entries.lease(entry, 5, 1000, 30_000);
+  return entry;
+}
+
+const configOf = (historyMax) => ({ config: { settings: { historyMax } }, cursors: [[STREAM, 0, null]] });
+const offsetsOf = (state) => state.history.list(Number.POSITIVE_INFINITY, 1_000_000).jobs.map(({ origin }) => origin.offset);
+
+/** If this text has to change, the format needs a new version. */
+const GOLDEN =
+  '{"version":3,"schedules":[{"ran":{"name":"nightly","run":{"origin":{"segmentId":1,"offset":40,"timestampMs":700},' +
+  '"outcome":"succeeded","endedAtMs":2000}}}],' +
+  '"entries":[[7,10,2,1,1,5,31000,1000,900,0,null,800],[7,12,1,1,1,5,31000,1000,900,0,null,800,{"hasOutput":true}]],' +
+  '"settled":[[7,3,3]],"atMs":2001,"ids":[["S/USLzRFVMU73i67",800,2,10]],"attempts":{"succeeded":3,"failed":0},' +
+  '"ends":[[0,2,3,2,800,"succeeded",2000,1,0],[2,1,40,1,700,"succeeded",2000,1,1],' +
+  '[3,2,13,1,801,"duplicate",2000,0,0,{"segmentId":2,"offset":10,"timestampMs":800}]],"purged":[[0,2,20,4,600,1900]],' +
+  '"uniques":[["S/USLzRFVMU73i67",{"segmentId":2,"offset":10,"timestampMs":800,"streamId":7,"hasOutput":false,"leasedAtMs":1000}]]}';
+const SCHEDULE = { schedules: [{ put: { name: "nightly" } }] };
+const ORIGINAL = { segmentId: SEGMENT, offset: 10, timestampMs: 800 };
+
+test("version 3 is written as its golden text", () => {
+  const state = load([configOf(1000), SCHEDULE]);
+  const tick = { hasOutput: true, schedule: "nightly", sentTo: [1, 40] };
+  for (const entry of [lease(state, 3, 800), lease(state, 4, 800), lease(state, 5, 700, tick)]) succeed(state, entry, 2000);
+  lease(state, 10, 800);
+  lease(state, 11, 800);
+  lease(state, 12, 800, { hasOutput: true });
+  state.ids.admit(NAME, 800, 1000, ORIGINAL);
+  state.uniques.admit(NAME, { ...ORIGINAL, streamId: STREAM, hasOutput: false });
+  state.uniques.noteLease(NAME, STREAM, 10, 1000);
+  const origin = { segmentId: SEGMENT, offset: 13, timestampMs: 801 };
+  state.history.add({ origin, outcome: "duplicate", endedAtMs: 2000, attempts: 0, duplicateOf: ORIGINAL, owesEvent: false });
+  state.history.addPurged({ segmentId: SEGMENT, offset: 20, count: 4 }, 600, 1900);
+  const record = state.takeChange(2001);
+  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), record)).toString()).toBe(GOLDEN);
+});
+
+test("the golden text of version 3 is read, and a snapshot keeps all of it", () => {
+  const loaded = load([configOf(1000), SCHEDULE, JSON.parse(GOLDEN)]);
+  for (const state of [loaded, load(loaded.snapshot(() => 2001))]) {
+    const find = (segmentId, offset, timestampMs) => state.history.find({ segmentId, offset, timestampMs });
+    expect(find(2, 4, 800)).toMatchObject({ outcome: "succeeded", endedAtMs: 2000, attempts: 1 });
+    expect(find(2, 13, 801)).toMatchObject({ outcome: "duplicate", duplicateOf: ORIGINAL });
+    expect([find(2, 23, 600), find(2, 23, 599), find(2, 24, 600)]).toMatchObject([{ outcome: "purged", endedAtMs: 1900 }, null, null]);
+    expect(Array.from(state.history.owingEvents(0), ({ origin }) => origin.offset)).toEqual([40]);
+    expect(state.entries.find(STREAM, 12)).toMatchObject({ sentAtMs: 800, traits: { hasOutput: true }, dueAtMs: 31_000 });
+    expect([state.ids.jobOf(NAME), state.attempts, state.loadedAtMs]).toEqual([ORIGINAL, { succeeded: 3, failed: 0 }, 2001]);
+    expect(state.schedules.lastRuns.get("nightly").origin.offset).toBe(40);
+    expect(state.uniques.admit(NAME, { timestampMs: -1 })).toMatchObject(ORIGINAL);
+  }
+});
+
+test("each new member alone makes a record version 3", () => {
+  const { version: _version, settled, ...members } = JSON.parse(GOLDEN);
+  const records = [configOf(5), ...Object.entries(members).map(([name, value]) => ({ [name]: value }))];
+  expect(records.map(versionOfRecord)).toEqual(records.map(() => 3));
+  expect([configOf(1000), { settled }].map(versionOfRecord)).toEqual([1, 1]);
+});
+
+test("ends keep their order and come once if changes interrupt a snapshot, or a crash cuts it short", () => {
+  const state = load([configOf(25_000)]);
+  const log = [configOf(25_000)];
+  let nextOffset = 0;
+  const end = (count) => {
+    // Each has its own time, and so its own row.
+    for (let index = 0; index < count; index++) succeed(state, lease(state, nextOffset++, nextOffset), 2000);
+    log.push(state.takeChange(2000));
+  };
+  end(30_000);
+  const snapshotStart = log.length;
+  for (const part of state.snapshot(() => 2000)) {
+    log.push(part);
+    end(10);
+    expect(offsetsOf(load(log))).toEqual(offsetsOf(state));
+  }
+  const expected = Array.from({ length: 25_000 }, (_, index) => nextOffset - 1 - index);
+  expect(offsetsOf(load(log.slice(snapshotStart)))).toEqual(expected);
+});
+
+test("only the latest ranges of purges are kept", () => {
+  const state = load([configOf(1000)]);
+  const log = [configOf(1000)];
+  for (let offset = 0; offset <= PURGED_RANGES_MAX; offset++) {
+    state.history.addPurged({ segmentId: SEGMENT, offset, count: 1 }, 0, 2000);
+    log.push(state.takeChange(2000));
+  }
+  for (const { history } of [state, load(log)]) {
+    const outcomes = [0, 1].map((offset) => history.find({ segmentId: SEGMENT, offset, timestampMs: 1 })?.outcome);
+    expect(outcomes).toEqual([undefined, "purged"]);
+  }
+});
