@@ -14,13 +14,16 @@ import { tablePanel } from "./table-panel.js";
 /** How many names one search asks about. The user may continue it. */
 const SEARCH_NAMES = 500;
 const REPEATED_NAMES_MAX = 100;
+const USED_GROUPS = 200;
+/** The cursor that follows the most used groups. The search then goes on by name. */
+const AFTER_USED_GROUPS = Symbol("after the most used groups");
 
 export function showConsumersView(container, { name, signal }) {
   const groups = {
     title: "Groups",
     noun: "group",
     columns: GROUP_COLUMNS,
-    list: listGroups,
+    list: listUsedGroupsFirst,
     describe: async (group, request) => {
       const found = await describeGroup(group, request, name);
       // A coordinator of an older version describes all units.
@@ -38,6 +41,15 @@ export function showConsumersView(container, { name, signal }) {
   container.append(...[groups, queues].map((kind) => consumerPanel(kind, signal)));
 }
 
+/** If one search cannot cover all groups, it begins with the most used ones, because most of the others are usually abandoned. */
+async function listUsedGroupsFirst({ cursor, limit, signal }) {
+  if (cursor === AFTER_USED_GROUPS) return listGroups({ limit, signal });
+  const page = await listGroups({ cursor, limit, signal });
+  if (cursor || page.next === undefined) return page;
+  const { items } = await listGroups({ order: "use", limit: USED_GROUPS, signal });
+  return { items, next: AFTER_USED_GROUPS };
+}
+
 /** `describe` returns null for a name that does not read the stream. After a long search, a refresh asks only about those found. */
 function consumerPanel({ title, noun, columns, list, describe }, signal) {
   const body = element("tbody");
@@ -53,17 +65,17 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
 
   /** The names that read the stream, or could not be asked. */
   let known = [];
-  let askedCount = 0;
+  let asked = new Set();
   let cursor = "";
   let isSearching = true;
   const fetchPage = async (request) => {
     // A short search is repeated, so that new consumers appear.
-    const isRepeated = cursor === undefined && askedCount <= REPEATED_NAMES_MAX;
-    if (isRepeated) return search([], await list({ limit: SEARCH_NAMES, signal: request }), 0, request);
+    const isRepeated = cursor === undefined && asked.size <= REPEATED_NAMES_MAX;
+    if (isRepeated) return search([], await list({ limit: SEARCH_NAMES, signal: request }), new Set(), request);
     const listed = isSearching ? await list({ cursor, limit: SEARCH_NAMES, signal: request }) : { items: [], next: cursor };
-    return search(known, listed, askedCount, request);
+    return search(known, listed, asked, request);
   };
-  const search = async (earlier, listed, earlierCount, request) => {
+  const search = async (earlier, listed, askedBefore, request) => {
     const ask = (item) =>
       describe(item, request).then(
         (summary) => ({ item, summary }),
@@ -72,11 +84,12 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
           return isDenied(error) ? { item, summary: null } : { item, problem: errorMessage(error) };
         },
       );
-    return { listed, earlierCount, rows: (await mapLimited([...earlier, ...listed.items], ask)).filter(({ summary }) => summary !== null) };
+    const rows = await mapLimited([...new Set([...earlier, ...listed.items])], ask);
+    return { listed, askedBefore, rows: rows.filter(({ summary }) => summary !== null) };
   };
-  const showPage = ({ listed, earlierCount, rows }) => {
+  const showPage = ({ listed, askedBefore, rows }) => {
     known = rows.map(({ item }) => item);
-    askedCount = earlierCount + listed.items.length;
+    asked = new Set([...askedBefore, ...listed.items]);
     cursor = listed.next;
     isSearching = false;
     const found = rows.filter(({ summary }) => summary !== undefined);
@@ -84,7 +97,7 @@ function consumerPanel({ title, noun, columns, list, describe }, signal) {
     renderWhenChanged(body, found, () => found.map((row) => consumerRow(columns, row)));
     panel.showEmpty(found.length === 0 ? `No ${noun} was found that reads it.` : null);
     const notes = [
-      cursor === undefined ? "" : `Searched the first ${formatNumberOf(askedCount, noun)}.`,
+      cursor === undefined ? "" : `Searched ${formatNumberOf(asked.size, noun)} so far.`,
       failed.length === 0 ? "" : `${formatNumberOf(failed.length, noun)} could not be asked: ${failed[0].problem}`,
     ];
     setText(status, notes.join(" ").trim());

@@ -38,6 +38,8 @@ export const LISTED_PARTITIONS_MAX = 100_000;
 export const PAGE_PARTITIONS_MAX = 2000;
 /** The topics or resources that one request may name. */
 export const NAMED_TOPICS_MAX = 10_000;
+/** Applies to Metadata instead, because some producers keep asking about every topic that they have ever used. */
+export const METADATA_TOPICS_MAX = 100_000;
 
 /** A `--max-request-size` below the default applies to Produce too. */
 export function produceBytesMaxOf(requestBytesMax: number): number {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import type { Json, RawQueue } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
@@ -81,6 +82,14 @@ describe("a queue", () => {
       const { code, body } = await client.attempt("CreateQueue", { QueueName: "rejected", Attributes });
       expect([code, body.message]).toEqual(["InvalidAttributeValue", expect.stringContaining("at most 8192 characters")]);
     }
+  });
+
+  test("is listed with a token for the rest if there are more than 1,000, even without MaxResults", async () => {
+    const names = Array.from({ length: 1001 }, (_, at) => `many-${String(at).padStart(4, "0")}`);
+    await mapConcurrently(names, 64, (name) => client.createQueue(name));
+    const { QueueUrls, NextToken } = await client.call("ListQueues", { QueueNamePrefix: "many" });
+    expect(QueueUrls).toHaveLength(1000);
+    expect(await client.call("ListQueues", { QueueNamePrefix: "many", NextToken })).toEqual({ QueueUrls: [client.queue("many-1000").url] });
   });
 
   test("is listed in pages, which leave out names that SQS does not allow", async () => {

@@ -1,6 +1,7 @@
 /** What an operator does in the dashboard: resetting groups, changing settings, sorting, filtering and managing subscriptions. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
+import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { SETTINGS } from "../../../src/wire/stream-settings.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
@@ -235,6 +236,25 @@ describeInBrowser("operations", () => {
       await page.getByLabel("Type the name").fill(HOSTILE);
       await submit(page, "Delete permanently");
       await page.getByText("No subscriptions yet").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a stream lists its live group even if more abandoned ones precede it than a search covers",
+    async () => {
+      await createStream(dashboard.picoUrl, "/invoices");
+      await createStream(dashboard.picoUrl, "/scratch");
+      const names = Array.from({ length: 510 }, (_, at) => `console-consumer-${at}`);
+      await mapConcurrently(names, 32, (name) => send("PUT", `/_groups/${name}/offsets`, { offsets: { "/scratch": { position: 0 } } }));
+      await send("POST", "/_groups/workers/members", { subscription: ["/invoices"], sessionTimeoutMs: TEST_MS_MAX });
+      const page = await dashboard.open("#/streams/invoices?view=consumers");
+      const groups = page.getByRole("region", { name: "Groups" });
+      await groups.getByRole("link", { name: "workers" }).waitFor();
+      await groups.getByText("Searched 200 groups so far").waitFor();
+      await groups.getByRole("button", { name: "Search further" }).click();
+      await groups.getByText(/Searched 5\d\d groups so far/).waitFor();
+      expect(await groups.getByRole("link", { name: "workers" }).count()).toBe(1);
     },
     TEST_MS_MAX,
   );

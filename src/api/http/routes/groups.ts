@@ -107,13 +107,21 @@ const list = route({
   description: "Returns one page of the cluster's groups. Any node can respond.",
   query: {
     prefix: { description: "Only names that start with this.", schema: t.String() },
+    order: {
+      description: "`use` returns a single page: the live groups first, and last those that were used only briefly or long ago.",
+      schema: Expecting("use, or absent", t.String({ pattern: "^(use)?$" })),
+    },
     ...listQuery("Names", Expecting("a whole number in plain digits", t.String({ pattern: "^\\+?[0-9]*$" }))),
   },
   responses: { ...ANY_NODE, 200: { description: "A page", schema: GroupList, example: { items: ["workers"] } } },
   async handle({ context, exchange: { grant }, query }) {
-    const { prefix: given = "", ...paging } = query();
+    const { prefix: given = "", order, ...paging } = query();
     const { after, limit } = readListPage(paging);
     const access = new GroupAccess(grant);
+    if (order === "use") {
+      if (after !== null) throw new PicoError("bad_request", "a list with order=use has a single page; leave out the cursor");
+      return listDocument(await listByUse(context.groups, access, given, limit), false);
+    }
     const found: string[] = [];
     for (const prefix of access.listedPrefixes(given)) {
       const page = await context.groups.list(prefix, after === null ? null : (grant?.resolve(after) ?? after), limit - found.length);
@@ -123,6 +131,13 @@ const list = route({
     return listDocument(found, false);
   },
 });
+
+async function listByUse(groups: GroupService, access: GroupAccess, given: string, limit: number): Promise<string[]> {
+  const prefixes = access.listedPrefixes(given);
+  const { live, idle } = await groups.byUse();
+  const listed = [...live, ...idle].filter((name) => prefixes.some((prefix) => name.startsWith(prefix)));
+  return listed.slice(0, limit).map((name) => access.listedName(name));
+}
 
 const describe = route({
   method: "GET",

@@ -23,9 +23,9 @@ export interface Steps<Item, Identity, Details> {
 }
 
 /** Throws, which closes the connection, because a response with an error for each would be as large. */
-export function checkCount(items: readonly unknown[]): void {
-  if (items.length <= NAMED_TOPICS_MAX) return;
-  throw new KafkaError("INVALID_REQUEST", `a request names ${items.length} topics, the limit is ${NAMED_TOPICS_MAX}`);
+export function checkCount(items: readonly unknown[], limit: number = NAMED_TOPICS_MAX): void {
+  if (items.length <= limit) return;
+  throw new KafkaError("INVALID_REQUEST", `a request names ${items.length} topics, the limit is ${limit}`);
 }
 
 export async function forEachTopic<Item, Identity extends object, Details extends object>(

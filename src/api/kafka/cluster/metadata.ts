@@ -4,6 +4,7 @@
  */
 
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { runInline, type Steps, takeTurn } from "../../../lib/async/work-queue.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
@@ -11,7 +12,7 @@ import { toStored } from "../../../wire/stream-settings.ts";
 import { type Broker, NO_BROKER } from "../brokers.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
-import { LISTED_PARTITIONS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
+import { LISTED_PARTITIONS_MAX, METADATA_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { isInternalTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
@@ -130,9 +131,11 @@ export class ClusterMetadata {
 
   /** Creates the missing topics first, because some clients give up on a topic that is still being created. */
   #prepare(named: readonly MetadataRequestTopic[], grant: Grant | null, mayCreate: boolean): Promise<Wanted[]> {
-    checkCount(named);
+    checkCount(named, METADATA_TOPICS_MAX);
+    const slices = new TimeSlicer(this.context.clock);
     const distinct = new Map(named.map((topic) => [topic.name || `id ${topic.topicId}`, topic]));
     return mapConcurrently([...distinct.values()], CONCURRENT_CHANGES_MAX, async ({ name, topicId }) => {
+      await slices.step(0);
       const isById = !name && topicId !== ZERO_UUID;
       try {
         if (isById) return topicNameById(this.context.metadata.view, this.ids, topicId, grant);

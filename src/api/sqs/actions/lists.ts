@@ -25,19 +25,19 @@ export const listDeadLetterSourceQueues: Action = async (call) => {
 
 interface Page {
   readonly urls: readonly string[];
-  /** The last name of the page. As in SQS, only a request with `MaxResults` gets one. */
+  /** The last name of the page. SQS gives none to a request without `MaxResults`, whose list is then cut without a sign. */
   readonly NextToken: string | undefined;
 }
 
 async function listPage(call: Call, prefix: string, isWanted: (name: string) => Promise<boolean>): Promise<Page> {
   const { input, queues } = call;
-  const limit = input.integer("MaxResults", 1, RESULTS_MAX);
+  const limit = input.integer("MaxResults", 1, RESULTS_MAX) ?? RESULTS_MAX;
   const token = input.text("NextToken") || null;
   if (token !== null && !isQueueName(token)) throw invalidParameter("NextToken", token, "It must come from the previous page.");
   const found: string[] = [];
   let after = token === null ? null : call.storedName(token);
   let hasMore = prefix === "" || /^[\w.-]{1,80}$/.test(prefix);
-  while (hasMore && found.length <= (limit ?? RESULTS_MAX)) {
+  while (hasMore && found.length <= limit) {
     const page = await queues.list(call.storedName(prefix), after, RESULTS_MAX);
     const names = page.queues.flatMap((stored) => call.shownName(stored) ?? []);
     const wanted = await mapConcurrently(names, CONCURRENT_LOOKUPS_MAX, isWanted);
@@ -45,6 +45,6 @@ async function listPage(call: Call, prefix: string, isWanted: (name: string) => 
     after = page.queues.at(-1) ?? null;
     hasMore = page.hasMore;
   }
-  const names = found.slice(0, limit ?? RESULTS_MAX);
-  return { urls: names.map((name) => call.urlOf(name)), NextToken: limit !== null && found.length > limit ? names.at(-1) : undefined };
+  const names = found.slice(0, limit);
+  return { urls: names.map((name) => call.urlOf(name)), NextToken: found.length > limit ? names.at(-1) : undefined };
 }

@@ -2,8 +2,10 @@
  * Samples the lag of the groups that this node coordinates: all live ones, and a bounded number of the others, whose lag shows that their
  * members have died.
  */
-import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";
+import { type GroupService, type GroupsByUse, groupStreamName } from "../../../services/groups/group-service.ts";
 import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
+
+const SHOWN_IDLE_MAX = 3;
 
 export interface GroupSample {
   readonly group: string;
@@ -24,14 +26,23 @@ export interface SampledCore extends CoordinatingCore {
 
 export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   protected readonly prefix = groupStreamName("");
+  #chosen: GroupsByUse = { live: [], idle: [] };
 
   get latest(): GroupSamples {
     return { groups: this.samples, isTruncated: this.isTruncated };
   }
 
+  /** Keeps the live groups among these, and only the first few idle ones, whose lag grows as fast as their streams. */
+  withFewIdle<Named extends { readonly name: string }>(groups: readonly Named[]): Named[] {
+    const byName = new Map(groups.map((group) => [group.name, group]));
+    const idle = this.#chosen.idle.flatMap((name) => byName.get(name) ?? []).slice(0, SHOWN_IDLE_MAX);
+    return [...this.#chosen.live.flatMap((name) => byName.get(name) ?? []), ...idle];
+  }
+
   protected async choose({ groups }: SampledCore): Promise<Chosen> {
     const { live, idle } = await groups.byUse();
-    return { names: [...live, ...idle.slice(0, SAMPLED_MAX)].map(groupStreamName), isTruncated: idle.length > SAMPLED_MAX };
+    this.#chosen = { live, idle: idle.slice(0, SAMPLED_MAX) };
+    return { names: [...live, ...this.#chosen.idle].map(groupStreamName), isTruncated: idle.length > SAMPLED_MAX };
   }
 
   protected async sample({ groups }: SampledCore, group: string): Promise<GroupSample> {

@@ -63,7 +63,8 @@ export class HistorySampler {
 
   #readHere({ kind, name }: Query): Part {
     const history = this.#histories[kind];
-    return { samples: history.rowsOf(name ?? ""), growing: name || kind === "stream" ? [] : history.growing(this.clock.nowMs()) };
+    const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs());
+    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing };
   }
 
   /** All nodes sample at the same times, so that the rates of a topic's partitions add up. */
@@ -75,7 +76,8 @@ export class HistorySampler {
       for (const name of new Set([...stream.names(), ...written])) {
         if (name.startsWith("/")) stream.add(name, [atMs, ...(this.#rates.get(name) ?? ([0, 0] as const))]);
       }
-      for (const each of this.groups.watch(group.names(), written)) if (each.lag !== null) group.add(each.group, [atMs, each.lag]);
+      // Every live group is sampled anyway. An abandoned one must not be kept, because its lag never stands still.
+      for (const each of this.groups.watch([], written)) if (each.lag !== null) group.add(each.group, [atMs, each.lag]);
       for (const { queue: name, ready, leased, delayed, oldestAgeMs } of this.queues.watch(queue.names(), written)) {
         queue.add(name, [atMs, ready, leased, delayed, oldestAgeMs]);
       }

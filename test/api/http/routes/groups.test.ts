@@ -223,3 +223,17 @@ test("members and offsets survive a restart, after many more commits than the gr
   expect(await node.stop()).toBe(0);
   expect(found).toEqual([204, { [zero]: 7, [one]: 200 }]);
 });
+
+test("a list by use begins with the groups that have members, and is a single page", async () => {
+  await using node = await MemoryNode.start();
+  await fetch(`${node.pico}/orders`, { method: "PUT" });
+  for (const name of ["app/left-1", "app/left-2", "other"]) {
+    await new GroupRequests(node.pico, name).send("PUT", "/offsets", { offsets: { "/orders": { position: 0 } } });
+  }
+  await new GroupRequests(node.pico, "app/workers").send("POST", "/members", { subscription: ["/orders"], sessionTimeoutMs: 300_000 });
+  const list = (query: string) => fetch(`${node.pico}/_groups?order=use&${query}`);
+  expect(await (await list("limit=1")).json()).toEqual({ items: ["app/workers"] });
+  expect(await (await list("prefix=oth")).json()).toEqual({ items: ["other"] });
+  const { next } = (await (await fetch(`${node.pico}/_groups?limit=1`)).json()) as { next: string };
+  expect((await list(`cursor=${next}`)).status).toBe(400);
+});

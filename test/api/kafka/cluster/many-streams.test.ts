@@ -51,6 +51,12 @@ test("job output does not hide other topics, and what a client produces to or fe
   expect([...(await listTopics())]).toContainValues([produced, fetched, "orders"]);
 });
 
+test("a producer that has used more topics than a list holds can still ask for all their leaders", async () => {
+  using client = await node.connect();
+  const { topics } = await client.request("Metadata", 12, { topics: OUTPUTS.map((name) => ({ name })) });
+  expect(topics.filter(({ errorCode }) => errorCode === 0)).toHaveLength(OUTPUTS.length);
+});
+
 test("the pages of DescribeTopicPartitions have every topic", async () => {
   using client = await node.connect();
   const names: (string | null)[] = [];

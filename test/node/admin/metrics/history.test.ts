@@ -62,3 +62,32 @@ test("a node sees that a group falls behind, even one without metrics, and count
   expect((await history.read({ kind: "stream", name: "/jobs" })).samples.at(-1)?.[1]).toBeCloseTo(1, 0);
   for (const sampler of [groups, history]) sampler.stop();
 }, 120_000);
+
+test("abandoned groups, whose lag grows fastest, do not hide a live one that falls behind", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const groups = new GroupSampler(clock, silentLog, () => core);
+  const history = new HistorySampler(clock, core, groups, new QueueSampler(clock, silentLog, () => core));
+  groups.start();
+  for (const name of ["/jobs", "/busy"]) await settled(core.cluster.ensure(name));
+  const offsets = [{ unit: "/busy", position: 0, metadata: null, streamId: null }];
+  for (let index = 0; index < 20; index++) await settled(core.groups.commit(`abandoned-${index}`, offsets, null));
+  const member = {
+    memberId: null,
+    instanceId: null,
+    clientId: "",
+    sessionTimeoutMs: 300_000,
+    rebalanceTimeoutMs: 1000,
+    isIncremental: true,
+  };
+  await settled(core.groups.join("workers", { ...member, subscription: ["/jobs"] }, new AbortController().signal));
+  for (let step = 0; step < 22; step++) {
+    await settled(core.cluster.append("/jobs", [record("a")]));
+    await settled(core.cluster.append("/busy", [record("a"), record("b")]));
+    await clock.advance(5000);
+  }
+  const names = (await history.read({ kind: "group" })).growing.map(({ name }) => name);
+  expect(names).toContain("workers");
+  expect(names.length).toBeGreaterThan(1);
+  for (const sampler of [groups, history]) sampler.stop();
+}, 120_000);
