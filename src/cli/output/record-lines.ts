@@ -4,12 +4,12 @@ import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DecodedRecord, PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { concatBytes, decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
-import { splitJsonArray } from "../../lib/json-elements.ts";
 import type { DataChunk, ReadPage } from "../connection/stream-client.ts";
 import { unsupported } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { toOutputLines, toPlainLine } from "../framework/terminal-text.ts";
 import { escapeBinary, escapeField } from "./escaped-bytes.ts";
+import { splitJsonArray } from "./json-elements.ts";
 
 export const DELIMITER_NAMES = ["newline", "nul", "none"] as const;
 type DelimiterName = (typeof DELIMITER_NAMES)[number];
