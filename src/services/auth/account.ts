@@ -11,11 +11,15 @@ import { TokenBucket } from "../../lib/token-bucket.ts";
 /**
  * Which limits apply to a request. `settle` is for those that finish work or keep it alive, such as acknowledgements and heartbeats. They
  * have an allowance of their own, because the work would be repeated if they waited behind the token's other requests.
+ *
+ * `output` is for reads of a job's output. They have another, because they wait for a worker that may need the token's connections.
  */
-export type Traffic = "append" | "read" | "settle" | "other";
+export type Traffic = "append" | "read" | "settle" | "output" | "other";
 
 /** That allowance, as a multiple of the limits on requests and connections. One SQS receive leads to ten deletes, and their extensions. */
 const SETTLE_FACTOR = 20;
+/** The connections for reads of output, as a multiple of the limit. Only as many as the limit may wait, so the others are soon free again. */
+const OUTPUT_FACTOR = 20;
 
 /** Totals since the node started, except for `connections`. */
 export interface Usage {
@@ -37,6 +41,7 @@ export interface AccountDeps {
 const RATES = {
   request: "requestsPerSec",
   settle: "requestsPerSec",
+  output: "requestsPerSec",
   append: "appendBytesPerSec",
   payload: "appendBytesPerSec",
   read: "readBytesPerSec",
@@ -60,8 +65,9 @@ export class Account implements Holder {
   /** Those of the chain that have limits. */
   readonly #limited: readonly Account[];
   readonly #buckets: { [Name in Rate]?: TokenBucket } = {};
-  /** The part of `usage.connections` that settles. */
+  /** The parts of `usage.connections` that have allowances of their own. */
   #settlingCount = 0;
+  #outputCount = 0;
 
   constructor(
     readonly deps: AccountDeps,
@@ -95,6 +101,16 @@ export class Account implements Holder {
 
   close(traffic: Traffic = "other"): void {
     this.#countConnections(traffic, -1);
+  }
+
+  /** Whether a read of output that has been admitted may wait. If all could, those of slow jobs would shut out those of finished ones. */
+  get mayWaitForOutput(): boolean {
+    return this.#outputWaitExcess() === null;
+  }
+
+  /** Throws `rate_limited` unless `mayWaitForOutput` holds. */
+  checkWaitForOutput(): void {
+    this.#reject(this.#outputWaitExcess());
   }
 
   /** Counts a request that is delayed rather than rejected, and returns its delay. So waiting requests run in the order of their arrival. */
@@ -148,13 +164,14 @@ export class Account implements Holder {
 
   #countRequests(traffic: Traffic, count: number): void {
     for (const { usage } of this.#chain) usage.requests += count;
-    this.#take(traffic === "settle" ? "settle" : "request", count);
+    this.#take(traffic === "settle" || traffic === "output" ? traffic : "request", count);
   }
 
   #countConnections(traffic: Traffic, count: number): void {
     for (const account of this.#chain) {
       account.usage.connections += count;
       if (traffic === "settle") account.#settlingCount += count;
+      if (traffic === "output") account.#outputCount += count;
     }
   }
 
@@ -164,8 +181,8 @@ export class Account implements Holder {
 
   #longestWait(traffic: Traffic): Excess | null {
     if (traffic === "settle") return this.#waitFor("settle", 1);
-    const forRequest = this.#waitFor("request", 1);
-    const forBytes = traffic === "other" ? null : this.#waitFor(traffic, 0);
+    const forRequest = this.#waitFor(traffic === "output" ? "output" : "request", 1);
+    const forBytes = traffic === "other" ? null : this.#waitFor(traffic === "append" ? "append" : "read", 0);
     return (forBytes?.waitMs ?? 0) > (forRequest?.waitMs ?? 0) ? forBytes : forRequest;
   }
 
@@ -180,10 +197,23 @@ export class Account implements Holder {
   }
 
   #connectionExcess(traffic: Traffic): Excess | null {
-    const account = this.#limited.find((each) => {
-      const used = traffic === "settle" ? each.#settlingCount / SETTLE_FACTOR : each.usage.connections - each.#settlingCount;
-      return used >= (each.limits?.connections ?? Number.POSITIVE_INFINITY);
-    });
+    return this.#excessOver((account) => account.#usedConnections(traffic));
+  }
+
+  /** The read that asks is already counted. */
+  #outputWaitExcess(): Excess | null {
+    return this.#excessOver((account) => account.#outputCount - 1);
+  }
+
+  /** Returns how much of the limit on connections this kind of traffic uses. */
+  #usedConnections(traffic: Traffic): number {
+    if (traffic === "settle") return this.#settlingCount / SETTLE_FACTOR;
+    if (traffic === "output") return this.#outputCount / OUTPUT_FACTOR;
+    return this.usage.connections - this.#settlingCount - this.#outputCount;
+  }
+
+  #excessOver(usedBy: (account: Account) => number): Excess | null {
+    const account = this.#limited.find((each) => usedBy(each) >= (each.limits?.connections ?? Number.POSITIVE_INFINITY));
     return account === undefined ? null : { account, limit: "connections", waitMs: CONNECTION_RETRY_MS };
   }
 

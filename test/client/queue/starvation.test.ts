@@ -80,3 +80,41 @@ test("a message that JSON would escape to six times its size reaches a worker in
   await root.queue("zeros").settle({ reject: [{ receipt }] });
   await eventually("it is listed", async () => (await root.queue("zeros").deadLetters().next()).value?.body?.length === 17 * MIB);
 });
+
+test.each([
+  [20, { connections: 10 }],
+  [100, { connections: 2 }],
+])(
+  "%d waits for results starve neither the worker nor a send of a token with %j",
+  async (count, limits) => {
+    const name = `results-${count}`;
+    await root.queue(name).create();
+    const refs = await Promise.all(Array.from({ length: count }, (_, index) => root.queue(name).send(index, { output: true })));
+    const token = await limited(limits);
+    let rejections = 0;
+    const waiter = new PicoClient({ url: node.pico, token, retry: { onLimit: () => rejections++ } }).queue(name);
+    const results = Promise.all(refs.map((ref) => waiter.job(ref).result()));
+    await eventually("the waits are beyond the limit", async () => rejections >= count - limits.connections);
+    const worker = new PicoClient({ url: node.pico, token, retry: { limitWaitMsMax: 0 } }).queue(name);
+    await worker.send("plain");
+    await worker.settle({ release: (await worker.receive()).map(({ receipt }) => receipt) });
+    await root.queue(name).work((message) => message.json(), { untilEmpty: true, concurrency: 10 });
+    expect(await results).toEqual(refs.map((_, index) => index));
+  },
+  60_000,
+);
+
+test("the waits for slow jobs do not shut out the result of a finished one", async () => {
+  const url = await queueWith("mixed", 0);
+  const queue = root.queue("mixed");
+  const finished = await queue.send(7, { output: true });
+  await queue.work((message) => message.json(), { untilEmpty: true });
+  const slow = await queue.send(8, { output: true });
+  const token = await limited({ connections: 1 });
+  const waiting = new AbortController();
+  const wait = new PicoClient({ url: node.pico, token }).queue("mixed").job(slow).result({ signal: waiting.signal });
+  await eventually("a second wait is rejected", async () => (await statusOf(token, `${url}/messages/${slow}/output?waitMs=1`)) === 429);
+  expect(await ok(token, `${url}/messages/${finished}/output?waitMs=30000`)).toMatchObject({ end: { value: 7 } });
+  waiting.abort("enough");
+  await expect(wait).rejects.toBe("enough");
+}, 60_000);

@@ -134,3 +134,16 @@ test("a token without limits cannot fill the budget for large responses", () => 
   for (const release of releases) release?.();
   expect(reserve("a")).not.toBeNull();
 });
+
+test("reads of output have the rate of requests again, and use up neither that of the others nor their connections", () => {
+  const account = start().accounts.ofStored(tokenOf("a", { limits: { requestsPerSec: 30, connections: 1 } }));
+  account.admit("output");
+  expect(account.mayWaitForOutput).toBe(true);
+  for (let count = 1; count < 20; count++) account.admit("output");
+  expect(account.mayWaitForOutput).toBe(false);
+  expect(() => account.admit("output")).toThrow("connections");
+  expect(admitted(account, 100)).toBe(30);
+  for (let count = 0; count < 20; count++) account.close("output");
+  for (let count = 0; count < 10; count++) account.admit("output");
+  expect(() => account.admit("output")).toThrow("requestsPerSec");
+});

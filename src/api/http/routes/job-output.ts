@@ -1,5 +1,6 @@
 /** The routes under `/_sys/queues/{queue}/messages/{ref}/output`, for a job's progress and result. */
 import { Type as t } from "@sinclair/typebox";
+import { membersOf } from "../../../lib/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { valuesOfReport } from "../../../services/queues/output-streams.ts";
@@ -70,7 +71,7 @@ const readOutput = route({
   method: "GET",
   path: "/_sys/queues/{queue}/messages/{ref}/output",
   permission: requireViewOfConsumers,
-  traffic: "read",
+  traffic: "output",
   summary: "Read a job's progress and result",
   description: "`end` is present once the job has a result, is dead, or has been removed.",
   query: {
@@ -87,11 +88,19 @@ const readOutput = route({
   },
   async handle(call) {
     const { from = null, waitMs = 0 } = call.query();
-    const page = await call.holdOpen((signal) =>
-      jobsOf(call).readOutput(call.params.ref, from, Math.min(waitMs, QUEUE_WAIT_MS_MAX), signal),
-    );
+    const account = call.exchange.grant?.account;
+    const allowedMs = account?.mayWaitForOutput === false ? 0 : Math.min(waitMs, QUEUE_WAIT_MS_MAX);
+    const page = await call.holdOpen((signal) => jobsOf(call).readOutput(call.params.ref, from, allowedMs, signal));
+    // After an empty page, a client would ask again at once.
+    if (allowedMs === 0 && waitMs > 0 && !endsWait(page, from)) account?.checkWaitForOutput();
     return call.respondWithText(page);
   },
 });
+
+/** Whether a read that waits would have returned this page, which is JSON text, at once. */
+function endsWait(page: string, from: number | null): boolean {
+  const members = membersOf(page);
+  return members.has("end") || (from !== null && Number(members.get("next")) > from);
+}
 
 export const OUTPUT_ROUTES: RouteFamily["routes"] = [openOutput, report, readOutput];

@@ -46,7 +46,8 @@ export function endRequest(exchange: Exchange): void {
 /** Returns the body to send in place of `body`. `sizeBytes` is its size unless it is a stream. */
 export function meterBody<Body>(exchange: Exchange, body: Body, sizeBytes: number): Body | ReadableStream<Uint8Array> {
   const { openAccount: account, traffic, method } = exchange;
-  if (account === null || traffic !== "read" || method === "HEAD") return body;
+  const isRead = traffic === "read" || traffic === "output";
+  if (account === null || !isRead || method === "HEAD") return body;
   if (body instanceof ReadableStream) return meterStream(exchange, account, body);
   account.charge("read", sizeBytes);
   return body;
