@@ -6,7 +6,7 @@
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
 export type { TokenLimits } from "../lib/auth/token-limits.ts";
-export type { JobEvent, JobState } from "../wire/jobs.ts";
+export type { JobEvent, JobOutcome, JobState } from "../wire/jobs.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { ColumnType, FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus, TypedColumn } from "./core/files.ts";
@@ -93,7 +93,7 @@ export { JobError, type JobStatus, PicoJob, type ResultOptions } from "./queue/j
 export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/message.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
-export type { QueueSchedule, ScheduleOptions } from "./queue/schedules.ts";
+export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/schedules.ts";
 export type { SendOptions } from "./queue/send-options.ts";
 export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";

@@ -36,6 +36,7 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
     'Prints a line such as "name=emails ready=40 leased=8 delayed=2 dead=0 oldest=1m5s", and a line of settings. Ready messages wait ' +
       "for a worker, leased ones are with a worker, and delayed ones wait for their delay or backoff. The oldest is the time since the " +
       "oldest unfinished message became due.",
+    'Once a job has succeeded or an attempt has failed, a third line has the totals, as in "succeeded=950 failed=12".',
   ],
   operands: [QUEUE_OPERAND],
   flags: [defineCallFlag("--json", null, "print everything as one JSON object", null)],
@@ -47,10 +48,12 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
   run: (call) =>
     withQueue(call, async ({ queue }) => {
       const status = await queue.describe();
-      const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled } = status;
+      const { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, succeeded = 0, failed = 0 } = status;
       const oldest = formatDuration(oldestAgeMs - (oldestAgeMs % 1000));
       const counts = `name=${queue.name} ready=${ready} leased=${leased} delayed=${delayed} dead=${dead} oldest=${oldest}`;
-      await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : [counts, describeQueueSettings(status)]);
+      const lines = [counts, describeQueueSettings(status)];
+      if (succeeded + failed > 0) lines.push(`succeeded=${succeeded} failed=${failed}`);
+      await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
       if (status.held) {

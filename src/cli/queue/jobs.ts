@@ -8,12 +8,16 @@ import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
-const COLUMNS = "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body.";
+const COLUMNS =
+  "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
+  "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate.";
+const STATES = [...LISTED_STATES, "done"] as const;
 
 export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
   {
@@ -22,15 +26,18 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     description: [COLUMNS],
     operands: [QUEUE_OPERAND],
     flags: [
-      defineCallFlag("--state", "STATE", `one of ${LISTED_STATES.join(", ")}`, "all"),
+      defineCallFlag("--state", "STATE", `one of ${STATES.join(", ")}`, "all but done"),
       defineCallFlag("--limit", "NUMBER", "print at most this many", "all"),
       JSON_FLAG,
     ],
     isClient: true,
-    examples: [{ line: "pico queue jobs emails --state delayed", description: "show what waits for a retry, and why" }],
+    examples: [
+      { line: "pico queue jobs emails --state delayed", description: "show what waits for a retry, and why" },
+      { line: "pico queue jobs emails --state done --limit 10", description: "show how the latest ten jobs ended" },
+    ],
     run(call) {
       let left = call.values.number("--limit", 1, OFFSET_MAX) ?? OFFSET_MAX;
-      const state = call.values.choice("--state", LISTED_STATES);
+      const state = call.values.choice("--state", STATES);
       return withQueue(call, async ({ queue }) => {
         for await (const job of queue.jobs(state === null ? {} : { state })) {
           await printJob(call, job);
@@ -66,6 +73,7 @@ async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
     await printLines(self, [json]);
   } catch (error) {
     if (!(error instanceof JobError)) throw error;
+    if (error.outcome === "succeeded") return printNote(self, error.message);
     throw new PicoError("gone", `the job is ${error.reason}: ${escapeField(error.message)}`);
   }
 }
@@ -101,11 +109,22 @@ function forOneJob(
   };
 }
 
-function printJob({ self, values }: CommandCall, { ref, state, attempts, dueAtMs: dueAt, error, message }: JobStatus): Promise<unknown> {
-  if (values.isOn("--json")) {
-    const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
-    return printLines(self, [JSON.stringify({ ref, state, attempts, dueAt, error, ...record, payload: message?.payload ?? undefined })]);
-  }
-  const due = dueAt === null ? "-" : new Date(dueAt).toISOString();
-  return printLines(self, [[ref, state, attempts, due, escapeField(error ?? "-"), escapeField(message?.body ?? "-")].join("\t")]);
+function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
+  return printLines(self, [values.isOn("--json") ? toJson(job) : toLine(job)]);
+}
+
+function toJson({ ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message }: JobStatus): string {
+  const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
+  const payload = message?.payload ?? undefined;
+  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload });
+}
+
+function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message }: JobStatus): string {
+  const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
+  if (outcome !== undefined) columns.push(outcome, timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
+  return columns.join("\t");
+}
+
+function timeOrDash(ms: number | null): string {
+  return ms === null ? "-" : new Date(ms).toISOString();
 }

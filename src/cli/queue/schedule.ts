@@ -23,17 +23,21 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
     defineCallFlag("--cron", "EXPRESSION", "minute, hour, day, month and weekday, in quotes", null),
     defineCallFlag("--time-zone", "ZONE", "time zone of --cron, such as Europe/Berlin", "UTC"),
     defineCallFlag("--every", "DURATION", "an interval, instead of --cron", null),
+    defineCallFlag("--unique", "NAME", "drop a tick while an earlier job with this name waits for a worker", null),
     ...RECORD_FLAGS.filter(({ flag }) => flag !== "--key-field"),
   ],
   isClient: true,
   examples: [{ line: "pico queue schedule emails digest --cron '0 9 * * MON-FRI'", description: 'send "digest" at nine on weekdays' }],
   run(call) {
     const [, name = "", message = name] = call.operands;
-    const [cron, timeZone = "UTC"] = ["--cron", "--time-zone"].map((flag) => call.values.text(flag)?.text);
+    const cron = call.values.text("--cron")?.text;
+    const timeZone = call.values.text("--time-zone")?.text ?? "UTC";
+    const unique = call.values.text("--unique")?.text;
     const everyMs = readDuration(call.values, "--every", SCHEDULE_EVERY_MS.minimum, SCHEDULE_EVERY_MS.maximum);
     if (!cron === !everyMs) throw new PicoError("settings", "a schedule needs either --cron or --every, and not both");
     const { key, headers } = readRecordFlags(call.values, "pico");
-    const options = { ...(cron && { cron }), ...(everyMs && { everyMs }), timeZone, key: "fixed" in key ? key.fixed : null, headers };
+    const timing = { ...(cron && { cron }), ...(everyMs && { everyMs }), timeZone };
+    const options = { ...timing, key: "fixed" in key ? key.fixed : null, headers, ...(unique !== undefined && { unique }) };
     return withQueue(call, async ({ queue }) => {
       await printLines(call.self, (await queue.schedule(name, utf8Encoder.encode(message), options)).nextTimesMs.map(formatTime));
     });
@@ -43,7 +47,10 @@ export const QUEUE_SCHEDULE_COMMAND: CommandDefinition = {
 export const QUEUE_SCHEDULES_COMMAND: CommandDefinition = {
   name: "schedules",
   summary: "list a queue's schedules",
-  description: ["Prints one line for each schedule, in four columns that tabs separate: its name, timing, next time and body."],
+  description: [
+    "Prints one line for each schedule, in four columns that tabs separate: its name, timing, next time and body. Once one of its jobs " +
+      "has succeeded or become a dead letter, three more show the last run: its outcome, the time of its end, and its reference.",
+  ],
   operands: [QUEUE_OPERAND],
   flags: [defineCallFlag("--json", null, "print one JSON object per line", null)],
   isClient: true,
@@ -51,9 +58,10 @@ export const QUEUE_SCHEDULES_COMMAND: CommandDefinition = {
   run: (call) =>
     withQueue(call, async ({ queue }) => {
       for await (const schedule of queue.schedules()) {
-        const { name, cron, timeZone, everyMs, nextTimesMs, body = "<binary>" } = schedule;
+        const { name, cron, timeZone, everyMs, nextTimesMs, lastRun, body = "<binary>" } = schedule;
         const timing = everyMs === undefined ? `${cron} ${timeZone}` : `every ${formatDuration(everyMs)}`;
         const fields = [name, timing, formatTime(nextTimesMs[0]), body ?? "<null>"].map((field) => escapeField(field));
+        if (lastRun) fields.push(lastRun.outcome, formatTime(lastRun.endedAtMs), lastRun.ref);
         await printLines(call.self, [call.values.isOn("--json") ? JSON.stringify(schedule) : fields.join("\t")]);
       }
     }),

@@ -44,6 +44,7 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
   flags: [
     defineCallFlag("--delay", "DURATION", "deliver this long after sending, up to 30d", null),
     defineCallFlag("--id", "ID", "drop MESSAGE if one with this id was sent recently", null),
+    defineCallFlag("--unique", "NAME", "drop MESSAGE if an earlier one with this name still waits for a worker", null),
     defineCallFlag("--attempts-max", "NUMBER", "attempts before a message becomes a dead letter", "the queue's"),
     defineCallFlag("--output", null, "keep the progress and result, for pico queue result", null),
     defineCallFlag("--ref", null, "print the reference of MESSAGE, as --output also does", null),
@@ -76,11 +77,11 @@ export const QUEUE_SEND_COMMAND: CommandDefinition = {
 function checkFlags(values: FlagValues, message: string | undefined): void {
   // An unset shell variable must not become a job.
   if (message === "") throw invalidFlagValue({ text: message, origin: "MESSAGE" }, "is empty; provide a value, or omit it to read stdin");
-  const flag = (message === undefined ? ["--id", "--ref"] : INPUT_FLAGS).find((name) => values.isGiven(name));
+  const flag = (message === undefined ? ["--id", "--unique", "--ref"] : INPUT_FLAGS).find((name) => values.isGiven(name));
   if (flag === undefined) return;
   const problem =
     message === undefined
-      ? `needs MESSAGE${flag === "--id" ? ", because all lines of stdin but the first would be dropped" : "; or use pico queue jobs"}`
+      ? `needs MESSAGE${flag === "--ref" ? "; or use pico queue jobs" : ", because all lines of stdin but the first would be dropped"}`
       : "applies only to stdin; omit MESSAGE";
   throw new PicoError("settings", `${flag} ${problem}`, { flag });
 }
@@ -94,7 +95,9 @@ function readSteering(values: FlagValues): SendOptions {
 async function sendOne({ values, self }: CommandCall, { queue }: OpenQueue, message: string): Promise<void> {
   const { key, headers } = readRecordFlags(values, "pico");
   const id = values.text("--id")?.text;
-  const options = { key: "fixed" in key ? key.fixed : null, headers, ...readSteering(values), ...(id === undefined ? {} : { id }) };
+  const unique = values.text("--unique")?.text;
+  const names = { ...(id !== undefined && { id }), ...(unique !== undefined && { unique }) };
+  const options = { key: "fixed" in key ? key.fixed : null, headers, ...readSteering(values), ...names };
   const ref = await queue.send(utf8Encoder.encode(message), options);
   if (values.isOn("--ref") || values.isOn("--output")) await printLines(self, [ref]);
   self.errors.write("sent=1\n");

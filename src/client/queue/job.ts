@@ -1,13 +1,12 @@
 /** One job of a queue, as its sender or an operator sees it. */
-import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { splitJsonArray } from "../../lib/json-elements.ts";
-import { membersOf } from "../../lib/json-text.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { elementsOf, membersOf } from "../../lib/json-text.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
-import { type JobEnd, type JobState, parseRef } from "../../wire/jobs.ts";
+import { type JobEnd, type JobOutcome, type JobState, parseRef } from "../../wire/jobs.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
-import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
+import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
 import { QueueRecord } from "./message.ts";
@@ -23,7 +22,13 @@ export interface ResultOptions extends CallOptions {
 export interface JobStatus<Value = unknown> {
   readonly ref: string;
   readonly state: JobState;
-  /** Includes an attempt that is running. 0 once the job is done. */
+  /** How a job that is `done` has ended. Absent if the queue does not know, which does not mean that it failed. */
+  readonly outcome?: JobOutcome;
+  /** When it ended, in milliseconds since 1970. Present with `outcome`. */
+  readonly endedAtMs?: number;
+  /** The reference of the job in whose favour a `duplicate` was dropped. */
+  readonly duplicateOf?: string;
+  /** Includes an attempt that is running. 0 for a job that was purged, or is done without an outcome. */
   readonly attempts: number;
   /** When the delay or the lease ends, in milliseconds since 1970. */
   readonly dueAtMs: number | null;
@@ -32,14 +37,17 @@ export interface JobStatus<Value = unknown> {
   readonly message: QueueRecord<Value> | null;
 }
 
-/** A job ended without a result. If it is `dead`, the message is its last error. */
+/** A job ended without a result, which it may also do after a success. If it is `dead`, the message is its last error. */
 export class JobError extends Error {
   override readonly name = "JobError";
   readonly reason: "dead" | "removed";
+  /** How a `removed` job ended, if the queue knows. After `succeeded`, its work is done, so do not send it again. */
+  readonly outcome: JobOutcome | undefined;
 
-  constructor({ type, error }: Exclude<JobEnd, { type: "result" }>) {
+  constructor({ type, error, outcome }: Exclude<JobEnd, { type: "result" }>) {
     super(error);
     this.reason = type;
+    this.outcome = outcome;
   }
 }
 
@@ -78,8 +86,8 @@ export class PicoJob<Value = unknown> {
       const body = await this.#routes.waitForOutput(this.#ref, onProgress && from, signal);
       const page = readDocument(body);
       const texts = membersOf(utf8Decoder.decode(body));
-      if (onProgress !== undefined && readObjects(page, "events").length > 0) {
-        for (const json of reportsIn(texts.get("events") ?? "")) await onProgress(parse(json));
+      if (onProgress !== undefined) {
+        for (const json of reportsIn(texts.get("events") ?? "[]")) await onProgress(parse(json));
       }
       const end = page.end as JobEnd | undefined;
       if (end?.type === "result") return parse(membersOf(texts.get("end") ?? "").get("value") ?? "null") as Result;
@@ -95,15 +103,26 @@ export class PicoJob<Value = unknown> {
 }
 
 export function readJob<Value>(item: JsonObject): JobStatus<Value> {
-  const { ref, state, attempts = 0, error = null } = item as unknown as JobStatus;
+  const { ref, state, attempts = 0, error = null, outcome, duplicateOf } = item as unknown as JobStatus;
+  const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
-  return { ref, state, attempts, dueAtMs: readOptionalInteger(item, "dueAt"), error, message: message && Object.assign(message, { ref }) };
+  return {
+    ref,
+    state,
+    ...(outcome !== undefined && { outcome }),
+    ...(endedAtMs !== null && { endedAtMs }),
+    ...(duplicateOf !== undefined && { duplicateOf }),
+    attempts,
+    dueAtMs: readOptionalInteger(item, "dueAt"),
+    error,
+    message: message && Object.assign(message, { ref }),
+  };
 }
 
 /** Takes the JSON text of an array of events, and returns that of each report in it. */
 function reportsIn(events: string): string[] {
-  return splitJsonArray(utf8Encoder.encode(events))
-    .map((event) => membersOf(utf8Decoder.decode(event)))
+  return elementsOf(events)
+    .map(membersOf)
     .filter((members) => members.get("type") === '"progress"')
     .map((members) => members.get("value") ?? "null");
 }

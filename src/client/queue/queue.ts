@@ -1,6 +1,6 @@
 /** A work queue over the Pico protocol: it hands out single messages of a stream or topic to any number of workers. */
 
-import { LISTED_STATES, type ListedState } from "../../wire/jobs.ts";
+import { type JobState, LISTED_STATES } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
@@ -115,8 +115,11 @@ export class PicoQueue<Value = unknown> {
     return new PicoJob(this.#routes, ref);
   }
 
-  /** Yields the jobs in one state, or in each state in turn, without leasing them. Pages are fetched on demand. */
-  async *jobs(options: CallOptions & { readonly state?: ListedState; readonly pageSize?: number } = {}): AsyncGenerator<JobStatus<Value>> {
+  /**
+   * Yields the jobs in one state without leasing them, or by default those in each state but `done`. `done` yields the ends that the
+   * queue remembers, latest first. Pages are fetched on demand.
+   */
+  async *jobs(options: CallOptions & { readonly state?: JobState; readonly pageSize?: number } = {}): AsyncGenerator<JobStatus<Value>> {
     checkOptionNames("jobs", options, ["state", "pageSize", "signal"]);
     for (const state of options.state === undefined ? LISTED_STATES : [options.state]) {
       for (let cursor: unknown = ""; typeof cursor === "string"; ) {

@@ -1,8 +1,9 @@
 /** A queue's schedules as programs state and read them. */
-import type { JsonObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { readInteger } from "../core/values.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 
 interface Timing {
@@ -16,6 +17,14 @@ interface Timing {
 
 export interface ScheduleOptions extends Timing, CallOptions, Omit<SendOptions, "delayMs" | "deliverAt" | "id"> {}
 
+/** The end of one of a schedule's jobs. */
+export interface ScheduleRun {
+  readonly ref: string;
+  readonly outcome: "succeeded" | "dead";
+  /** In milliseconds since 1970. */
+  readonly endedAtMs: number;
+}
+
 /** It also has the message's key and headers, as in a JSON read. */
 export interface QueueSchedule extends Timing {
   readonly name: string;
@@ -23,9 +32,23 @@ export interface QueueSchedule extends Timing {
   readonly nextTimesMs: readonly number[];
   /** The latest tick, or null before the first. */
   readonly lastAtMs: number | null;
+  /** The tick that last succeeded or became a dead letter, or null if none has. Absent if the server is too old. */
+  readonly lastRun?: ScheduleRun | null;
   /** The message, if it is text. */
   readonly body?: string | null;
 }
+
+const OPTION_NAMES = [
+  "cron",
+  "timeZone",
+  "everyMs",
+  "key",
+  "headers",
+  "unique",
+  "attemptsMax",
+  "output",
+  "signal",
+] satisfies (keyof ScheduleOptions)[];
 
 export function schedulePath(name: string): string {
   // A URL would resolve ".." to the queue itself.
@@ -34,7 +57,7 @@ export function schedulePath(name: string): string {
 }
 
 export function toScheduleDocument(value: unknown, options: ScheduleOptions): object {
-  checkOptionNames("schedule", options, ["cron", "timeZone", "everyMs", "key", "headers", "attemptsMax", "output", "signal"]);
+  checkOptionNames("schedule", options, OPTION_NAMES);
   const { cron, timeZone, everyMs, signal: _signal, ...sending } = options;
   const record = toMessageRecord(value, sending, 0);
   const base64 = (bytes: Uint8Array | null) => bytes && btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
@@ -42,4 +65,8 @@ export function toScheduleDocument(value: unknown, options: ScheduleOptions): ob
   return { cron, timeZone, everyMs, key_b64: base64(record.key), headers, body_b64: base64(record.body) };
 }
 
-export const readSchedule = (document: JsonObject): QueueSchedule => document as unknown as QueueSchedule;
+export function readSchedule(document: JsonObject): QueueSchedule {
+  const { lastRun } = document;
+  if (!isObject(lastRun)) return document as unknown as QueueSchedule;
+  return { ...document, lastRun: { ...lastRun, endedAtMs: readInteger(lastRun, "endedAt") } } as unknown as QueueSchedule;
+}

@@ -16,13 +16,15 @@ export interface SendOptions extends PicoRecordFields {
   readonly deliverAt?: Date | number;
   /** The message is dropped if one with this id was sent within the queue's `deduplicationMs`. */
   readonly id?: string;
+  /** The message is dropped if an earlier one with this name still waits for its first delivery. One that is running drops nothing. */
+  readonly unique?: string;
   /** Replaces the queue's `attemptsMax` for this job. */
   readonly attemptsMax?: number;
   /** Stores what the handler reports and returns, for `PicoJob.result`. @default false */
   readonly output?: boolean;
 }
 
-const OPTION_NAMES = ["key", "headers", "delayMs", "deliverAt", "id", "attemptsMax", "output"] satisfies (keyof SendOptions)[];
+const OPTION_NAMES = ["key", "headers", "delayMs", "deliverAt", "id", "unique", "attemptsMax", "output"] satisfies (keyof SendOptions)[];
 
 /** Throws `bad_request`. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {
@@ -34,7 +36,8 @@ export function toMessageRecord(value: unknown, options: SendOptions, nowMs: num
 }
 
 /** Throws `bad_request`. */
-export function steeringHeaders({ delayMs, deliverAt, id, attemptsMax, output }: SendOptions, nowMs: number): PicoHeaderInput[] {
+export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeaderInput[] {
+  const { delayMs, deliverAt, id, unique, attemptsMax, output } = options;
   const headers: PicoHeaderInput[] = [];
   if (delayMs !== undefined && deliverAt !== undefined) throw invalidInput("delayMs cannot be combined with deliverAt; use one of them");
   if (delayMs !== undefined) {
@@ -51,16 +54,17 @@ export function steeringHeaders({ delayMs, deliverAt, id, attemptsMax, output }:
     }
     headers.push({ name: MESSAGE_HEADERS.deliverAt, value: String(Math.ceil(atMs)) });
   }
-  if (id !== undefined) {
-    if (typeof id !== "string" || id === "" || utf8Encoder.encode(id).length > QUEUE_MESSAGE_ID_BYTES_MAX) {
-      throw invalidInput(`option id must be a string of 1 to ${QUEUE_MESSAGE_ID_BYTES_MAX} bytes`);
-    }
-    headers.push({ name: MESSAGE_HEADERS.messageId, value: id });
-  }
+  if (id !== undefined) headers.push({ name: MESSAGE_HEADERS.messageId, value: checkName("id", id) });
+  if (unique !== undefined) headers.push({ name: JOB_HEADERS.unique, value: checkName("unique", unique) });
   if (attemptsMax !== undefined) {
     checkInteger("attemptsMax", attemptsMax, 1, QUEUE_SETTINGS.attemptsMax.type.max);
     headers.push({ name: JOB_HEADERS.attemptsMax, value: String(attemptsMax) });
   }
   if (output) headers.push({ name: JOB_HEADERS.output, value: "true" });
   return headers;
+}
+
+function checkName(option: string, name: unknown): string {
+  if (typeof name === "string" && name !== "" && utf8Encoder.encode(name).length <= QUEUE_MESSAGE_ID_BYTES_MAX) return name;
+  throw invalidInput(`option ${option} must be a string of 1 to ${QUEUE_MESSAGE_ID_BYTES_MAX} bytes`);
 }

@@ -147,6 +147,8 @@ export interface Message extends SentMessage {
   readonly isOrdered?: boolean;
   /** It has one of the slots that `keyConcurrencyMax` gives its key. */
   readonly holdsKey?: boolean;
+  /** The same for `concurrencyMax`. */
+  readonly holdsSlot?: boolean;
 }
 
 export interface Received {

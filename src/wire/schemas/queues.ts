@@ -113,6 +113,7 @@ export const Received = t.Object(
           alone: t.Optional(t.Boolean({ description: "This is the last attempt after an expired lease; run no other message next to it" })),
           ordered: t.Optional(t.Boolean({ description: "The later messages of its key wait for this one" })),
           holdsKey: t.Optional(t.Boolean({ description: "It counts towards `keyConcurrencyMax` until it is settled" })),
+          holdsSlot: t.Optional(t.Boolean({ description: "It counts towards `concurrencyMax` until it is settled" })),
           ...recordFields,
         },
         AS_IN_A_READ,

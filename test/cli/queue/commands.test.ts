@@ -101,6 +101,7 @@ test.each([
   ["create q --lease 30", "is not a duration"],
   ["send q x --delay 31d", "is out of range"],
   ["send q --id one", "--id needs MESSAGE"],
+  ["send q --unique one", "--unique needs MESSAGE"],
   ["work q -- no-such-program", "write ./no-such-program"],
   ["set q", "no setting is given"],
 ])("%s is a usage error", async (line, message) => {
@@ -164,6 +165,65 @@ test("single jobs are listed, run now and cancelled, and a command's stdout is t
   await start("work single --until-empty", shell("echo half; tr a-z A-Z"));
   expect(await start(`result single ${ref}`)).toEqual({ exitCode: 0, output: '"ABC"\n', errors: '"half"\n"ABC"\n' });
   expect(await start(`result single ${other}`)).toMatchObject({ exitCode: 1, errors: expect.stringContaining("was cancelled") });
+});
+
+test("numbers in progress and results keep their digits", async () => {
+  await start("create digits");
+  const printed = (await start("send digits a --output")).output.trim();
+  await start("work digits --until-empty -- echo 1234567890123456789");
+  expect((await start(`result digits ${printed}`)).output).toBe('"1234567890123456789"\n');
+  const posted = (await start("send digits b --output")).output.trim();
+  const [{ receipt } = expect.unreachable()] = await client.queue("digits").receive();
+  const body = `{"receipt":"${receipt}","progress":[0.12345678901234567890, "\\u00e9"],"result":{\n  "id": 1234567890123456789\n}}`;
+  await fetch(`${node.picoUrl}/_sys/queues/digits/messages/${posted}/output`, { method: "POST", body });
+  const expected = { exitCode: 0, output: '{"id":1234567890123456789}\n', errors: '0.12345678901234567890\n"é"\n' };
+  expect(await start(`result digits ${posted}`)).toEqual(expected);
+});
+
+test("jobs show how they ended, and result tells a success without a result from a cancel", async () => {
+  await start("create ends --history-max 10");
+  const send = async (flags: string) => (await start(`send ends a --output ${flags}`)).output.trim();
+  const succeeded = await send("--unique u");
+  const duplicate = await send("--unique u");
+  const cancelled = await send("--delay 1h");
+  await start(`cancel ends ${cancelled}`);
+  await client.queue("ends").settle({ ack: (await client.queue("ends").receive()).map(({ receipt }) => receipt) });
+  expect((await start("jobs ends --state done")).output.replaceAll(/\t20[^\t]+Z/g, "\tTIME").split("\n")).toEqual([
+    `${succeeded}\tdone\t1\t-\t-\t-\tsucceeded\tTIME\t-`,
+    `${cancelled}\tdone\t0\t-\t-\t-\tcancelled\tTIME\t-`,
+    `${duplicate}\tdone\t0\t-\t-\t-\tduplicate\tTIME\t${succeeded}`,
+    "",
+  ]);
+  expect((await start("jobs ends")).output).toBe("");
+  const shown = JSON.parse((await start(`job ends ${duplicate} --json`)).output);
+  expect(shown).toMatchObject({ outcome: "duplicate", endedAt: expect.any(Number), duplicateOf: succeeded });
+  expect(await start(`result ends ${succeeded}`)).toEqual({
+    exitCode: 0,
+    output: "",
+    errors: expect.stringContaining("the job succeeded"),
+  });
+  expect(await start(`result ends ${cancelled}`)).toMatchObject({ exitCode: 1, errors: expect.stringContaining("was cancelled") });
+  expect((await start("describe ends")).output).toEndWith("history-max=10\nsucceeded=1 failed=0\n");
+});
+
+test("exit code 75 snoozes a message with --snooze, and is otherwise a failure", async () => {
+  await start("create snoozed --attempts-max 1");
+  await start("send snoozed a");
+  const script = 'echo $PICO_MESSAGE_ATTEMPT >>"$OUT/snoozes"; [ $(wc -l <"$OUT/snoozes") = 3 ] || exit 75';
+  expect(await start("work snoozed --until-empty --snooze 10ms", shell(script))).toMatchObject({ exitCode: 0, errors: "" });
+  expect(readFileSync(pathOf("snoozes"), "utf8")).toBe("1\n1\n1\n");
+  await start("send snoozed b");
+  expect((await start("work snoozed --until-empty", shell("exit 75"))).errors).toContain("failed: exit code 75");
+});
+
+test("a schedule sets its unique name, and is listed with its last run", async () => {
+  await start("create nightly");
+  await start("schedule nightly tick --every 100ms --unique u");
+  const [{ ref, receipt, headers } = expect.unreachable()] = await client.queue("nightly").receive({ waitMs: 30_000 });
+  expect(headers.map(({ name }) => name)).toContain("pico-unique");
+  await client.queue("nightly").settle({ ack: [receipt] });
+  expect((await start("schedules nightly")).output).toMatch(new RegExp(`\ttick\tsucceeded\t\\S+Z\t${ref}\n$`));
+  await start("unschedule nightly tick");
 });
 
 test("a schedule is set, listed, sent and deleted", async () => {

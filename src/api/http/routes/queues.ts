@@ -180,9 +180,10 @@ export function messagesResponse<Item extends SentMessage>(
   return protocol.respond(exchange, 200, body, { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
-function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered, holdsKey }: Message): string {
-  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}${holdsKey ? ',"holdsKey":true' : ""}`;
-  return `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}${flags}`;
+function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered, holdsKey, holdsSlot }: Message): string {
+  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}`;
+  const holds = `${holdsKey ? ',"holdsKey":true' : ""}${holdsSlot ? ',"holdsSlot":true' : ""}`;
+  return `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}${flags}${holds}`;
 }
 
 const list = route({

@@ -151,6 +151,7 @@ export class Delivery {
       isAlone: isSuspect(entry),
       isOrdered: entry.keyHash !== 0,
       holdsKey: entry.slotKey !== 0 && state.entries.slots.isTracking,
+      holdsSlot: (state.config.settings.concurrencyMax ?? null) !== null,
     };
   }
 

@@ -1,0 +1,106 @@
+/** How jobs end, as the client shows it, against a real node. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { JobWarning, PicoClient, type PicoQueue, type QueueSettingsInput, SnoozeError } from "../../../src/client/index.ts";
+import { MIB } from "../../../src/lib/limits.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+
+setDefaultTimeout(60_000);
+
+const DRAIN = { untilEmpty: true, onError: () => {} };
+
+let node: MemoryNode;
+let root: PicoClient;
+
+beforeAll(async () => {
+  node = await MemoryNode.start({ auth: AUTH });
+  root = new PicoClient({ url: node.pico, token: ROOT });
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+async function create(name: string, settings: QueueSettingsInput = {}): Promise<PicoQueue> {
+  await root.queue(name).create(settings);
+  return root.queue(name);
+}
+
+async function queueAs(name: string, scope: object): Promise<PicoQueue> {
+  return new PicoClient({ url: node.pico, token: await issue(node, { audiences: ["pico"], ...scope }) }).queue(name);
+}
+
+test("describe and jobs pass on how jobs ended", async () => {
+  const queue = await create("ends");
+  const succeeded = await queue.send(1, { unique: "u" });
+  const duplicate = await queue.send(2, { unique: "u" });
+  await queue.work(() => {}, DRAIN);
+  const purged = await queue.send(3, { unique: "u" });
+  await queue.purge();
+  const endedAtMs = expect.any(Number);
+  expect(await Array.fromAsync(queue.jobs({ state: "done", pageSize: 1 }))).toMatchObject([
+    { ref: succeeded, state: "done", outcome: "succeeded", endedAtMs, attempts: 1, message: null },
+    { ref: duplicate, outcome: "duplicate", endedAtMs, duplicateOf: succeeded },
+  ]);
+  expect(await queue.job(purged).describe()).toMatchObject({ outcome: "purged", endedAtMs, attempts: 0 });
+  expect(await Array.fromAsync(queue.jobs())).toEqual([]);
+  expect(await queue.describe()).toMatchObject({ succeeded: 1, failed: 0, historyMax: 1000 });
+  await expect(queue.send(4, { unique: "" })).rejects.toThrow("option unique must be a string");
+});
+
+test.each([
+  ["large", "x".repeat(5 * MIB), ["read", "create", "append"]],
+  ["forbidden", 1, ["read"]],
+])("the sender of a job whose result is %s learns that it succeeded", async (name, value, ops) => {
+  const queue = await create(name);
+  const ending = queue.job(await queue.send(1, { output: true })).result();
+  const ended = ending.catch((error: unknown) => error);
+  const errors: unknown[] = [];
+  const worker = await queueAs(name, { ops, streams: [{ prefix: `/${name}` }] });
+  await worker.work(() => value, { untilEmpty: true, onError: (error) => errors.push(error) });
+  expect(errors).toEqual([expect.any(JobWarning)]);
+  expect(await ended).toMatchObject({ reason: "removed", outcome: "succeeded", message: expect.stringContaining("the job succeeded") });
+});
+
+test("a short job has its start, progress and result, whose numbers keep their digits", async () => {
+  const queue = await create("digits");
+  const job = queue.job(await queue.send(1, { output: true }));
+  const large = (JSON as unknown as { rawJSON(text: string): unknown }).rawJSON("1234567890123456789");
+  await queue.work((message) => message.report([large, '"],']).then(() => large), DRAIN);
+  const reports: unknown[] = [];
+  expect(await job.result<string>({ parse: String, onProgress: (json) => reports.push(json) })).toBe("1234567890123456789");
+  expect(reports).toEqual(['[1234567890123456789,"\\"],"]']);
+  const events = await Array.fromAsync(root.stream(await job.outputStream()).records(), (record) => record.json());
+  expect(events).toMatchObject([{ type: "started", attempt: 1 }, { type: "progress" }, { type: "result" }]);
+});
+
+test("a snooze by a handler or a settle spends no attempt", async () => {
+  const queue = await create("snoozed", { attemptsMax: 1 });
+  const job = queue.job(await queue.send(1, { output: true }));
+  const [{ receipt } = expect.unreachable()] = await queue.receive();
+  expect(await queue.settle({ snooze: [{ receipt, delayMs: 3_600_000 }] })).toEqual({ stale: [] });
+  expect(await job.describe()).toMatchObject({ state: "delayed", attempts: 0 });
+  await job.retry();
+  const attempts: number[] = [];
+  await root.work(["snoozed", "snoozed"], ({ attempt }) => (attempts.push(attempt) < 3 ? Promise.reject(new SnoozeError(1)) : 7), DRAIN);
+  expect([attempts, await job.result()]).toEqual([[1, 1, 1], 7]);
+});
+
+test.each(["keyConcurrencyMax", "concurrencyMax"])(
+  "a handler that has timed out does not overlap with the next under %s",
+  async (limit) => {
+    const queue = await create(limit, { [limit]: 1, attemptsMax: 1 });
+    for (const value of [0, 1]) await queue.send(value, { key: "k" });
+    const first = Promise.withResolvers<void>();
+    const events: string[] = [];
+    const handle = async ({ seq }: { seq: number }) => {
+      events.push(`start ${seq}`);
+      if (seq === 0) await first.promise;
+    };
+    const working = queue.work(handle, { untilEmpty: true, concurrency: 2, timeoutMs: 10, onError: () => events.push("timeout") });
+    await eventually("the first has timed out", async () => events.includes("timeout"));
+    expect(await queue.describe()).toMatchObject({ ready: 1, leased: 1 });
+    events.push("end 0");
+    first.resolve();
+    await working;
+    expect(events).toEqual(["start 0", "timeout", "end 0", "start 1"]);
+  },
+);
