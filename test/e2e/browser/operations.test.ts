@@ -251,9 +251,9 @@ describeInBrowser("operations", () => {
       const page = await dashboard.open("#/streams/invoices?view=consumers");
       const groups = page.getByRole("region", { name: "Groups" });
       await groups.getByRole("link", { name: "workers" }).waitFor();
-      await groups.getByText("Searched 200 groups so far").waitFor();
-      await groups.getByRole("button", { name: "Search further" }).click();
-      await groups.getByText(/Searched 5\d\d groups so far/).waitFor();
+      await page.getByText("Searched 200 groups so far").waitFor();
+      await page.getByRole("button", { name: "Search further" }).click();
+      await page.getByText(/Searched 5\d\d groups so far/).waitFor();
       expect(await groups.getByRole("link", { name: "workers" }).count()).toBe(1);
     },
     TEST_MS_MAX,
