@@ -15,7 +15,7 @@ import { utf8Decoder } from "../../../src/lib/bytes.ts";
 import { dueTimeOf } from "../../../src/services/queues/message-format.ts";
 import type { Message } from "../../../src/services/queues/queue-service.ts";
 import { parseReceipt } from "../../../src/services/queues/receipt.ts";
-import type { JobState } from "../../../src/wire/jobs.ts";
+import type { JobOrigin, JobState } from "../../../src/wire/jobs.ts";
 import { TICK_HEADERS } from "../../../src/wire/queue-settings.ts";
 import type { QueueOptions } from "../scenario/queue-options.ts";
 import type { World } from "../world/world.ts";
@@ -27,6 +27,10 @@ export interface SentMessage {
   readonly number: number;
   isStored: boolean;
   sendCount: number;
+  /** From the response to its first send. */
+  origin: JobOrigin | null;
+  /** When it was sent, if it has a unique name. The queue may then drop it. */
+  uniqueSentMs: number | null;
   /** These may have taken effect, with or without a response. */
   readonly requested: Set<"cancel" | "retry">;
   /** When a cancel was confirmed. */
@@ -63,6 +67,10 @@ export class QueueChecker {
 
   constructor(private readonly deps: QueueCheckerDeps) {}
 
+  get messages(): readonly SentMessage[] {
+    return [...this.#byLabel.values()];
+  }
+
   plan(key: string | null): SentMessage {
     const number = this.#byLabel.size;
     const sent: SentMessage = {
@@ -71,6 +79,8 @@ export class QueueChecker {
       number,
       isStored: false,
       sendCount: 0,
+      origin: null,
+      uniqueSentMs: null,
       requested: new Set(),
       cancelledMs: null,
       deliveries: [],
@@ -85,7 +95,7 @@ export class QueueChecker {
 
   sawChange(sent: SentMessage, action: "cancel" | "retry", previous: JobState, mayHaveBeenCancelled: boolean): void {
     const { world } = this.deps;
-    const mayBeDone = mayHaveBeenCancelled || sent.deliveries.some(({ ack }) => ack !== "none");
+    const mayBeDone = mayHaveBeenCancelled || sent.uniqueSentMs !== null || sent.deliveries.some(({ ack }) => ack !== "none");
     world.trace.count(`queue ${action} of a ${previous} job`);
     if (previous === "done") world.check(mayBeDone, () => `${sent.label} is reported as done, but was neither acknowledged nor cancelled`);
     else world.check(sent.cancelledMs === null, () => `${sent.label} is ${previous} after its cancel`);
@@ -100,6 +110,8 @@ export class QueueChecker {
       key: null,
       number: atMs,
       isStored: true,
+      origin: null,
+      uniqueSentMs: null,
       deliveries: [],
       requested: new Set(),
       cancelledMs: null,
@@ -172,9 +184,10 @@ export class QueueChecker {
 
   /** Call it once the queue reports that it is empty. */
   checkAllAcknowledged(): void {
-    for (const { label, isStored, deliveries, requested } of this.#byLabel.values()) {
+    for (const { label, isStored, deliveries, requested, uniqueSentMs } of this.#byLabel.values()) {
       const last = deliveries.toSorted((left, right) => left.leaseId - right.leaseId).at(-1);
-      const isSettled = last === undefined ? !isStored : last.ack !== "none";
+      // `OutcomeChecker` verifies that a message with a unique name and no delivery was a duplicate.
+      const isSettled = last === undefined ? !isStored || uniqueSentMs !== null : last.ack !== "none";
       this.deps.world.check(
         isSettled || requested.has("cancel"),
         () => `${label} is lost: the queue is empty, but it was not acknowledged`,

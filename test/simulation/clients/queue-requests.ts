@@ -1,14 +1,18 @@
 /** The requests of a queue's senders and workers, which any node serves. Their responses are reported to the checker. */
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
+import { textHeader } from "../../../src/services/queues/message-format.ts";
 import type { QueueService, Settlement } from "../../../src/services/queues/queue-service.ts";
+import { JOB_HEADERS } from "../../../src/wire/jobs.ts";
+import type { OutcomeChecker } from "../checkers/outcome-checker.ts";
 import type { Delivery, QueueChecker, SentMessage } from "../checkers/queue-checker.ts";
 import { QUEUE } from "../scenario/queue-options.ts";
 import type { World } from "../world/world.ts";
 import type { Client, ClientResponse, Serving } from "./client.ts";
 
 /** What a worker does with a message. */
-export type Verdict = readonly [delivery: Delivery, action: "ack" | "retry" | "reject" | "release"];
+export type Verdict = readonly [delivery: Delivery, action: "ack" | "retry" | "reject" | "release" | "snooze"];
 
+const SNOOZE_MS = 1500;
 const TIMEOUT_MS = 10_000;
 /** The limit for requests after the faults have ended. Reading many small, uncached objects is slow. */
 const LAST_TIMEOUT_MS = 120_000;
@@ -21,17 +25,21 @@ export class QueueRequests {
     private readonly world: World,
     private readonly client: Client,
     readonly checker: QueueChecker,
+    readonly outcomes: OutcomeChecker,
   ) {}
 
-  async send(sent: SentMessage, delayMs: number | null, hasId: boolean): Promise<void> {
+  async send(sent: SentMessage, delayMs: number | null, hasId: boolean, unique: string | null = null): Promise<void> {
     // A cancel frees the id, so a repeat would be a new job.
     if (sent.requested.has("cancel")) return;
     sent.sendCount += 1;
     const body = utf8Encoder.encode(sent.label);
     const key = sent.key === null ? null : utf8Encoder.encode(sent.key);
+    const uniqueHeaders = unique === null ? [] : [textHeader(JOB_HEADERS.unique, unique)];
+    if (unique !== null) sent.uniqueSentMs = this.world.nowMs;
     const response = await this.ask("send", ` ${sent.label}`, (queues) =>
-      queues.send(QUEUE, [{ key, body, headers: queues.messageHeaders(delayMs, hasId ? body : null) }]),
+      queues.send(QUEUE, [{ key, body, headers: [...queues.messageHeaders(delayMs, hasId ? body : null), ...uniqueHeaders] }]),
     );
+    if (response.kind === "value" && sent.sendCount === 1) sent.origin = { segmentId: 0, ...response.value };
     sent.isStored ||= response.kind === "value";
   }
 
@@ -67,11 +75,12 @@ export class QueueRequests {
   }
 
   #settlementOf(verdicts: readonly Verdict[]): Settlement {
-    for (const [delivery, action] of verdicts)
-      this.checker.noteEnding(delivery, action === "ack" || action === "release" ? action : "fail");
+    const endings = { ack: "ack", release: "release", snooze: "release", retry: "fail", reject: "fail" } as const;
+    for (const [delivery, action] of verdicts) this.checker.noteEnding(delivery, endings[action]);
     const receipts = (wanted: Verdict[1]) => verdicts.flatMap(([{ message }, action]) => (action === wanted ? [message.receipt] : []));
     const failures = (wanted: Verdict[1]) => receipts(wanted).map((receipt) => ({ receipt, error: wanted }));
-    return { ack: receipts("ack"), release: receipts("release"), retry: failures("retry"), reject: failures("reject") };
+    const snooze = receipts("snooze").map((receipt) => ({ receipt, delayMs: SNOOZE_MS }));
+    return { ack: receipts("ack"), release: receipts("release"), snooze, retry: failures("retry"), reject: failures("reject") };
   }
 
   #noteAcks(verdicts: readonly Verdict[], stale: readonly string[]): void {

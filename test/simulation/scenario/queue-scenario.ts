@@ -2,13 +2,14 @@
 
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
-import { defaultDeadLetters, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
+import { defaultDeadLetters, QUEUE_HISTORY_MAX, SCHEDULE_EVERY_MS } from "../../../src/wire/queue-settings.ts";
 import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { JobOperator } from "../actors/queues/job-operator.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
 import { Sender } from "../actors/queues/sender.ts";
 import { QueueWorker } from "../actors/queues/worker.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
+import { OutcomeChecker } from "../checkers/outcome-checker.ts";
 import { QueueChecker } from "../checkers/queue-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import { QueueRequests } from "../clients/queue-requests.ts";
@@ -43,7 +44,7 @@ export class QueueScenario {
     this.#clockErrorMs = () => CLOCK_ESTIMATE_MS + 2 * database.setBackMs + aheadMs() - firstAheadMs;
     const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(QUEUE_SOURCE);
     const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
-    this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps));
+    this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps), new OutcomeChecker(world, this.#clockErrorMs));
     this.dispose = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
       const coordinator = await load(coordinatorDeps, streamName);
@@ -98,7 +99,18 @@ export class QueueScenario {
       world.check(isPatient, () => `the queue is stuck, though all faults have ended: ${JSON.stringify(response)}`);
     }
     this.#requests.checker.checkAllAcknowledged();
+    await this.#checkHistory();
     this.#isDrained = true;
+  }
+
+  async #checkHistory(): Promise<void> {
+    const requests = this.#requests;
+    const { world } = this.deps.stage;
+    for (const sinceMs = world.nowMs; ; await world.scheduler.sleep(100, "the queue's history is read")) {
+      const history = await requests.ask("history", "", (queues) => queues.jobs(QUEUE).listEnded(null, QUEUE_HISTORY_MAX));
+      if (history.kind === "value") return requests.outcomes.checkHistory(requests.checker.messages, history.value.jobs);
+      world.check(world.nowMs - sinceMs < STUCK_MS, () => `the history cannot be read: ${JSON.stringify(history)}`);
+    }
   }
 
   /** Checks that no acknowledged message comes back. */

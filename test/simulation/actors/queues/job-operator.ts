@@ -1,4 +1,4 @@
-/** Lists a queue's jobs, and cancels and retries single ones. A reference is used again later, whatever has become of its job. */
+/** Lists a queue's jobs, and looks up, cancels and retries single ones. A reference is used again later, whatever has become of its job. */
 import { originOf } from "../../../../src/services/queues/message-format.ts";
 import type { SentMessage as ListedJob } from "../../../../src/services/queues/queue-service.ts";
 import { formatRef, LISTED_STATES, refPrefixOf } from "../../../../src/wire/jobs.ts";
@@ -29,6 +29,8 @@ export class JobOperator extends ClientActor {
     // A message that was sent twice has two references, and a cancel of one lets the other through.
     if (this.#job === null || sent?.sendCount !== 1 || !sent.isStored) return;
     const ref = formatRef(refPrefixOf(QUEUE), originOf(this.#job));
+    const found = await requests.ask("find", ` ${sent.label}`, (queues) => queues.jobs(QUEUE).find(ref));
+    if (found.kind === "value") requests.outcomes.sawLookup(sent, found.value);
     const action = prng.pick(["cancel", "retry", "retry"] as const);
     const mayHaveBeenCancelled = sent.requested.has("cancel");
     sent.requested.add(action);

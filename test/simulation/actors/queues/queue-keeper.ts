@@ -1,5 +1,6 @@
 /** Creates the queue and its schedule, redrives its dead letters, and splits, merges and moves the streams of its source. */
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
+import { QUEUE_HISTORY_MAX } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
 import type { QueueRequests } from "../../clients/queue-requests.ts";
 import { ClientActor } from "../../clients/stage.ts";
@@ -31,7 +32,7 @@ export class QueueKeeper extends ClientActor {
     const { shape, settings } = this.options;
     const response = await this.requests.ask("create", "", async (queues, _signal, { topics }) => {
       if (shape !== null) await topics.create({ name: QUEUE_SOURCE, contentType: "text/plain", retention: undefined, shape });
-      await queues.create(QUEUE, { ...settings, source: QUEUE_SOURCE, trim: true, deduplicationMs: DAY_MS });
+      await queues.create(QUEUE, { ...settings, source: QUEUE_SOURCE, trim: true, deduplicationMs: DAY_MS, historyMax: QUEUE_HISTORY_MAX });
     });
     this.requests.isCreated = response.kind === "value";
   }

@@ -5,6 +5,7 @@ import { ClientActor, type Stage } from "../../clients/stage.ts";
 import type { QueueOptions } from "../../scenario/queue-options.ts";
 
 const KEYS = 3;
+const UNIQUE_NAMES = ["sync", "report"];
 const REPEAT_CHANCE = 0.1;
 
 export class Sender extends ClientActor {
@@ -23,6 +24,7 @@ export class Sender extends ClientActor {
     const { prng, requests } = this;
     if (!requests.isCreated) return;
     const delayMs = prng.chance(this.options.delayChance) ? Math.round(prng.magnitude(100, 30_000)) : null;
+    if (prng.chance(0.15)) return requests.send(requests.checker.plan(null), delayMs, false, prng.pick(UNIQUE_NAMES));
     if (prng.chance(0.2)) return requests.send(requests.checker.plan(null), delayMs, false);
     if (this.#current?.isStored === true && prng.chance(REPEAT_CHANCE)) this.stage.world.trace.count("queue gets a duplicate");
     else if (this.#current?.isStored !== false) this.#current = requests.checker.plan(`${this.name} ${prng.below(KEYS)}`);

@@ -34,6 +34,9 @@ export class QueueWorker extends ClientActor {
       await this.sleep(options.settings.leaseMs * prng.magnitude(0.5, 2));
     }
     if (prng.chance(0.1)) await this.requests.extend(delivery);
-    this.#verdicts.push([delivery, prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release"] as const) : "ack"]);
+    this.#verdicts.push([
+      delivery,
+      prng.chance(options.failChance) ? prng.pick(["retry", "retry", "reject", "release", "snooze"] as const) : "ack",
+    ]);
   }
 }
