@@ -6,18 +6,23 @@ import { StreamError } from "../core/stream-error.ts";
 
 /** Spreads the clients of one token. Much more would waste its rate, because a token saves up only one second. */
 const JITTER_MS = 100;
+/** A request that backs off pauses for this share of the time that it has waited, up to the bound. */
+const BACKOFF_SHARE = 1 / 3;
+const BACKOFF_MS_MAX = 5000;
 
 export async function waitingForLimits<T>(
   { retry, seams }: { readonly retry: RetryOptions; readonly seams: ClientSeams },
   signal: AbortSignal | undefined,
   send: () => Promise<T>,
+  backsOff = false,
 ): Promise<T> {
   for (let failures = 1, waitedMs = 0; ; failures++) {
     try {
       return await send();
     } catch (error) {
       if (!(error instanceof StreamError) || error.facts.limit === undefined) throw error;
-      const pauseMs = (error.facts.retryAfterMs ?? 0) + Math.floor(seams.random.fraction() * JITTER_MS);
+      const backoffMs = backsOff ? Math.min(Math.floor(waitedMs * BACKOFF_SHARE), BACKOFF_MS_MAX) : 0;
+      const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs) + Math.floor(seams.random.fraction() * JITTER_MS);
       waitedMs += pauseMs;
       if (waitedMs > (retry.limitWaitMsMax ?? Number.POSITIVE_INFINITY)) throw error.with({}, { isRetryable: false });
       retry.onLimit?.({ error, failures, pauseMs });

@@ -48,6 +48,8 @@ export interface HttpRequest {
   readonly timeoutMs?: number;
   /** The request keeps a lease or a session alive. @default false */
   readonly isUrgent?: boolean;
+  /** The pauses at a limit of the token grow, because many such requests may wait there for a long time. @default false */
+  readonly backsOffAtLimit?: boolean;
   /** @default CLIENT_RESPONSE_BYTES_MAX */
   readonly responseBytesMax?: number;
   readonly signal?: AbortSignal | undefined;
@@ -154,7 +156,7 @@ export class Transport {
 
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   attempt(request: HttpRequest): Promise<HttpResponse> {
-    return waitingForLimits(this, request.signal, () => this.#attempt(request));
+    return waitingForLimits(this, request.signal, () => this.#attempt(request), request.backsOffAtLimit);
   }
 
   /** Makes one attempt and returns the body as a stream. */

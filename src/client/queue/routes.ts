@@ -173,7 +173,8 @@ export class QueueRoutes {
    */
   async waitForOutput(ref: string, from: number | undefined, signal: Signal): Promise<Uint8Array> {
     const route = `/messages/${ref}/output${queryOf({ from, waitMs: OUTPUT_WAIT_MS })}`;
-    const request = { ...this.#request("GET", route, signal), timeoutMs: OUTPUT_WAIT_MS + this.#transport.timeoutMs, isUrgent: true };
+    const timeoutMs = OUTPUT_WAIT_MS + this.#transport.timeoutMs;
+    const request = { ...this.#request("GET", route, signal), timeoutMs, isUrgent: true, backsOffAtLimit: true };
     const retry = { ...FAILOVER_RETRY, totalMs: Number.POSITIVE_INFINITY, ...this.#transport.retry };
     const { body } = await this.#transport.repeat(() => this.#transport.attempt(request), signal, retry);
     return body;

@@ -127,6 +127,17 @@ describe("a result", () => {
     await server.clock.advance(2000);
     expect(await results).toMatchObject([{ value: 7 }, { reason: "enough" }]);
   });
+
+  test("is asked for less and less often while the token may not wait for it", async () => {
+    const server = new ScriptedQueue();
+    server.outputReply = "limited";
+    const result = server.queue.job(refOf(0)).result();
+    await server.clock.advance(100_000);
+    expect(server.outputRequestCount).toBeLessThan(30);
+    server.outputReply = { events: [], next: 1, end: { type: "result", value: 7 } };
+    await server.clock.advance(5100);
+    expect(await result).toBe(7);
+  });
 });
 
 describe("the start of a job with output", () => {

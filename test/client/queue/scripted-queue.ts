@@ -5,8 +5,8 @@ import { ManualClock } from "../../support/manual-clock.ts";
 export const LEASE_MS = 30_000;
 export const WITH_OUTPUT = { headers: [{ name: "pico-output", value: "true" }] };
 
-/** A status, a document, a request that is never answered, or a broken connection. */
-type Reply = number | object | "hang" | "reset";
+/** A status, a document, a request that is never answered, a broken connection, or a limit of the token. */
+type Reply = number | object | "hang" | "reset" | "limited";
 type Item = string | { readonly receipt: string; readonly delayMs?: number };
 
 export const refOf = (seq: number): string => `q-0-${seq}-5`;
@@ -24,6 +24,7 @@ export class ScriptedQueue {
   /** Null lets the request succeed. */
   outputReply: Reply | null = null;
   snoozeReply: Reply | null = null;
+  outputRequestCount = 0;
   /** Set once `work` has ended. */
   end: string | null = null;
   readonly #ready: object[] = [];
@@ -68,6 +69,7 @@ export class ScriptedQueue {
 
   async #serve(url: URL, text: string, signal: AbortSignal): Promise<Response> {
     if (url.pathname.endsWith("/output")) {
+      this.outputRequestCount += 1;
       if (this.outputReply !== null) return respond(this.outputReply, signal);
       this.written.push(`${url.search}${text}`);
       return Response.json({ status: text.includes('"result"') ? "finished" : "running" });
@@ -96,6 +98,7 @@ export class ScriptedQueue {
 
 async function respond(reply: Reply, signal: AbortSignal): Promise<Response> {
   if (reply === "reset") throw new TypeError("the connection was reset");
+  if (reply === "limited") return Response.json({}, { status: 429, headers: { "retry-after": "1", "pico-limit": "connections" } });
   if (reply === "hang") return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   return typeof reply === "number" ? Response.json({}, { status: reply }) : Response.json(reply);
 }
