@@ -23,8 +23,9 @@ export function groupName(index: number): string {
 }
 
 export async function fill(node: AgedNode, { streams, groups, deadLetters }: Leftovers): Promise<void> {
-  await addChats(node, streams);
+  // The groups come first, so that the node has had time to note that they are abandoned.
   await addGroups(node, groups);
+  await addChats(node, streams);
   await addDeadLetters(node, deadLetters);
   await leavePendingWake(node, `/chat/${Math.floor(streams / 2)}`);
 }

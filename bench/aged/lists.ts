@@ -14,6 +14,7 @@ type List = (node: AgedNode) => Promise<number>;
 const LISTS: Readonly<Record<string, List>> = {
   "Pico: streams": ({ pico }) => sizeOf(`${pico}/`),
   "Pico: groups": ({ pico }) => sizeOf(`${pico}/_groups`),
+  "Pico: groups by use": ({ pico }) => sizeOf(`${pico}/_groups?order=use`),
   "Pico: queues": ({ pico }) => sizeOf(`${pico}/_sys/queues`),
   "Pico: a queue": ({ pico }) => sizeOf(`${pico}/_sys/queues/${QUEUE}`),
   "Pico: dead letters": ({ pico }) => sizeOf(`${pico}/_sys/queues/${QUEUE}/dead`),
