@@ -37,6 +37,7 @@ export const PICO_HEADERS = {
   producerSeq: "pico-producer-seq",
   expectedSeq: "pico-expected-seq",
   receivedSeq: "pico-received-seq",
+  producerForgotten: "pico-producer-forgotten",
 } as const;
 
 export const DURABLE_STREAMS_HEADERS = {
@@ -65,6 +66,7 @@ export const DURABLE_STREAMS_HEADERS = {
   producerSeq: "producer-seq",
   expectedSeq: "producer-expected-seq",
   receivedSeq: "producer-received-seq",
+  producerForgotten: "pico-producer-forgotten",
 } as const;
 
 export type ProtocolHeaders = typeof PICO_HEADERS | typeof DURABLE_STREAMS_HEADERS;

@@ -57,6 +57,8 @@ export interface StreamErrorFacts {
   /** The producer sequence number that the stream expects next. */
   readonly expectedSeq?: number;
   readonly receivedSeq?: number;
+  /** True if the stream does not know this producer, and has so many that it may have forgotten it. */
+  readonly isProducerForgotten?: boolean;
   /** The delay requested by `Retry-After`, in milliseconds. */
   readonly retryAfterMs?: number;
   /** The limit of the token that was reached, such as `requestsPerSec`. */

@@ -53,6 +53,7 @@ function readDetails(headers: Headers): StreamErrorFacts {
     producerEpoch: tryNumber(headers, NAMES.producerEpoch),
     expectedSeq: tryNumber(headers, NAMES.expectedSeq),
     receivedSeq: tryNumber(headers, NAMES.receivedSeq),
+    isProducerForgotten: readFlag(headers, NAMES.producerForgotten) || undefined,
   };
   return Object.fromEntries(Object.entries(facts).filter(([, value]) => value !== undefined));
 }

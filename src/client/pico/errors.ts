@@ -68,6 +68,7 @@ function readDetails(headers: Headers): StreamErrorFacts {
     producerEpoch: tryNumber(headers, NAMES.producerEpoch),
     expectedSeq: tryNumber(headers, NAMES.expectedSeq),
     receivedSeq: tryNumber(headers, NAMES.receivedSeq),
+    isProducerForgotten: readFlag(headers, NAMES.producerForgotten) || undefined,
     position: headers.get(NAMES.position) ?? undefined,
     partitions: tryNumber(headers, NAMES.partitions),
     isPartial: readFlag(headers, NAMES.partial) || undefined,

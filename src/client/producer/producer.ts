@@ -310,7 +310,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
         return;
       } catch (error) {
         if (isStreamError(error) && error.facts.isPartial === true) throw error;
-        if (this.#claim(error)) continue;
+        if (this.#claim(error) || this.#restartIfForgotten(error)) continue;
         if (this.#halve(error, batch)) return;
         // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.
         this.#mayBeWritten ||= isStreamError(error) && (error.isOutcomeUnknown || (error.status ?? 0) >= 500);
@@ -348,6 +348,17 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     if (this.#isShared && this.#mayBeWritten) throw error.with({}, { isOutcomeUnknown: true });
     if (!this.#isShared && (this.#options.claim !== true || this.#hasSent || this.#mayBeWritten)) return false;
     return this.#raiseEpoch(error.facts.producerEpoch);
+  }
+
+  /** Continues from sequence 0 if a full stream has forgotten this producer while it was idle. Every earlier batch was acknowledged. */
+  #restartIfForgotten(error: unknown): boolean {
+    if (!isStreamError(error) || error.facts.isProducerForgotten !== true) return false;
+    if (!this.#hasSent || this.#mayBeWritten || this.#nextSeq === 0) return false;
+    if (this.#isShared || this.#options.claim === true) return this.#raiseEpoch(this.#epoch);
+    // The caller may be storing the epoch, and would use the next one again at its next start.
+    this.#isEpochOurs = false;
+    this.#nextSeq = 0;
+    return true;
   }
 
   /** Continues from sequence 0 in an epoch higher than `above`. */

@@ -4,7 +4,14 @@
  * The choice is not stored: a replay of the WAL makes it again. An older node evicts only after `PRODUCER_IDLE_MS`, so its replay keeps
  * more producers than the owner did. That is safe, because it then recognizes more retries.
  */
-import { PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX, SERVER_PRODUCERS_RESERVED } from "../../lib/limits.ts";
+import {
+  PRODUCER_ID_BYTES_MAX,
+  PRODUCER_IDLE_MS,
+  PRODUCER_RETRY_MS,
+  PRODUCER_SLOT_BYTES,
+  PRODUCERS_MAX,
+  SERVER_PRODUCERS_RESERVED,
+} from "../../lib/limits.ts";
 import type { ProducerState } from "./tail-state.ts";
 
 /** The producers with which a queue appends its schedules' ticks and its dead letters. */
@@ -22,6 +29,11 @@ export function producerSlots(producerIds: Iterable<string>): number {
   let slots = 0;
   for (const id of producerIds) slots += Math.max(1, Math.ceil(Buffer.byteLength(id) / PRODUCER_SLOT_BYTES));
   return slots;
+}
+
+/** Whether the stream may have evicted producers. An eviction can leave a few slots free, but fewer than the longest id uses. */
+export function isFull(usedSlots: number): boolean {
+  return usedSlots > PRODUCERS_MAX - PRODUCER_ID_BYTES_MAX / PRODUCER_SLOT_BYTES;
 }
 
 /** Returns the producers to evict for this one, or null if there is no room. It evicts no more than needed, so a wrong clock costs few. */

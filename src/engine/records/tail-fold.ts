@@ -9,7 +9,7 @@
  */
 import { PicoError } from "../../lib/errors.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
-import { evictionsFor, producerSlots } from "./producer-slots.ts";
+import { evictionsFor, isFull, producerSlots } from "./producer-slots.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { withKafkaState, withTransactions } from "./tail-state-format.ts";
 import {
@@ -134,6 +134,10 @@ export class TailFold {
   /** A measure of memory: the slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer. */
   get producerSlots(): number {
     return this.#producerSlots + this.#kafkaProducers.size;
+  }
+
+  get isFullOfProducers(): boolean {
+    return isFull(this.#producerSlots);
   }
 
   /** Whether the producer can be tracked at `nowMs`, if necessary by evicting others. If not, the stream's owner rejects the append. */

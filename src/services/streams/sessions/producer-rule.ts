@@ -17,6 +17,8 @@ export interface AppendState {
   readonly mimeType: string;
   /** Whether the stream is compacted. */
   readonly needsKeys?: boolean;
+  /** Whether an unknown producer may be one that was evicted. */
+  readonly isFullOfProducers?: boolean;
   producer(producerId: string): ProducerState | undefined;
   kafkaProducer(producerId: bigint): KafkaProducer | undefined;
   assignedInfo(): StreamInfo;

@@ -9,12 +9,15 @@ export const sequenceRule: ProducerRule = (state, { producer }) => {
   if (known === undefined || producerEpoch > known.producerEpoch) {
     if (seq === 0n) return null;
     const situation = known === undefined ? "an unknown producer" : `new producer epoch ${producerEpoch}`;
+    const mayBeForgotten = known === undefined && state.isFullOfProducers === true;
+    const cause = mayBeForgotten ? "; the stream is at its limit of producers, and may have forgotten this one" : "";
     return reject(
-      new PicoError("bad_request", `${situation} must start at sequence 0, not ${seq}`, {
+      new PicoError("bad_request", `${situation} must start at sequence 0, not ${seq}${cause}`, {
         what: "producer sequence",
         expected: "0",
         received: seq.toString(),
         isUnknownProducer: known === undefined,
+        ...(mayBeForgotten && { mayBeForgotten }),
         ...closeDetails(state),
       }),
     );

@@ -163,6 +163,10 @@ export class StreamSession implements AppendState {
     return this.tail.producer(producerId);
   }
 
+  get isFullOfProducers(): boolean {
+    return this.tail.isFullOfProducers;
+  }
+
   kafkaProducer(producerId: bigint): KafkaProducer | undefined {
     return this.tail.kafkaProducers.get(producerId);
   }

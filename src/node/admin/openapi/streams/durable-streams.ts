@@ -60,6 +60,7 @@ const CLOSED = header("The stream is closed; no more data will follow", FlagValu
 const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Producer-Expected-Seq": header("The expected sequence number"),
   "Producer-Received-Seq": header("The sequence number in the request"),
+  "Pico-Producer-Forgotten": header("`true` if the stream does not know the producer, and is so full that it may have forgotten it"),
 };
 
 const COMMON_RESPONSES: Readonly<Record<number, ResponseSpec>> = {

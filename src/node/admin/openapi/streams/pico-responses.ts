@@ -74,6 +74,7 @@ export const UNAVAILABLE = errorSpec(
 export const SEQUENCE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Expected-Seq": header("The expected sequence number"),
   "Pico-Received-Seq": header("The sequence number in the request"),
+  "Pico-Producer-Forgotten": header("`true` if the stream does not know the producer, and is so full that it may have forgotten it"),
 };
 
 /** The responses that all stream operations share. */
