@@ -1,15 +1,15 @@
 /** The job queues that the benchmark compares, each on a fresh server, behind one interface. Their clients all run in this process. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import { startPostgres } from "../../scripts/postgres.ts";
-import { PicoClient } from "../../src/client/index.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
 import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
+const THIS_CHECKOUT = join(import.meta.dir, "../..");
 const PACKAGES = ["bullmq@6.9.0", "ioredis@6.2.0", "pg-boss@12.40.0"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 
@@ -20,11 +20,15 @@ export interface Job {
 }
 
 export interface JobSystem extends AsyncDisposable {
+  /** Absent if the server has several processes. */
+  readonly serverPid?: number;
   /** Resolves once the server has accepted the job. */
-  send(job: Job): Promise<unknown>;
+  readonly send: (job: Job) => Promise<unknown>;
+  /** Resolves with what the handler returns. Absent if the system cannot wait for that. */
+  readonly sendForResult?: (job: Job) => Promise<unknown>;
   sendMany(jobs: readonly Job[]): Promise<unknown>;
   /** Starts a worker. The function that it returns stops the worker, and resolves once its jobs are acknowledged. */
-  work(handle: (job: Job) => void): Promise<() => Promise<unknown>>;
+  work(handle: (job: Job) => unknown): Promise<() => Promise<unknown>>;
 }
 
 export interface SystemDefinition {
@@ -48,20 +52,28 @@ export const SYSTEMS: readonly SystemDefinition[] = [
   { id: "pg-boss", label: "pg-boss", isDurable: true, start: startPgBoss },
 ];
 
+/** The server and the client of another checkout. */
+export function baselineSystem(checkout: string): SystemDefinition {
+  return { id: "baseline", label: "PicoMQ, baseline", isDurable: true, start: (fromSource) => startPico(fromSource, false, checkout) };
+}
+
 export function jobOf(id: number): Job {
   return { id, to: `user-${id}@example.com`, subject: "Your order has shipped and should arrive on Thursday" };
 }
 
-async function startPico(fromSource: boolean, isWalInPostgres = false): Promise<JobSystem> {
+async function startPico(fromSource: boolean, isWalInPostgres = false, checkout = THIS_CHECKOUT): Promise<JobSystem> {
+  const { PicoClient }: typeof import("../../src/client/index.ts") = await import(resolve(checkout, "src/client/index.ts"));
   await using starting = new AsyncDisposableStack();
   const database = isWalInPostgres ? starting.adopt(await startPostgres(), (server) => server.stop()) : null;
   const flags = database === null ? [] : ["--meta-url", database.url(), "--wal", "meta"];
-  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags }));
+  const cluster = starting.use(await LocalCluster.start({ nodeCount: 1, fromSource, flags, checkout }));
   const queue = new PicoClient({ url: cluster.first.pico }).queue<Job>("jobs");
   await queue.create();
   const started = starting.move();
   return {
+    serverPid: cluster.first.server.pid,
     send: (job) => queue.send(job),
+    sendForResult: async (job) => queue.job(await queue.send(job, { output: true })).result(),
     sendMany: (jobs) => Promise.all(jobs.map((job) => queue.send(job))),
     async work(handle) {
       const stopping = new AbortController();
@@ -79,17 +91,23 @@ interface BullMq {
   Queue: new (
     name: string,
     options: object,
-  ) => { add(name: string, job: Job): Promise<unknown>; addBulk(jobs: object[]): Promise<unknown>; close(): Promise<void> };
+  ) => {
+    add(name: string, job: Job, options?: object): Promise<{ waitUntilFinished(events: object): Promise<unknown> }>;
+    setMaxListeners(count: number): void;
+    addBulk(jobs: object[]): Promise<unknown>;
+    close(): Promise<void>;
+  };
+  QueueEvents: new (name: string, options: object) => { waitUntilReady(): Promise<unknown>; close(): Promise<void> };
   Worker: new (
     name: string,
-    handle: (job: { data: Job }) => Promise<void>,
+    handle: (job: { data: Job }) => Promise<unknown>,
     options: object,
   ) => { waitUntilReady(): Promise<unknown>; close(): Promise<void> };
 }
 
 /** Finished jobs are removed, as PicoMQ trims them. */
 async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
-  const { Queue, Worker } = await importPeer<BullMq>("bullmq");
+  const { Queue, QueueEvents, Worker } = await importPeer<BullMq>("bullmq");
   if (Bun.which("redis-server") === null) throw new Error("redis-server is missing; install the package redis-server");
   const [port, directory] = [await freePort(), makeTempDirectory()];
   const command = ["redis-server", "--bind", "127.0.0.1", "--port", String(port), "--dir", directory, ...flags];
@@ -97,8 +115,19 @@ async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
   while (redis.exitCode === null && Bun.spawnSync(["redis-cli", "-p", String(port), "ping"]).exitCode !== 0) await Bun.sleep(20);
   const connection = { host: "127.0.0.1", port };
   const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnComplete: true } });
+  // Each wait for a result adds a listener.
+  queue.setMaxListeners(0);
+  // A reader of events costs Redis something for every job, so there is none until a result is wanted.
+  let events: InstanceType<typeof QueueEvents> | undefined;
   return {
+    serverPid: redis.pid,
     send: (job) => queue.add("job", job),
+    async sendForResult(job) {
+      events ??= new QueueEvents("jobs", { connection });
+      await events.waitUntilReady();
+      // A result stays for a day, as it does in PicoMQ.
+      return (await queue.add("job", job, { removeOnComplete: { age: 86_400 } })).waitUntilFinished(events);
+    },
     sendMany: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
     async work(handle) {
       const worker = new Worker("jobs", async ({ data }) => handle(data), { connection, concurrency: CONCURRENCY });
@@ -106,6 +135,7 @@ async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
       return () => worker.close();
     },
     async [Symbol.asyncDispose]() {
+      await events?.close();
       await queue.close();
       redis.kill("SIGKILL");
       await redis.exited;
