@@ -242,7 +242,9 @@ export class Outputs {
 
   async #events(name: string, from: number | null): Promise<Events> {
     const { cluster } = this.context;
-    const [[streamId, tail] = [0, 0]] = await cluster.requireTails(name);
+    const [only] = await cluster.requireTails(name);
+    if (only === undefined) return { events: [], next: 0, last: undefined, isAll: true };
+    const [streamId, tail] = only;
     const first = from ?? Math.max(0, tail - LATEST_EVENTS);
     // The last event is read even if the caller has it, because it tells whether the job has ended.
     let page = await cluster.readRange(streamId, Math.max(0, Math.min(first, tail - 1)), Math.min(tail, first + PAGE_EVENTS));

@@ -53,12 +53,13 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
     write: define("writeOutput", (queue, [origin, report]: [JobOrigin, string]) =>
       queue.withJobs(() => queue.outputs.write(origin, decodeReport(report)), false),
     ),
-    read: define("readOutput", (queue, values: [JobOrigin, number | null, number], signal) =>
-      queue.withJobs(async () => {
-        const { name, page } = await queue.outputs.read(...values, signal);
+    read: define("readOutput", (queue, [origin, from, waitMs]: [JobOrigin, number | null, number], signal) => {
+      const mayBeDuplicate = queue.jobs.summaryOfOutputJob(origin) === null;
+      return queue.withJobs(async () => {
+        const { name, page } = await queue.outputs.read(origin, from, waitMs, signal);
         return encodeNamedPage(name, page);
-      }),
-    ),
+      }, mayBeDuplicate);
+    }),
   };
 }
 
