@@ -23,7 +23,7 @@ import type { AppendResult, PayloadTerms, StreamService } from "../streams/strea
 import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
 import type { Dispatcher } from "../topics/segments/dispatcher.ts";
 import type { PartResult, ReadPart, SegmentPart, SegmentRequests, SegmentValues } from "../topics/segments/messages.ts";
-import type { TopicService } from "../topics/topic-service.ts";
+import type { TopicAppendRequest, TopicService } from "../topics/topic-service.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "./owner-calls.ts";
 import { streamsOf } from "./units.ts";
 
@@ -72,6 +72,11 @@ export interface SentStamp extends Producer {
 interface Producer {
   readonly id: string;
   readonly epoch: number;
+  /**
+   * What `partitionCountOf` returned before the request's first attempt. Without it, a repeat after the topic has grown sends records to
+   * partitions that have not seen the request, and they store them again.
+   */
+  readonly partitionCount?: number | undefined;
 }
 
 interface Append {
@@ -117,6 +122,12 @@ export class ClusterStreams {
 
   exists(name: string): boolean {
     return streamsOf(this.deps.metadata.view, name).length > 0;
+  }
+
+  /** Returns 1 for a plain stream, which becomes partition 0 if it grows. Also returns 1 if the name is free, or its topic is elastic. */
+  partitionCountOf(name: string): number {
+    const topic = this.deps.metadata.view.topics.byName(name);
+    return topic === null || topic.scaling !== null ? 1 : topic.active.length;
   }
 
   /** Groups the parts, so that an owner that does not respond delays only its own. */
@@ -277,8 +288,9 @@ export class ClusterStreams {
     payloads?: PayloadTerms,
     terms?: Append["terms"],
   ): Promise<Sent> {
-    const { metadata, topics } = this.deps;
-    if (!this.exists(name)) await requireCurrentView(metadata);
+    const { metadata } = this.deps;
+    const isViewBehind = !this.exists(name) || (producer?.partitionCount ?? 1) > this.partitionCountOf(name);
+    if (isViewBehind) await requireCurrentView(metadata);
     const [first] = streamsOf(metadata.view, name);
     if (first === undefined) throw notFound(name);
     if (first.segment === undefined) {
@@ -288,8 +300,25 @@ export class ClusterStreams {
       return this.append(name, records, producer, payloads, terms);
     }
     const listener = listenerOf(metadata.view, first.streamId);
-    const request = { name, records, producer: stampOf(producer), partitionCount: null, mimeType: null, payloads, listener };
-    const written = await topics.append({ ...request, mayRedirect: false });
+    const request = { name, records, producer: stampOf(producer), mimeType: null, payloads, listener, mayRedirect: false };
+    try {
+      return await this.#appendToTopic({ ...request, partitionCount: this.#usableCount(name, producer?.partitionCount) });
+    } catch (error) {
+      // An older release stored no count with its batches. A partition that has the request tells it, and would reject any other for good.
+      const partitionCount = isPicoError(error, "conflict") ? error.details.partitions : undefined;
+      if (typeof partitionCount !== "number") throw error;
+      return this.#appendToTopic({ ...request, partitionCount });
+    }
+  }
+
+  /** An elastic topic needs no count, because its segments inherit their parents' producers. A topic with too few partitions is a new one. */
+  #usableCount(name: string, partitionCount: number | undefined): number | null {
+    const isPartitioned = this.deps.metadata.view.topics.byName(name)?.scaling === null;
+    return isPartitioned && partitionCount !== undefined && partitionCount <= this.partitionCountOf(name) ? partitionCount : null;
+  }
+
+  async #appendToTopic(request: TopicAppendRequest): Promise<Sent> {
+    const written = await this.deps.topics.append(request);
     assert(written.kind === "stored" && written.parts[0] !== undefined, "an append that may not redirect stores a part");
     return { ...sentOf(written.parts[0].result), segmentId: written.parts[0].segmentId };
   }

@@ -156,7 +156,7 @@ export class DeadLetters {
     // It may have been deleted during the write.
     checkDeadLetterQueue(this.context);
     try {
-      const producer = { id: deadLetterProducerId(queueId), epoch };
+      const producer = { id: deadLetterProducerId(queueId), epoch, partitionCount: state.totals.batchPartitionCount };
       if (letters.length > 0) await this.context.cluster.appendCopies(name, source, letters, producer, { isSettlement: true });
     } catch (error) {
       // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
@@ -194,7 +194,8 @@ export class DeadLetters {
       }
     }
     if (batch.size === 0 && failure !== null) throw failure;
-    state.setTotals({ lastBatch: number });
+    const batchPartitionCount = this.context.cluster.partitionCountOf(this.#name);
+    state.setTotals({ lastBatch: number, ...(state.canStoreVersion3 && { batchPartitionCount }) });
     this.#batch = [...batch.keys()];
     return batch;
   }

@@ -24,11 +24,17 @@ function needsVersion2({ config, totals, entries, schedules, marks, details, ori
   return entries?.some(hasSlotKey) === true;
 }
 
-function needsVersion3({ atMs, config, entries, schedules, ids, attempts, ends, purged, uniques }: QueueRecord): boolean {
+function needsVersion3({ atMs, config, totals, entries, schedules, ids, attempts, ends, purged, uniques }: QueueRecord): boolean {
   if (atMs !== undefined || attempts !== undefined || ends !== undefined || purged !== undefined || uniques !== undefined) return true;
   if (config !== undefined && hasOwnHistoryMax(config.settings)) return true;
-  if (schedules?.some((change) => "ran" in change)) return true;
+  if (totals?.batchPartitionCount !== undefined || schedules?.some(isThirdScheduleChange)) return true;
   return entries?.some(hasSentTime) === true || ids?.some(hasPosition) === true;
+}
+
+function isThirdScheduleChange(change: ScheduleChange): boolean {
+  if ("put" in change) return change.put.cost !== undefined;
+  if ("batch" in change) return change.batch.partitionCount !== undefined;
+  return "ran" in change;
 }
 
 function hasSlotKey([, , , , , , , , , storedKey]: StoredEntries): boolean {
@@ -63,6 +69,8 @@ export interface Totals {
   readonly lost: number;
   /** The number of the latest batch of dead letters. */
   readonly lastBatch: number;
+  /** The number of partitions that the latest batch is routed over. Since version 3. */
+  readonly batchPartitionCount?: number;
   /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
   readonly appended?: readonly [streamId: number, count: number];
   /** The recent deliveries, if the queue has a rate limit. Since version 2. */
@@ -81,10 +89,23 @@ export interface StoredSchedule {
   readonly key: string | null;
   readonly headers: readonly (readonly [name: string, value: string | null])[];
   readonly body: string | null;
+  /** Absent unless a token has set the schedule. Since version 3. */
+  readonly cost?: ScheduleCost;
+}
+
+/** What a schedule's ticks append, and the accounts of the tokens that they count against, nearest first. */
+export interface ScheduleCost {
+  readonly accounts: readonly string[];
+  readonly bytesPerSec: number;
 }
 
 /** The latest batch. It has no ticks once they are appended. */
-export type TickBatch = { readonly epoch: number; readonly ticks: readonly (readonly [name: string, atMs: number])[] };
+export interface TickBatch {
+  readonly epoch: number;
+  readonly ticks: readonly (readonly [name: string, atMs: number])[];
+  /** The number of partitions that it is routed over. Since version 3. */
+  readonly partitionCount?: number;
+}
 
 /** Since version 2, and `ran` since version 3. */
 export type ScheduleChange =
