@@ -35,6 +35,7 @@ import { MemoryGovernor, systemHeap } from "../lib/memory-governor.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
+import type { TokenEntry } from "../metadata/state/entries.ts";
 import { Authenticator } from "../services/auth/authenticator.ts";
 import { BuilderThread } from "../services/export/formats/builder-thread.ts";
 import { Search } from "../services/search/search.ts";
@@ -240,9 +241,10 @@ class Node implements RunningNode {
     const peers = new PeerClient(deps.clock, () => secret.value, { trust: this.#tls?.trust ?? null, log: deps.log });
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
+    const onTickStored = (token: TokenEntry, bytes: number) => this.#access?.authenticator.accounts.ofStored(token).countTick(bytes);
     const core = await awaitDatabase(
       "--meta-url",
-      () => NodeCore.open({ ...deps, peers, webhooks, secret: () => secret.value }),
+      () => NodeCore.open({ ...deps, peers, webhooks, onTickStored, secret: () => secret.value }),
       startupDeps,
     );
     this.#core = core;

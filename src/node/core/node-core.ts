@@ -292,7 +292,7 @@ export class NodeCore {
       webhooks: context.webhooks,
       secret: context.secret,
     });
-    this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal });
+    this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const store = withSpaceChecks(fileStore, context.space);
     const { clusterId, fileBytes, tableUpkeep } = settings;

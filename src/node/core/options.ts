@@ -11,6 +11,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import type { OpenFileBuilder } from "../../services/export/formats/file-builder.ts";
 import type { UpkeepLimits } from "../../services/export/iceberg/upkeep.ts";
@@ -96,6 +97,8 @@ export interface NodeDeps extends Backends {
   readonly webhooks?: WebhookTransport;
   /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */
   readonly secret?: () => string | null;
+  /** Counts the bytes of a schedule's tick in a token's usage. @default they are not counted */
+  readonly onTickStored?: (token: TokenEntry, bytes: number) => void;
 }
 
 /** Returns true if another process can fence this node and take over its WAL. */

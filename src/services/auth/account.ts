@@ -2,6 +2,7 @@
  * What one token has used on this node, and whether its limits allow more. Accounts form chains: a signed token's parent is its signer,
  * and a stored token's is its issuer, if that has limits. Everything is checked against, and charged to, the whole chain.
  */
+import { hash } from "node:crypto";
 import type { LimitName, TokenLimits } from "../../lib/auth/token-limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -29,6 +30,21 @@ export interface Usage {
   /** Requests that a limit rejected or delayed. They are not in `requests` unless they ran. */
   limitedRequests: number;
   connections: number;
+}
+
+/** An account that the ticks of a schedule count against. */
+export interface Payer {
+  /** The account's name, which is stored with the schedule. It stays the same if the token is issued again with other limits. */
+  readonly account: string;
+  readonly bytesPerSecMax: number | null;
+}
+
+const STORED_PREFIX = "token:";
+const SIGNED_PREFIX = "signed:";
+
+/** Returns null if the account is that of a signed token. */
+export function tokenIdOfAccount(account: string): string | null {
+  return account.startsWith(STORED_PREFIX) ? account.slice(STORED_PREFIX.length) : null;
 }
 
 export interface AccountDeps {
@@ -75,6 +91,8 @@ export class Account implements Holder {
     readonly tokenId: string | null,
     readonly limits: TokenLimits | undefined,
     readonly parent: Account | null,
+    /** Tells a signed token from all others. It may be part of the credential, so it must not be stored or shown. */
+    private readonly identity: string | null = null,
   ) {
     // A signed token gets less than its signer, so that it leaves room for the signer's other tokens.
     this.heldPerFree = tokenId === null ? 1 : 3;
@@ -153,6 +171,22 @@ export class Account implements Holder {
     this.#reject(this.#waitFor("payload", 0));
     this.#take("payload", size);
     for (const { usage } of this.#chain) usage.appendBytes += size;
+  }
+
+  /** Counts the bytes of a schedule's tick. Schedules have an allowance of their own, so they delay no request. */
+  countTick(bytes: number): void {
+    for (const { usage } of this.#chain) usage.appendBytes += bytes;
+  }
+
+  /** Returns the chain, nearest first. It is empty for a grant without a token. */
+  payers(): Payer[] {
+    return this.#chain.flatMap((account) => {
+      const { tokenId, limits } = account;
+      const identity = account.identity;
+      const bytesPerSecMax = limits?.appendBytesPerSec ?? null;
+      if (tokenId !== null) return [{ account: STORED_PREFIX + tokenId, bytesPerSecMax }];
+      return identity === null ? [] : [{ account: SIGNED_PREFIX + hash("sha256", identity, "base64url"), bytesPerSecMax }];
+    });
   }
 
   /** Returns the lowest value of a limit in the chain, or infinity. */

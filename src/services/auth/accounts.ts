@@ -51,7 +51,7 @@ export class Accounts {
     const key = JSON.stringify([signer.id, identity, limits]);
     const known = this.#signed.get(key);
     if (known?.parent === parent) return known;
-    const account = new Account(this.#deps, null, limits, parent);
+    const account = new Account(this.#deps, null, limits, parent, JSON.stringify([signer.id, identity]));
     this.#signed.set(key, account);
     return account;
   }

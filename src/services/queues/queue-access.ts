@@ -5,6 +5,7 @@
  */
 import type { Permission } from "../../lib/auth/scope.ts";
 import { defaultDeadLetters, type QueueSettings } from "../../wire/queue-settings.ts";
+import type { Payer } from "../auth/account.ts";
 import type { Grant } from "../auth/grant.ts";
 import { requireConsume, requireViewOfConsumers } from "../auth/grant.ts";
 
@@ -30,6 +31,11 @@ export class QueueAccess {
 
   get maySeeMessages(): boolean {
     return this.grant?.allows("view") ?? true;
+  }
+
+  /** The accounts that a schedule counts against if this token sets it. */
+  get payers(): Payer[] {
+    return this.grant?.account.payers() ?? [];
   }
 
   /** Call it before the queue is looked up. */

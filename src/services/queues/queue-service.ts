@@ -248,6 +248,7 @@ export interface QueueService {
   create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<QueueInfo & { readonly isNew: boolean }>;
   /** Throws `conflict` for a change of a fixed setting. */
   update(queue: string, settings: QueueSettingsInput): Promise<QueueInfo>;
+  /** Throws `permission_denied` if it would take the token's schedules together above its limit. */
   putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }>;
   /** Returns false if there is no such schedule. */
   deleteSchedule(queue: string, name: string): Promise<boolean>;

@@ -4,6 +4,10 @@ import { quoteInput } from "../../wire/quote-input.ts";
 
 export type Timing = { readonly cron: string; readonly timeZone: string } | { readonly everyMs: number };
 
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+
 const FIELDS = ["minute (0-59)", "hour (0-23)", "day (1-31)", "month (1-12 or JAN-DEC)", "weekday (0-7 or SUN-SAT)"];
 
 /** Throws `bad_request`. */
@@ -37,6 +41,19 @@ function problemOf(cron: string, tz: string): string | null {
 export function tickAfter(timing: Timing, afterMs: number): number {
   if ("everyMs" in timing) return afterMs + timing.everyMs;
   return Bun.cron.parse(timing.cron, afterMs, { tz: timing.timeZone })?.getTime() ?? Number.MAX_SAFE_INTEGER;
+}
+
+/** Returns the average rate of ticks. For a cron expression it is that of a day on which it fires, and all such days are alike. */
+export function ticksPerSecond(timing: Timing): number {
+  if ("everyMs" in timing) return 1000 / timing.everyMs;
+  // UTC has no summer time.
+  const inUtc = { cron: timing.cron, timeZone: "UTC" };
+  const firstMs = tickAfter(inUtc, DAY_MS - 1);
+  let minuteCount = 0;
+  for (let atMs = firstMs; atMs < firstMs + HOUR_MS; atMs = tickAfter(inUtc, atMs)) minuteCount += 1;
+  let hourCount = 0;
+  for (let atMs = firstMs; atMs < firstMs + DAY_MS; atMs = tickAfter(inUtc, atMs + HOUR_MS - MINUTE_MS)) hourCount += 1;
+  return (minuteCount * hourCount * 1000) / DAY_MS;
 }
 
 /** Returns the last tick up to `nowMs`. `dueMs` is a tick that is due. A bisection, because a month has 43,200 minutes. */

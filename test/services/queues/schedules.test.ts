@@ -1,10 +1,10 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { PicoError } from "../../../src/lib/errors.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { hasSchedules } from "../../../src/services/queues/directory.ts";
-import { latestTick, type Timing, tickAfter, toTiming } from "../../../src/services/queues/schedule-timing.ts";
+import { latestTick, type Timing, tickAfter, ticksPerSecond, toTiming } from "../../../src/services/queues/schedule-timing.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { entryOf, NodeGroup } from "../ownership/node-group.ts";
+import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";
 
 const NEVER = new AbortController().signal;
 
@@ -38,14 +38,39 @@ test("a tick whose append had an unknown outcome is not appended again by the ne
   using nodes = new NodeGroup();
   let node = await nodes.start(1);
   const firstMs = await put(node, { everyMs: 10_000 });
-  const append = node.cluster.append.bind(node.cluster);
-  node.cluster.append = (...values) => append(...values).then(() => Promise.reject(new PicoError("unknown_outcome", "lost")));
+  const appendTicks = node.cluster.append.bind(node.cluster);
+  node.cluster.append = (...values) => appendTicks(...values).then(() => Promise.reject(new PicoError("unknown_outcome", "lost")));
   await nodes.clock.advance(12_000);
   expect((await settled(node.queues.describe("jobs"))).stalled).toStartWith("scheduled messages cannot be sent");
   node.abandon();
   node = await nodes.start(1);
   await nodes.clock.advance(10_000);
   expect(await ticksOf(node, firstMs)).toEqual([0, 10]);
+});
+
+test("ticks are not taken for repeats after a restore that has kept an earlier state of the queue than of its source", async () => {
+  using nodes = new NodeGroup();
+  let node = await nodes.start(1);
+  const firstMs = await put(node, { everyMs: 10_000 });
+  const appends = spyOn(node.cluster, "append");
+  await nodes.clock.advance(31_000);
+  const [, , firstProducer] = appends.mock.calls[0] ?? [];
+  // The restored queue knows only the first of the three batches that the source has.
+  await append(node, "queue jobs", JSON.stringify({ version: 2, schedules: [{ batch: { epoch: firstProducer?.epoch, ticks: [] } }] }));
+  node.abandon();
+  node = await nodes.start(1);
+  await nodes.clock.advance(20_000);
+  expect(await ticksOf(node, firstMs)).toEqual([0, 10, 20, 30, 40]);
+});
+
+test.each([
+  ["* * * * *", 1440],
+  ["*/15 9-17 * * MON-FRI", 36],
+  ["0,59 0,23 * * *", 4],
+  ["@hourly", 24],
+  ["30 2 29 2 *", 1],
+])("the rate of %p is %d ticks a day", (cron, count) => {
+  expect(ticksPerSecond(toTiming(cron, null, "Europe/Berlin")) * 86_400).toBeCloseTo(count);
 });
 
 test("only a new timing moves the next tick, and a queue is no longer loaded eagerly after its last schedule", async () => {

@@ -70,7 +70,8 @@ const put = route({
   path: "/_sys/queues/{queue}/schedules/{schedule}",
   permission: requireConsume,
   summary: "Create or replace a schedule",
-  description: "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time.",
+  description:
+    "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time. It gets 403 if it would take the token's schedules together above its `appendBytesPerSec`.",
   body: {
     description: "The timing, and the members of a record in a JSON batch.",
     schema: t.Object({ ...timingFields, ...messageFields }, { additionalProperties: false }),

@@ -80,7 +80,7 @@ export const IssuedTokenResponse = t.Object(
 const Usage = t.Object(
   {
     requests: Count("Requests admitted"),
-    appendBytes: Count("Bytes of appends and reserved payloads"),
+    appendBytes: Count("Bytes of appends, of reserved payloads, and of the ticks that this node has sent for the token's schedules"),
     readBytes: Count("Bytes of reads"),
     limitedRequests: Count("Requests that a limit rejected or throttled"),
     connections: Count("Requests, live reads and Kafka connections that are open now"),

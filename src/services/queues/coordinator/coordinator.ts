@@ -52,6 +52,7 @@ import { QueueTime } from "./queue-time.ts";
 import { Receivers } from "./receivers.ts";
 import { RecordVersions } from "./record-versions.ts";
 import { repairAfterRestore } from "./restore-repair.ts";
+import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
 import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
@@ -73,6 +74,7 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
   readonly random: Random;
   readonly metadata: Metadata;
   readonly cluster: ClusterStreams;
+  readonly scheduleLimits: ScheduleLimits;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -122,7 +124,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
     };
     this.#versions = versions;
-    this.scheduler = new Scheduler(this.#context, metadata);
+    this.scheduler = new Scheduler(this.#context, metadata, versions, deps.scheduleLimits);
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);

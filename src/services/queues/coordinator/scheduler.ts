@@ -2,28 +2,34 @@
  * Appends the ticks of a queue's schedules to its source.
  *
  * Invariants:
- * - Each tick is appended once. A batch of ticks is stored together with their schedules' next times, and then appended by an idempotent
- *   producer whose epoch is the batch's number. A new coordinator repeats the batch, and the source recognizes the repeat.
+ * - Each tick is appended once. A batch of ticks is stored together with their schedules' next times and the source's number of
+ *   partitions, and then appended by an idempotent producer whose epoch is the batch's number. A new coordinator repeats the batch over the
+ *   same partitions, and they recognize the repeat.
  * - The view marks a queue before it has a schedule, so that some node loads it without a request.
+ * - A change that raises what a token's schedules append stays within that token's limit (`schedule-limits.ts`).
  */
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { invalidBody, isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { KIB, MIB, RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
+import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
+import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { hasSchedules } from "../directory.ts";
 import { textHeader, tickIdOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
-import { latestTick, tickAfter } from "../schedule-timing.ts";
-import type { StoredSchedule } from "../state/record-format.ts";
+import { latestTick, tickAfter, ticksPerSecond } from "../schedule-timing.ts";
+import type { ScheduleCost, StoredSchedule, TickBatch } from "../state/record-format.ts";
+import type { RecordVersions } from "./record-versions.ts";
+import { checkRoom, findRaised, type Rates, type ScheduleLimits, sumRates } from "./schedule-limits.ts";
 
 const SCHEDULES_MAX = 10_000;
 const MESSAGE_BYTES_MAX = 64 * KIB;
@@ -31,6 +37,9 @@ const TOTAL_BYTES_MAX = 16 * MIB;
 const BATCH_TICKS = 100;
 const RETRY_MS = 500;
 const RESERVED_HEADERS: readonly string[] = [...Object.values(TICK_HEADERS), ...Object.values(MESSAGE_HEADERS)];
+
+/** The part of a schedule that a request sets. */
+type Definition = Omit<StoredSchedule, "nextAtMs" | "lastAtMs" | "cost">;
 
 export class Scheduler {
   /** Why the last append failed, or null if it did not. */
@@ -41,35 +50,89 @@ export class Scheduler {
   constructor(
     private readonly context: QueueContext,
     private readonly metadata: Metadata,
+    private readonly versions: RecordVersions,
+    private readonly limits: ScheduleLimits,
   ) {}
 
-  async put({ name, timing, record }: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }> {
-    const { state, clock, nowMs, store } = this.context;
-    const { byName } = state.schedules;
-    const sizeBytes = sizeOf(record);
-    this.#checkMessage(record, sizeBytes);
+  /** `payers` are the accounts of the caller's token. */
+  async put(input: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
+    const { clock, view, store } = this.context;
+    this.#checkMessage(input.record);
     await enableFeature(this.metadata, "queueSchedules", clock);
+    if (payers.length > 0 && hasFeature(view, "thirdQueueRecord")) await enableFeature(this.metadata, "thirdQueueRecord", clock);
+    const result = await this.limits.inTurn(payers, () => this.#set(input, payers));
+    await store();
+    return result;
+  }
+
+  async #set({ name, timing, record }: ScheduleInput, payers: readonly Payer[]): Promise<Schedule & { readonly isNew: boolean }> {
+    const { state, view, nowMs } = this.context;
+    const { byName } = state.schedules;
+    const definition = toDefinition({ name, timing, record });
+    const cost = await this.#admit(definition, payers);
     // Even if the view has the mark, because its removal may be in flight.
     if (byName.size === 0) await this.#mark(true);
-    const others = [...byName.values()].filter((other) => other.name !== name);
-    if (others.length >= SCHEDULES_MAX || others.reduce((sum, other) => sum + other.sizeBytes, sizeBytes) > TOTAL_BYTES_MAX) {
-      throw new PicoError("conflict", `a queue can have ${SCHEDULES_MAX} schedules with ${TOTAL_BYTES_MAX} bytes of messages; delete some`);
-    }
+    this.#checkCapacity(definition);
     const before = byName.get(name);
     const lastAtMs = before?.lastAtMs ?? null;
     const keepsTime = before !== undefined && Bun.deepEquals(before.timing, timing);
     const nextAtMs = keepsTime ? before.nextAtMs : tickAfter(timing, Math.max(nowMs(), lastAtMs ?? 0));
-    const headers = record.headers.map((header) => [header.name, toText(header.value)] as const);
-    const put = { name, timing, nextAtMs, lastAtMs, sizeBytes, key: toText(record.key), headers, body: toText(record.body) };
+    const canStoreCost = cost !== undefined && supports(view, "thirdQueueRecord");
+    const put: StoredSchedule = { ...definition, nextAtMs, lastAtMs, ...(canStoreCost && { cost }) };
     if (!Bun.deepEquals(before, put)) state.schedules.change({ put });
-    const lastRun = state.schedules.lastRuns.get(name);
-    await store();
-    return { ...toSchedule(put), lastRun, isNew: before === undefined };
+    return { ...toSchedule(put), lastRun: state.schedules.lastRuns.get(name), isNew: before === undefined };
+  }
+
+  /** Returns the cost to store with the schedule. Throws if that would take a token above its limit. */
+  async #admit(definition: Definition, payers: readonly Payer[]): Promise<ScheduleCost | undefined> {
+    const { state, queueId } = this.context;
+    const accounts = payers.map(({ account }) => account);
+    const before = state.schedules.byName.get(definition.name);
+    const costBefore = before === undefined ? undefined : this.#costBefore(before, accounts);
+    // It keeps its accounts. Otherwise two tokens could gain room by passing their schedules to each other.
+    if (before !== undefined && isSameDefinition(before, definition)) return costBefore;
+    const cost = this.#costOf(definition, accounts);
+    if (cost === undefined) return undefined;
+    const raised = findRaised(payers, costBefore, cost.bytesPerSec);
+    if (raised.length === 0) return cost;
+    const outside = await this.limits.ratesOutside(queueId, accounts);
+    const others = [...outside, this.ratesOf(accounts, definition.name)];
+    for (const payer of raised) checkRoom(payer, cost.bytesPerSec, others);
+    return cost;
+  }
+
+  /** A schedule that has no token, or only a revoked one, counts as the caller's already. So it can be set again even above the limit. */
+  #costBefore(schedule: StoredSchedule, accounts: readonly string[]): ScheduleCost | undefined {
+    const hasToken = schedule.cost !== undefined && !this.limits.isOrphaned(schedule.cost);
+    return hasToken ? schedule.cost : (this.#costOf(schedule, accounts) ?? schedule.cost);
+  }
+
+  /** The tick's own headers count too. Otherwise empty messages would be free. */
+  #costOf(definition: Definition, accounts: readonly string[]): ScheduleCost | undefined {
+    if (accounts.length === 0) return undefined;
+    const tickBytes = sizeOf(this.#tickRecord(definition, this.context.nowMs()));
+    return { accounts, bytesPerSec: tickBytes * ticksPerSecond(definition.timing) };
+  }
+
+  /** Returns what this queue's schedules append for each of the accounts. */
+  ratesOf(accounts: readonly string[], exceptName: string | null = null): Rates {
+    const counted = this.context.state.schedules.byName.values().filter(({ name }) => name !== exceptName);
+    const costs = counted.map(({ cost }) => cost);
+    return sumRates(costs, accounts);
+  }
+
+  #checkCapacity({ name, sizeBytes }: Definition): void {
+    const others = [...this.context.state.schedules.byName.values()].filter((other) => other.name !== name);
+    const totalBytes = others.reduce((sum, other) => sum + other.sizeBytes, sizeBytes);
+    if (others.length < SCHEDULES_MAX && totalBytes <= TOTAL_BYTES_MAX) return;
+    throw new PicoError("conflict", `a queue can have ${SCHEDULES_MAX} schedules with ${TOTAL_BYTES_MAX} bytes of messages; delete some`);
   }
 
   /** A message that the source rejects would hold up the other schedules. */
-  #checkMessage({ key, headers }: NewRecord, sizeBytes: number): void {
+  #checkMessage(record: NewRecord): void {
     const { view, state } = this.context;
+    const { key, headers } = record;
+    const sizeBytes = sizeOf(record);
     const headersMax = RECORD_HEADERS_MAX - RESERVED_HEADERS.length;
     const reserved = headers.find(({ name }) => RESERVED_HEADERS.includes(name));
     if (reserved !== undefined) throw invalidBody(`a schedule cannot set the header ${reserved.name}; leave it out`);
@@ -96,13 +159,24 @@ export class Scheduler {
     return page;
   }
 
-  /** Corrects the mark in the view, which a queue loses in this way after its last schedule. */
+  /**
+   * Makes the view's mark `hasSchedules` agree with the state. Nodes load the marked queues without a request, and keep loading them. So
+   * with a missing mark, as after a restore, no tick would be sent after the next restart. With a mark that has outlived the last
+   * schedule, an idle queue would never leave memory.
+   */
   async keepUp(): Promise<void> {
-    const { state, view, queueId, store } = this.context;
-    const isWanted = state.schedules.byName.size > 0;
-    if (isWanted === hasSchedules(view.streamById(queueId))) return;
+    const { view, queueId, store } = this.context;
+    const needsMark = this.#hasAny;
+    const isMarked = hasSchedules(view.streamById(queueId));
+    if (needsMark === isMarked) return;
+    // The mark may go only once the removal of the last schedule is durable.
     await store();
-    if (this.#markingCount === 0 && isWanted === state.schedules.byName.size > 0) await this.#mark(isWanted);
+    const hasChanged = this.#markingCount > 0 || needsMark !== this.#hasAny;
+    if (!hasChanged) await this.#mark(needsMark);
+  }
+
+  get #hasAny(): boolean {
+    return this.context.state.schedules.byName.size > 0;
   }
 
   async #mark(isMarked: boolean): Promise<void> {
@@ -116,34 +190,49 @@ export class Scheduler {
   /** Starts to send the ticks that are due. Returns when to call it again. */
   poll(nowMs: number): number {
     const { batch, nextDueAtMs } = this.context.state.schedules;
-    if (!this.#isSending && (batch.ticks.length > 0 || nextDueAtMs <= nowMs)) this.context.inBackground(this.#send(nowMs));
+    if (!this.#isSending && (batch.ticks.length > 0 || nextDueAtMs <= nowMs)) this.context.inBackground(this.#send());
     return this.#isSending ? Number.POSITIVE_INFINITY : nextDueAtMs;
   }
 
-  async #send(nowMs: number): Promise<void> {
-    const { state, cluster, queueId, clock, ended, store } = this.context;
+  async #send(): Promise<void> {
+    const { state, clock, ended, nowMs, store } = this.context;
     const { schedules } = state;
     this.#isSending = true;
-    if (schedules.batch.ticks.length === 0) this.#beginBatch(nowMs);
-    const { epoch, ticks } = schedules.batch;
+    // Only version 3 can store the number of partitions, and the queue may have had no request that enables it.
+    await this.versions.enable();
+    if (schedules.batch.ticks.length === 0) this.#beginBatch(nowMs());
+    const { batch } = schedules;
     try {
       await store();
-      const records = ticks.flatMap(([name, atMs]) => this.#tickRecord(name, atMs) ?? []);
-      if (records.length > 0) await cluster.append(state.config.settings.source, records, { id: `pico-schedules-${queueId}`, epoch });
+      await this.#append(batch);
       this.failure = null;
     } catch (error) {
       if (!isPicoError(error)) throw error;
       // After a restore, the source may have a later batch. It then has this one too.
       this.failure = error.code === "fenced" ? null : `scheduled messages cannot be sent: ${toRejection(error).message}`;
     }
-    if (this.failure === null) schedules.change({ batch: { epoch, ticks: [] } });
+    if (this.failure === null) schedules.change({ batch: { epoch: batch.epoch, ticks: [] } });
     else await sleep(clock, RETRY_MS, ended);
     this.#isSending = false;
     await store();
   }
 
+  /** Leaves out the ticks of schedules that have been deleted. */
+  async #append({ epoch, ticks, partitionCount }: TickBatch): Promise<void> {
+    const { state, cluster, queueId } = this.context;
+    const sent = ticks.flatMap(([name, atMs]) => {
+      const schedule = state.schedules.byName.get(name);
+      return schedule === undefined ? [] : [{ record: this.#tickRecord(schedule, atMs), cost: schedule.cost }];
+    });
+    if (sent.length === 0) return;
+    const records = sent.map(({ record }) => record);
+    await cluster.append(state.config.settings.source, records, { id: `pico-schedules-${queueId}`, epoch, partitionCount });
+    for (const { record, cost } of sent) if (cost !== undefined) this.limits.countTick(cost, sizeOf(record));
+  }
+
   #beginBatch(nowMs: number): void {
-    const { schedules } = this.context.state;
+    const { state, cluster } = this.context;
+    const { schedules } = state;
     const due = [...schedules.byName.values()].filter(({ nextAtMs }) => nextAtMs <= nowMs);
     due.sort((left, right) => left.nextAtMs - right.nextAtMs);
     const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
@@ -152,14 +241,15 @@ export class Scheduler {
       return [name, lastAtMs] as const;
     });
     // The time is part of the number, so that it is not used again after a restore.
-    schedules.change({ batch: { epoch: Math.max(schedules.batch.epoch + 1, nowMs), ticks } });
+    const epoch = Math.max(schedules.batch.epoch + 1, nowMs);
+    const partitionCount = cluster.partitionCountOf(state.config.settings.source);
+    schedules.change({ batch: { epoch, ticks, ...(state.canStoreVersion3 && { partitionCount }) } });
   }
 
-  /** Returns null if the schedule has been deleted. The id covers a repeat that goes to another partition, because the topic has grown. */
-  #tickRecord(name: string, atMs: number): NewRecord | null {
-    const schedule = this.context.state.schedules.byName.get(name);
-    if (schedule === undefined) return null;
-    const { record } = toSchedule(schedule);
+  /** The id covers a repeat that goes to another partition, because the schedule has got another key since the first attempt. */
+  #tickRecord(definition: Definition, atMs: number): NewRecord {
+    const { name } = definition;
+    const record = toRecord(definition);
     const id = textHeader(MESSAGE_HEADERS.messageId, tickIdOf(this.context.queueId, atMs, name));
     return { ...record, headers: [...record.headers, textHeader(TICK_HEADERS.name, name), textHeader(TICK_HEADERS.time, atMs), id] };
   }
@@ -168,7 +258,20 @@ export class Scheduler {
 const toText = (bytes: Uint8Array | null): string | null => bytes?.toBase64() ?? null;
 const toBytes = (text: string | null): Uint8Array | null => (text === null ? null : Uint8Array.fromBase64(text));
 
-function toSchedule({ key, headers, body, ...schedule }: StoredSchedule): Schedule {
-  const record = { key: toBytes(key), headers: headers.map(([name, value]) => ({ name, value: toBytes(value) })), body: toBytes(body) };
-  return { ...schedule, record };
+function toDefinition({ name, timing, record }: ScheduleInput): Definition {
+  const headers = record.headers.map((header) => [header.name, toText(header.value)] as const);
+  return { name, timing, sizeBytes: sizeOf(record), key: toText(record.key), headers, body: toText(record.body) };
+}
+
+function isSameDefinition(left: Definition, right: Definition): boolean {
+  return Bun.deepEquals([left.timing, left.key, left.headers, left.body], [right.timing, right.key, right.headers, right.body]);
+}
+
+function toRecord({ key, headers, body }: Definition): NewRecord {
+  return { key: toBytes(key), headers: headers.map(([name, value]) => ({ name, value: toBytes(value) })), body: toBytes(body) };
+}
+
+function toSchedule(schedule: StoredSchedule): Schedule {
+  const { name, timing, nextAtMs, lastAtMs } = schedule;
+  return { name, timing, nextAtMs, lastAtMs, record: toRecord(schedule) };
 }

@@ -3,6 +3,7 @@
 import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
 import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import type { Payer } from "../../auth/account.ts";
 import { defineOwnerMethods, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../../coordination/coordinator-host.ts";
 import { EagerLoader, type EagerLoaderDeps } from "../../coordination/eager-loader.ts";
@@ -10,6 +11,7 @@ import { changed } from "../../coordination/state-log.ts";
 import type { StreamService } from "../../streams/stream-service.ts";
 import type { TopicService } from "../../topics/topic-service.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
+import { ScheduleLimits, type ScheduleLimitsDeps } from "../coordinator/schedule-limits.ts";
 import { hasSchedules, queuesOf } from "../directory.ts";
 import type { OtherQueues } from "../messages/context.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
@@ -18,12 +20,16 @@ import { followRemovals } from "./source-removals.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
   EagerLoaderDeps &
-  Omit<CoordinatorDeps, "queues"> & { readonly streams: StreamService; readonly topics: Pick<TopicService, "changeStream"> };
+  ScheduleLimitsDeps &
+  Omit<CoordinatorDeps, "queues" | "scheduleLimits"> & {
+    readonly streams: StreamService;
+    readonly topics: Pick<TopicService, "changeStream">;
+  };
 
 /** Each call takes the queue's id, and resolves with null if the queue is gone. */
 export function hostQueues(deps: ClusterQueuesDeps) {
   const host: CoordinatorHost<Coordinator> = new CoordinatorHost(deps, {
-    load: (name) => Coordinator.load({ ...deps, queues }, name),
+    load: (name) => Coordinator.load({ ...deps, queues, scheduleLimits }, name),
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
     onRemoved: ({ log }) => hasSchedules(deps.metadata.view.streamById(log.streamId)) && loader.searchAgain(),
   });
@@ -50,6 +56,10 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     deps,
     define("followSource", (queue) => queue.followSource()),
   );
+  const scheduleLimits: ScheduleLimits = new ScheduleLimits(
+    deps,
+    define("scheduleRates", async (queue, [accounts]: [string[]]) => queue.scheduler.ratesOf(accounts)),
+  );
   return {
     info: queues.info,
     jobs: defineJobCalls(define),
@@ -57,7 +67,9 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
     update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
     loop: loader.loop,
-    putSchedule: define("putSchedule", (queue, [schedule]: [ScheduleInput]) => queue.scheduler.put(schedule)),
+    putSchedule: define("putSchedule", (queue, [schedule, payers = []]: [ScheduleInput, Payer[]?]) =>
+      queue.scheduler.put(schedule, payers),
+    ),
     deleteSchedule: define("deleteSchedule", (queue, [name]: [string]) => queue.scheduler.remove(name)),
     schedules: define("schedules", (queue, [from, limit]: [string, number]) => queue.scheduler.list(from, limit)),
     describe: define("describe", (queue) => queue.describe()),

@@ -128,7 +128,7 @@ export class Queues implements QueueService {
 
   async putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }> {
     requireFeature(this.deps.metadata.view, "queueSchedules");
-    return this.#call(queue, "schedule", this.calls.putSchedule, [schedule]);
+    return this.#call(queue, "schedule", this.calls.putSchedule, [schedule, this.access.payers]);
   }
 
   async deleteSchedule(queue: string, name: string): Promise<boolean> {

@@ -1,0 +1,117 @@
+/**
+ * Keeps the schedules of a token within its `appendBytesPerSec`. The limit is checked when a schedule is set, because no client would
+ * learn of a tick that is rejected later.
+ *
+ * Each schedule stores its rate and the accounts that it counts against. A check adds those up by asking every queue that has schedules,
+ * so there is no total that a crash, a restore or the delete of a queue could leave wrong. A node runs a tenant's checks one at a time.
+ * Checks on different nodes may overlap, so each node can admit one schedule too many.
+ */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import type { TokenEntry } from "../../../metadata/state/entries.ts";
+import { type Payer, tokenIdOfAccount } from "../../auth/account.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import { hasSchedules } from "../directory.ts";
+import { queueStreamName } from "../queue-service.ts";
+import type { ScheduleCost } from "../state/record-format.ts";
+
+const CONCURRENT_CALLS_MAX = 32;
+
+/** Bytes per second, by account. An account that is missing has no schedules. */
+export type Rates = Readonly<Record<string, number>>;
+
+export interface ScheduleLimitsDeps {
+  readonly metadata: Metadata;
+  /** Counts the bytes of a tick in a token's usage. */
+  readonly onTickStored?: ((token: TokenEntry, bytes: number) => void) | undefined;
+}
+
+/** One for each node. */
+export class ScheduleLimits {
+  /** The last change that was begun, by the topmost account that has a limit. It never rejects. */
+  readonly #turns = new Map<string, Promise<unknown>>();
+
+  constructor(
+    private readonly deps: ScheduleLimitsDeps,
+    private readonly ratesOfQueue: OwnerCall<[accounts: string[]], Rates>,
+  ) {}
+
+  /** Runs `change` after the earlier ones that share a limit with it. Otherwise concurrent changes would all see the same room. */
+  async inTurn<Result>(payers: readonly Payer[], change: () => Promise<Result>): Promise<Result> {
+    const tenant = payers.findLast(({ bytesPerSecMax }) => bytesPerSecMax !== null)?.account;
+    if (tenant === undefined) return change();
+    const result = (this.#turns.get(tenant) ?? Promise.resolve()).then(change);
+    const turn = Promise.allSettled([result]);
+    this.#turns.set(tenant, turn);
+    await turn;
+    if (this.#turns.get(tenant) === turn) this.#turns.delete(tenant);
+    return result;
+  }
+
+  /** Returns the rates of all other queues. One that cannot be reached is left out, so that it does not block every tenant. */
+  async ratesOutside(queueId: number, accounts: string[]): Promise<Rates[]> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const queues = metadata.view.listStreams(queueStreamName(""), null, Number.POSITIVE_INFINITY);
+    const others = queues.filter((entry) => entry.streamId !== queueId && hasSchedules(entry));
+    return mapConcurrently(others, CONCURRENT_CALLS_MAX, async ({ streamId }) => {
+      try {
+        return (await this.ratesOfQueue(streamId, [accounts]))?.result ?? {};
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        return {};
+      }
+    });
+  }
+
+  /** Counts a tick for the nearest of its tokens that still exists, and so for that one's issuers too. */
+  countTick({ accounts }: ScheduleCost, bytes: number): void {
+    const [token] = accounts.flatMap((account) => this.#tokenOf(account) ?? []);
+    if (token !== undefined) this.deps.onTickStored?.(token, bytes);
+  }
+
+  /** Whether the stored token that set the schedule, or that signed the one which did, has been revoked. */
+  isOrphaned({ accounts }: ScheduleCost): boolean {
+    const nearest = accounts.find((account) => tokenIdOfAccount(account) !== null);
+    return nearest === undefined || this.#tokenOf(nearest) === null;
+  }
+
+  #tokenOf(account: string): TokenEntry | null {
+    const id = tokenIdOfAccount(account);
+    return id === null ? null : this.deps.metadata.view.token(id);
+  }
+}
+
+export function sumRates(costs: Iterable<ScheduleCost | undefined>, accounts: readonly string[]): Rates {
+  const rates: Record<string, number> = {};
+  for (const cost of costs) {
+    for (const account of accounts) rates[account] = (rates[account] ?? 0) + rateOf(cost, account);
+  }
+  return rates;
+}
+
+/** Returns the payers that have a limit, and that would pay more for the schedule than before. */
+export function findRaised(payers: readonly Payer[], before: ScheduleCost | undefined, bytesPerSec: number): Payer[] {
+  return payers.filter(({ account, bytesPerSecMax }) => bytesPerSecMax !== null && bytesPerSec > rateOf(before, account));
+}
+
+/** Throws `permission_denied`, and not `rate_limited`, because clients would repeat that request forever. */
+export function checkRoom({ account, bytesPerSecMax }: Payer, bytesPerSec: number, others: readonly Rates[]): void {
+  const used = others.reduce((sum, rates) => sum + (rates[account] ?? 0), 0);
+  if (bytesPerSecMax === null || rounded(used + bytesPerSec) <= bytesPerSecMax) return;
+  const tokenId = tokenIdOfAccount(account);
+  const who = tokenId === null ? "the signed token" : `token ${JSON.stringify(tokenId)}`;
+  const problem = `the schedule would append ${rounded(bytesPerSec)} bytes per second, and the other schedules of ${who} append ${rounded(used)}`;
+  const remedy = "use a longer interval or a smaller message, or delete a schedule";
+  throw new PicoError("permission_denied", `${problem}, which together is above its appendBytesPerSec of ${bytesPerSecMax}; ${remedy}`);
+}
+
+function rateOf(cost: ScheduleCost | undefined, account: string): number {
+  return cost?.accounts.includes(account) === true ? cost.bytesPerSec : 0;
+}
+
+function rounded(rate: number): number {
+  return Math.round(rate * 100) / 100;
+}
