@@ -7,6 +7,7 @@ import type { NodeCore } from "../../core/node-core.ts";
 import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 import type { GroupSampler } from "./group-sampler.ts";
 import { History, type HistoryRow } from "./history.ts";
+import { OutcomeRates } from "./outcome-rates.ts";
 import type { QueueSampler } from "./queue-sampler.ts";
 
 const GROWING_MAX = 10;
@@ -20,6 +21,7 @@ export class HistorySampler {
   readonly #ask: PeerSender<Query, Part>;
   /** Records and bytes per second in the open sample, by stream or topic. */
   readonly #rates = new Map<string, readonly [number, number]>();
+  readonly #outcomes = new OutcomeRates();
   #timer: Timer;
 
   constructor(
@@ -78,8 +80,10 @@ export class HistorySampler {
       }
       // Every live group is sampled anyway. An abandoned one must not be kept, because its lag never stands still.
       for (const each of this.groups.watch([], written)) if (each.lag !== null) group.add(each.group, [atMs, each.lag]);
-      for (const { queue: name, ready, leased, delayed, oldestAgeMs } of this.queues.watch(queue.names(), written)) {
-        queue.add(name, [atMs, ready, leased, delayed, oldestAgeMs]);
+      const queueSamples = this.queues.watch(queue.names(), written);
+      this.#outcomes.update(queueSamples, atMs);
+      for (const { queue: name, ready, leased, delayed, oldestAgeMs } of queueSamples) {
+        queue.add(name, [atMs, ready, leased, delayed, oldestAgeMs, ...this.#outcomes.of(name)]);
       }
       for (const history of [group, queue, stream]) history.expire(atMs);
       this.#rates.clear();

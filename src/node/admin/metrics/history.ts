@@ -4,8 +4,8 @@ import { SAMPLE_INTERVAL_MS } from "./coordinator-sampler.ts";
 const KEPT_MS = 3_600_000;
 export const SERIES_MAX = 300;
 const TREND_MS = 300_000;
-/** A row has this many counts at most. An age follows them, which rises even if nothing happens. */
-const COUNTS_MAX = 3;
+/** The place of a queue's age among its values. An age rises even if nothing happens, so that does not count as a change. */
+const AGE_INDEX = 3;
 
 /** The time, and then the values. The first value is the one whose growth matters. */
 export type HistoryRow = [atMs: number, first: number, ...others: number[]];
@@ -31,7 +31,7 @@ export class History {
     const rows = this.rowsOf(name);
     const [, ...previous] = rows.at(-1) ?? [];
     rows.push(row);
-    if (values.slice(0, COUNTS_MAX).every((value, at) => value === (previous[at] ?? 0))) return;
+    if (values.every((value, at) => at === AGE_INDEX || value === (previous[at] ?? 0))) return;
     if (!this.#series.delete(name) && this.#series.size === SERIES_MAX) {
       const [oldest] = this.#series;
       if (oldest === undefined || atMs - oldest[1].changedAtMs < TREND_MS) return;

@@ -10,6 +10,13 @@ function perQueue(name: string, help: string, read: (sample: QueueSample) => num
   );
 }
 
+/** The queue stores its totals, so they continue after a restart or a move. */
+function totalPerQueue(name: string, help: string, total: "succeeded" | "failed"): MetricDefinition {
+  return labelled("counter", name, help, ["queue"], ({ queues }) =>
+    queues.queues.map((sample) => ({ labels: { queue: sample.queue }, value: sample[total] ?? 0 })),
+  );
+}
+
 export const QUEUE_METRICS: readonly MetricDefinition[] = [
   labelled("gauge", "pico_queue_messages", "Messages of a queue, by state", ["queue", "state"], ({ queues }) =>
     queues.queues.flatMap((sample) => STATES.map((state) => ({ labels: { queue: sample.queue, state }, value: sample[state] }))),
@@ -19,6 +26,8 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
     "Time since a queue's oldest unsettled message became due",
     ({ oldestAgeMs }) => oldestAgeMs / 1000,
   ),
+  totalPerQueue("pico_queue_succeeded_total", "Jobs of a queue that were acknowledged", "succeeded"),
+  totalPerQueue("pico_queue_failed_total", "Attempts at a queue's jobs that failed", "failed"),
   perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
   perQueue("pico_queue_stalled", "1 if a queue cannot take messages or store dead letters", ({ stalled }) => Number(stalled !== null)),
   perQueue(

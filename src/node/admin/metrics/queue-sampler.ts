@@ -64,8 +64,9 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
   }
 
   protected async sample({ queues }: SampledCore, queue: string): Promise<Sample> {
-    const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, createdAtMs } = await queues.describe(queue);
-    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, createdAtMs };
+    const description = await queues.describe(queue);
+    const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, succeeded = 0, failed = 0, createdAtMs } = description;
+    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, succeeded, failed, createdAtMs };
   }
 
   protected override async sampleOthers(core: SampledCore, first: readonly string[]): Promise<Sample[]> {

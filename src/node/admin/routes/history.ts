@@ -21,7 +21,8 @@ const HistoryQuery = t.Object({
 
 const HistoryResponse = t.Object({
   samples: t.Array(t.Array(t.Number()), {
-    description: "Each has its time in ms, then a group's lag; a queue's ready, leased, delayed and age in ms; or records/s and bytes/s.",
+    description:
+      "Each has its time in ms, then a group's lag; a queue's ready, leased, delayed, age in ms, successes/min and failed attempts/min; or records/s and bytes/s.",
   }),
   growing: t.Array(t.Object({ name: t.String(), value: t.Number(), perMinute: t.Number() }), { description: "Fastest first." }),
   complete: t.Boolean({ description: "False if a node did not respond, or the token is limited to other streams." }),

@@ -156,6 +156,8 @@ const STATS: NodeStats = {
     queues: [
       {
         queue: "q",
+        succeeded: 5171,
+        failed: 5172,
         ready: 511,
         leased: 512,
         delayed: 513,
@@ -281,6 +283,8 @@ const EXPECTED = {
   'pico_queue_messages{"queue":"q","state":"delayed"}': 513,
   'pico_queue_messages{"queue":"q","state":"dead"}': 514,
   'pico_queue_oldest_age_seconds{"queue":"q"}': 515,
+  'pico_queue_succeeded_total{"queue":"q"}': 5171,
+  'pico_queue_failed_total{"queue":"q"}': 5172,
   'pico_queue_lost_messages{"queue":"q"}': 516,
   'pico_queue_stalled{"queue":"q"}': 1,
   'pico_queue_held_bytes{"queue":"q"}': 517,

@@ -1,8 +1,9 @@
 import { expect, test } from "bun:test";
-import { SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
+import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
 import { GroupSampler } from "../../../../src/node/admin/metrics/group-sampler.ts";
 import { History, SERIES_MAX } from "../../../../src/node/admin/metrics/history.ts";
 import { HistorySampler } from "../../../../src/node/admin/metrics/history-sampler.ts";
+import { OutcomeRates } from "../../../../src/node/admin/metrics/outcome-rates.ts";
 import { QueueSampler } from "../../../../src/node/admin/metrics/queue-sampler.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { startMemoryCore } from "../../../support/memory-core.ts";
@@ -91,3 +92,36 @@ test("abandoned groups, whose lag grows fastest, do not hide a live one that fal
   expect(names.length).toBeGreaterThan(1);
   for (const sampler of [groups, history]) sampler.stop();
 }, 120_000);
+
+test("a queue that is empty at every sample has a history of its successes and failures", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const queues = new QueueSampler(clock, silentLog, () => core);
+  const history = new HistorySampler(clock, core, new GroupSampler(clock, silentLog, () => core), queues);
+  queues.start();
+  await settled(core.queues.create("jobs", {}));
+  await settled(core.queues.send("jobs", ["a", "b", "c"].map(record)));
+  const { messages } = await settled(core.queues.receive("jobs", { max: 3, waitMs: 0, leaseMs: null }, new AbortController().signal));
+  await settled(core.queues.settle("jobs", { ack: messages.slice(1).map(({ receipt }) => receipt), reject: messages.slice(0, 1) }));
+  for (let round = 0; round < 4; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+  const { samples } = await history.read({ kind: "queue", name: "jobs" });
+  const [first, ...later] = samples.map(([_atMs, ...values]) => values);
+  // An interval is a quarter of a minute.
+  expect(first).toEqual([0, 0, 0, 0, 8, 4]);
+  expect(later.at(-1)).toEqual([0, 0, 0, 0, 0, 0]);
+  expect(queues.latest.queues).toMatchObject([{ succeeded: 2, failed: 1 }]);
+  for (const sampler of [queues, history]) sampler.stop();
+});
+
+test("the totals that a queue brings from another node are no rate, and a late sample repeats the last rate", () => {
+  const rates = new OutcomeRates();
+  const ratesAfter = (sample: Parameters<OutcomeRates["update"]>[0][number]) => {
+    rates.update([sample], 10 * MINUTE_MS);
+    return rates.of("moved");
+  };
+  const second = { queue: "moved", createdAtMs: 0, succeeded: 1010, failed: 50 };
+  expect(ratesAfter({ ...second, succeeded: 1000 })).toEqual([0, 0]);
+  expect(ratesAfter(second)).toEqual([40, 0]);
+  expect(ratesAfter(second)).toEqual([40, 0]);
+  expect(ratesAfter({ ...second, succeeded: 900 })).toEqual([0, 0]);
+});
