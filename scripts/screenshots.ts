@@ -65,7 +65,7 @@ const SHOTS: readonly Shot[] = [
   { name: "hex", hash: "#/streams/sensors/raw", prepare: openHex },
   { name: "groups", hash: "#/groups", prepare: (page) => page.locator('[data-cell="lag"]').nth(1).waitFor(), isViewportOnly: true },
   { name: "group", hash: "#/groups/billing", prepare: openGroup },
-  { name: "queue", hash: "#/queues/invoices", prepare: (page) => page.locator(".chart-canvas canvas").nth(1).waitFor() },
+  { name: "queue", hash: "#/queues/invoices", prepare: openQueue },
   { name: "subscription", hash: "#/subscriptions/indexer", prepare: (page) => page.getByText("Linked by").waitFor() },
   { name: "settings", hash: "#/streams/payments", prepare: openSettings, isViewportOnly: true },
   { name: "tokens", hash: "#/tokens", prepare: (page) => page.getByText("3 tokens").waitFor(), isViewportOnly: true },
@@ -166,14 +166,20 @@ async function createConsumers({ picoUrl }: Dashboard): Promise<void> {
   await ok(null, `${picoUrl}/_sys/subscriptions/indexer`, { method: "PUT", body: subscription });
 }
 
+async function openQueue(page: Page): Promise<void> {
+  await page.locator(".chart-canvas canvas").nth(2).waitFor();
+  await page.locator(".last-run").first().waitFor();
+}
+
 /** The worker is a little slower than the orders, and rejects some of them. */
 async function runSlowWorker({ picoUrl }: Dashboard, signal: AbortSignal): Promise<void> {
   const queue = new PicoClient({ url: picoUrl }).queue("invoices");
   await queue.create({ source: "/orders/us-west" });
+  await queue.schedule("reconcile", { task: "reconcile" }, { everyMs: 30_000 });
   let count = 0;
   const handle = async (): Promise<void> => {
     await Bun.sleep(JOB_MS);
-    if (++count % 1000 === 0) throw new PermanentError("the order has no billing address");
+    if (++count % 1500 === 0) throw new PermanentError("the order has no billing address");
   };
   await queue.work(handle, { concurrency: 8, signal, onError: () => {} });
 }

@@ -125,7 +125,7 @@ const processes: Stage = [
   },
   { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 30, 12), ignore: [RELEASED_FULL_DISK] },
   bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 66, 12),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 12),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),

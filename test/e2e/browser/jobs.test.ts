@@ -92,6 +92,65 @@ describeInBrowser("the jobs of a queue", () => {
   );
 
   test(
+    "finished jobs are listed latest first with their outcomes, and a result keeps its digits",
+    async () => {
+      const queue = await createQueue("finishing");
+      const page = await dashboard.open("#/queues/finishing");
+      await page.getByText("history of 1,000 jobs").waitFor();
+      await page.getByRole("img", { name: "Attempts per minute: succeeded0, failed0" }).waitFor();
+      await queue.send("report", { output: true });
+      await queue.send("unwanted");
+      const [failed, unwanted] = await queue.receive({ max: 2 });
+      if (failed === undefined || unwanted === undefined) throw new Error("two jobs must be ready");
+      await queue.settle({ retry: [{ receipt: failed.receipt, delayMs: 0 }] });
+      const [job = failed] = await queue.receive({ max: 1 });
+      const result = `{"id":1234567890123456789,"note":${JSON.stringify(HOSTILE)}}`;
+      await report("finishing", job, `"result":${result}`);
+      await queue.settle({ ack: [job.receipt] });
+      await fetch(`${dashboard.picoUrl}/_sys/queues/finishing/messages/${unwanted.ref}`, { method: "DELETE" });
+      await page.getByRole("img", { name: /^Attempts per minute: succeeded[1-9].*, failed[1-9]/ }).waitFor();
+
+      await page.getByRole("button", { name: "Finished" }).click();
+      await rowOf(page, "cancelled").waitFor();
+      expect(await page.locator(".job .tag").allTextContents()).toEqual(["cancelled", "succeeded"]);
+      await rowOf(page, "succeeded").getByText("2 attempts").click();
+      await page.getByText(`result: ${result}`).waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+
+      const purgedRef = await queue.send("purged");
+      await queue.purge();
+      await page.getByLabel("Find by reference").fill(purgedRef);
+      await page.locator(".job .tag", { hasText: "purged" }).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a schedule shows its last run, which leads to the job, and can still be edited",
+    async () => {
+      const queue = await createQueue("nightly");
+      const url = `${dashboard.picoUrl}/_sys/queues/nightly/schedules/backup`;
+      await fetch(url, { method: "PUT", body: JSON.stringify({ everyMs: 100 }) });
+      const nextTick = async () => (await queue.receive({ max: 1, waitMs: 30_000 })).map(({ receipt }) => receipt);
+      const ticks = [...(await nextTick()), ...(await nextTick())];
+      await fetch(url, { method: "PUT", body: JSON.stringify({ cron: "@yearly" }) });
+      const page = await dashboard.open("#/queues/nightly");
+      const schedules = page.getByRole("region", { name: "Schedules" });
+      await queue.settle({ ack: ticks.slice(0, 1) });
+      await schedules.getByRole("button", { name: "succeeded" }).waitFor();
+      await queue.settle({ reject: ticks.slice(1).map((receipt) => ({ receipt, error: "the disk is full" })) });
+      await schedules.getByRole("button", { name: "dead" }).click();
+      await rowOf(page, "the disk is full").getByText("state: dead").waitFor();
+
+      await schedules.getByRole("button", { name: "Edit" }).click();
+      await page.getByLabel("Cron expression").fill("@monthly");
+      await page.getByRole("button", { name: "Save" }).click();
+      await schedules.getByText("@monthly").waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "Pause is on the first screen and Purge is not, and the list marks a paused queue",
     async () => {
       await createQueue("pausing");

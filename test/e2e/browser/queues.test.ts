@@ -54,7 +54,7 @@ describeInBrowser("work queues", () => {
       await click("Run");
       await tile("Ready", 5);
       await page.getByLabel("Find by reference").fill(failed[26]?.ref ?? "");
-      await page.getByText("The queue no longer holds this job").waitFor();
+      await page.locator(".job .tag", { hasText: "cancelled" }).waitFor();
       await click("Dead (25)");
       await click("Redrive all");
       await page.getByRole("dialog").getByRole("button", { name: "Redrive", exact: true }).click();
