@@ -130,7 +130,7 @@ const processes: Stage = [
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
-  bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 29, 8),
+  bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
   // Five clients, moto, and the script and six seeds of the differential test.
   program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 14, 8),

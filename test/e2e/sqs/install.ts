@@ -1,10 +1,8 @@
 /** Installs the pinned third-party programs under `.cache/` on first use. Later calls need no network. */
-import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { jarsOf } from "../../api/kafka/support/jars.ts";
-import { installPythonDriver, runTool } from "../interop/clients/install.ts";
+import { installNpmDriver, installOnce, installPythonDriver, runTool } from "../interop/clients/install.ts";
 
-const FOLDER = join(import.meta.dir, "../../../.cache/interop");
 const JAVASCRIPT_PACKAGES = ["@aws-sdk/client-sqs@3.1193.0", "sqs-consumer@14.2.8"];
 /** As in `python/requirements.txt`. */
 const MOTO = "moto-5.2.7";
@@ -20,11 +18,7 @@ export async function installPython(): Promise<string> {
 
 /** Returns the command line of the driver. */
 export async function installJavaScript(): Promise<readonly string[]> {
-  const home = await installOnce(`sqs-javascript-${Bun.hash(JAVASCRIPT_PACKAGES.join()).toString(36)}`, (staging) =>
-    runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...JAVASCRIPT_PACKAGES]),
-  );
-  copyFileSync(join(import.meta.dir, "javascript/main.mjs"), join(home, "main.mjs"));
-  return ["node", join(home, "main.mjs")];
+  return ["node", await installNpmDriver(join(import.meta.dir, "javascript"), "sqs-javascript", JAVASCRIPT_PACKAGES)];
 }
 
 /** Returns the directory that has moto's `tests`, which only its source distribution contains. */
@@ -39,16 +33,4 @@ export async function installMotoTests(): Promise<string> {
 
 export function installElasticMq(): Promise<string> {
   return jarsOf("elasticmq", [`org.elasticmq:elasticmq-server_2.13:${ELASTICMQ_VERSION}`]);
-}
-
-/** The directory appears only when it is complete. */
-async function installOnce(name: string, fill: (staging: string) => Promise<void>): Promise<string> {
-  const home = join(FOLDER, name);
-  if (existsSync(home)) return home;
-  const staging = `${home}-partial`;
-  rmSync(staging, { recursive: true, force: true });
-  mkdirSync(staging, { recursive: true });
-  await fill(staging);
-  renameSync(staging, home);
-  return home;
 }

@@ -1,5 +1,5 @@
 /** Builds the drivers under `.cache/interop/`, installing the pinned clients at first use. Each function returns a driver's command line. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
@@ -28,6 +28,28 @@ export async function installPythonDriver(source = join(import.meta.dir, "python
     writeFileSync(markPath, requirements);
   }
   return [python, join(source, "main.py")];
+}
+
+/** `source` has `main.mjs`. Returns the path of a copy, beside the packages that it imports. */
+export async function installNpmDriver(source: string, name: string, packages: readonly string[]): Promise<string> {
+  const home = await installOnce(`${name}-${Bun.hash(packages.join()).toString(36)}`, (staging) =>
+    runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...packages]),
+  );
+  const program = join(home, "main.mjs");
+  copyFileSync(join(source, "main.mjs"), program);
+  return program;
+}
+
+/** The directory appears only when it is complete. */
+export async function installOnce(name: string, fill: (staging: string) => Promise<void>): Promise<string> {
+  const home = join(FOLDER, name);
+  if (existsSync(home)) return home;
+  const staging = `${home}-partial`;
+  rmSync(staging, { recursive: true, force: true });
+  mkdirSync(staging, { recursive: true });
+  await fill(staging);
+  renameSync(staging, home);
+  return home;
 }
 
 /** Go checks the client against `go.sum` and keeps its own build cache. */

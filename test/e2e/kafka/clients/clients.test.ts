@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import { fetchFrom } from "../../../api/kafka/data/requests.ts";
+import { ConsumerClient } from "../../../api/kafka/groups/consumer-client.ts";
 import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { RawProducer } from "../../../api/kafka/transactions/producer.ts";
@@ -12,7 +13,17 @@ import { fetchWith, Security } from "../../../support/security.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { type KafkaServer, startKafkaServer } from "../server.ts";
 import { CodecTap } from "./codec-tap.ts";
-import { type ConsumedRecord, confluentKafka, franzGo, kafkajs, kcat, type Login, runProgram, type TextRecord } from "./drivers.ts";
+import {
+  type ConsumedRecord,
+  confluentKafka,
+  franzGo,
+  kafkajs,
+  kcat,
+  type Login,
+  platformatic,
+  runProgram,
+  type TextRecord,
+} from "./drivers.ts";
 import { JavaDriver } from "./java-driver.ts";
 
 const PARTITIONS = [0, 1, 2];
@@ -48,10 +59,12 @@ let secure: KafkaServer;
 const CLIENTS = [
   { name: "franz-go", run: franzGo, codecs: CODECS },
   { name: "kafkajs", run: kafkajs, codecs: CODECS.slice(0, 1), produced: WITHOUT_NULL_HEADERS },
+  { name: "platformatic", run: platformatic, codecs: CODECS },
   { name: "kcat", run: kcat, codecs: CODECS },
   { name: "confluent-kafka", run: confluentKafka, codecs: CODECS },
   { name: "java", run: java.run, codecs: CODECS },
 ];
+const CONSUMER_PROTOCOL_CLIENTS = CLIENTS.filter(({ name }) => name !== "kafkajs" && name !== "kcat");
 
 // A test may wait for a download, and for all other commands of the Java driver.
 setDefaultTimeout(600_000);
@@ -218,11 +231,36 @@ test.concurrent.each([
 test.concurrent("with the consumer protocol, each client resumes where the previous one has committed", async () => {
   const [{ address, port }, topic] = [server, "relay"];
   using admin = await RawKafkaClient.connect(port);
-  for (const [offset, run] of [franzGo, confluentKafka, java.run, franzGo].entries()) {
+  for (const [offset, run] of [franzGo, confluentKafka, platformatic, java.run, franzGo].entries()) {
     await runProgram(["kcat", "-b", address, "-P", "-t", topic], "next\n");
     expect(await run({ name: "consume", address, topic, group: topic, count: 1, protocol: "consumer" })).toMatchObject([{ offset }]);
-    expect((await admin.request("ListGroups", 5, { typesFilter: ["consumer"] })).groups).toMatchObject([{ groupId: topic }]);
+    expect(await new GroupClient(admin, topic, topic).listed({ typesFilter: ["consumer"] })).toMatchObject({ groupId: topic });
   }
+});
+
+test.concurrent.each([
+  ...CLIENTS.map((client) => ({ ...client, protocol: "classic" })),
+  ...CONSUMER_PROTOCOL_CLIENTS.map((client) => ({ ...client, protocol: "consumer" })),
+])("$name with the $protocol protocol joins a member of the other, and goes on from its commit", async ({ name, run, protocol }) => {
+  const { address, port } = server;
+  const topic = `change-${name}-${protocol}`;
+  await runProgram(["kcat", "-b", address, "-P", "-t", topic], "old\nnew\n");
+  using connection = await RawKafkaClient.connect(port);
+  const older = new ConsumerClient(connection, topic, topic);
+  if (protocol === "classic") await older.enter();
+  else {
+    older.memberId = "";
+    await older.start();
+  }
+
+  const consumed = run({ name: "consume", address, topic, group: topic, count: 1, ...(protocol === "consumer" && { protocol }) });
+  // The Java driver may be busy for longer than a session.
+  while ((await older.describe()).members.length < 2 && Bun.peek.status(consumed) === "pending") {
+    await (protocol === "classic" ? older.beat() : older.heartbeat());
+    await Promise.race([consumed, Bun.sleep(200)]);
+  }
+  expect([await older.commit({ 0: 1 }), await older.leave()]).toEqual(["NONE", "NONE"]);
+  expect(await consumed).toMatchObject([{ value: "new" }]);
 });
 
 test.concurrent("librdkafka commits the end of a topic that ends with a gap", async () => {

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import type { Compression } from "../../../../src/engine/kafka-batch/compression.ts";
-import { installGoDriver, installPythonDriver } from "../../interop/clients/install.ts";
+import { installGoDriver, installNpmDriver, installPythonDriver } from "../../interop/clients/install.ts";
 
 export const COMMAND_MS_MAX = 180_000;
 
@@ -62,6 +62,11 @@ function programDriver(install: () => Promise<readonly string[]>): Driver {
 export const confluentKafka = programDriver(() => installPythonDriver(join(import.meta.dir, "python"), "kafka-python"));
 export const franzGo = programDriver(() => installGoDriver(join(import.meta.dir, "go"), "kafka-go-driver"));
 export const kafkajs = programDriver(async () => ["node", join(import.meta.dir, "javascript/main.mjs")]);
+/** It runs under Bun, because it needs a newer Node than the other tests do. */
+export const platformatic = programDriver(async () => [
+  process.execPath,
+  await installNpmDriver(join(import.meta.dir, "platformatic"), "kafka-platformatic", ["@platformatic/kafka@2.15.0"]),
+]);
 
 export const kcat: Driver = async (command) => {
   const common = ["kcat", "-b", command.address];
