@@ -25,7 +25,7 @@ function startListener(batch?: RecordBatchView) {
     fetchStats: stats.fetches,
     log: { error: () => {} },
     responses: new ResponseBudget({ pendingRequests: 1 }),
-    partitions: { resolve: () => info, confirmOwnership: () => null },
+    partitions: { resolve: () => info, noteUse: () => {}, confirmOwnership: () => null },
     streams: {
       head: () => info,
       read: () => ({ info, from: 0, next: 1, recordCount: 1, ...page }),
