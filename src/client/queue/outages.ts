@@ -18,6 +18,7 @@ export interface OutagesDeps {
 
 export class Outages {
   #isReported = false;
+  #successCount = 0;
 
   constructor(private readonly deps: OutagesDeps) {}
 
@@ -30,14 +31,18 @@ export class Outages {
       try {
         const result = await attempt();
         this.#isReported = false;
+        this.#successCount += 1;
         return result;
       } catch (error) {
         const nowMs = transport.seams.clock.monotonicMs();
         const stoppedAtMs = this.deps.stoppedAtMs();
         firstFailureMs ??= nowMs;
         if (stoppedAtMs !== null && nowMs > Math.max(stoppedAtMs, firstFailureMs) + STOP_RETRY_MS) throw error;
+        const successCount = this.#successCount;
         await budget.again(error, signal);
-        if (this.#isReported || nowMs - firstFailureMs < quietMs) continue;
+        // Another request has succeeded during the pause, so this error is from an outage that is over.
+        const isOver = this.#successCount > successCount;
+        if (isOver || this.#isReported || nowMs - firstFailureMs < quietMs) continue;
         this.#isReported = true;
         if (isStreamError(error)) onOutage(error);
       }

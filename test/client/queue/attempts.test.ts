@@ -69,6 +69,16 @@ describe("a result", () => {
     expect(server.outcomes).toHaveLength(count + 3);
   });
 
+  test("that waits with others leads to one report of their outage", async () => {
+    const server = new ScriptedQueue().work(() => 7);
+    server.outputReply = 503;
+    await server.deliver(firstAttempts(20), WITH_OUTPUT);
+    await server.clock.advance(10_000);
+    server.outputReply = null;
+    await server.clock.advance(2000);
+    expect([server.outcomes.length, server.errors.length]).toEqual([20, 1]);
+  });
+
   test("that waits keeps its job from running again in the same worker", async () => {
     let runs = 0;
     const server = new ScriptedQueue().work(() => ++runs);
