@@ -56,7 +56,7 @@ export class TopicList implements TopicListing {
 
   async list(grant: Grant | null): Promise<string[]> {
     const { metadata, notices, work } = this.deps;
-    const mayBeCut = metadata.view.streamCount > LISTED_TOPICS_MAX;
+    const mayBeCut = metadata.view.listedStreamCount + metadata.view.topics.segmentCount > LISTED_TOPICS_MAX;
     const usedIds = mayBeCut ? await this.#usedIds() : new Set<number>();
     const { names, topicCount } = await work.run(mayBeCut ? "topicScan" : "page", this.#choose(grant, usedIds));
     const listed = this.#withinPartitionLimit(names);

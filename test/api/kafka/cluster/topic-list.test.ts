@@ -52,9 +52,9 @@ function brokerWith(names: readonly string[]) {
   };
   for (const name of names) change(name, true);
   const view = {
-    streamCount: names.length,
+    listedStreamCount: names.length,
     changes: () => [{ kind: "topic", name: state.changed }],
-    topics: { byName: () => null, byId: () => null, list: () => [] },
+    topics: { segmentCount: 0, byName: () => null, byId: () => null, list: () => [] },
     streamByName: (name: string) => entries[index.get(name) ?? -1] ?? null,
     streamById: (streamId: number) => entries[streamId] ?? null,
     registration: () => ({ addresses: { pico: "http://127.0.0.1:1" }, commandVersion: COMMAND_VERSION }),
