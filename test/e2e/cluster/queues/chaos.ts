@@ -5,7 +5,7 @@
  *
  *   bun test/e2e/cluster/queues/chaos.ts [--seconds N] [--seed N]
  *
- * It lasts `--seconds`, and at least one round, in which the coordinator is killed and fenced. `job-check.ts` has the checks.
+ * It lasts `--seconds`, and at least one round, in which the coordinator is killed and fenced. `job-check.ts` and `outcome-check.ts` have the checks.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,6 +18,7 @@ import { problemsOf } from "../problems-of.ts";
 import { type Fault, NodeFaults } from "../topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../topics/operator.ts";
 import { type Entry, findProblems, type Job } from "./job-check.ts";
+import { findOutcomeProblems, hasOutput, type SentJob } from "./outcome-check.ts";
 
 const QUEUES = ["plain", "ordered"] as const;
 const FAULTS: readonly Fault[] = ["kill -9 until fenced", "pause until fenced", "graceful restart", "kill -9"];
@@ -37,7 +38,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   await clientAt(0)
     .topic("/ordered")
     .create({ segments: { min: 1, max: SEGMENTS_MAX } });
-  const settings = { leaseMs: 2000, attemptsMax: null, backoffMs: 20, backoffMaxMs: 200 };
+  const settings = { leaseMs: 2000, attemptsMax: null, backoffMs: 20, backoffMaxMs: 200, historyMax: 100_000 };
   for (const name of QUEUES)
     await clientAt(0)
       .queue(name)
@@ -52,7 +53,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   const faults = new NodeFaults(cluster, random);
   const operator = new Operator(cluster, random, { elastic: "/ordered" });
   const stopping = new AbortController();
-  const sent: Record<string, Job[]> = { plain: [], ordered: [] };
+  const sent: Record<string, SentJob[]> = { plain: [], ordered: [] };
   const senders = QUEUES.flatMap((name) =>
     Array.from({ length: KEYS }, (_, at) => sendJobs(clientAt(at).queue(name), `k${at}`, sent[name] ?? [], stopping.signal)),
   );
@@ -115,16 +116,18 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const startedCount = entries.filter(({ event }) => event === "started").length;
     console.log(`${name}: ${history.sent.length} jobs, ${startedCount} deliveries, ${dead.length} dead letters`);
     verdicts.judge(`${name}: every job is finished or dead, and none returns after its acknowledgement`, findProblems(history));
+    const problems = await problemsOf(() => findOutcomeProblems(clientAt(0).queue(name), history.sent));
+    verdicts.judge(`${name}: every finished job has succeeded once, and has its result`, problems);
   }
   console.log(
     `${operator.reshapeCount} requests to reshape; faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`,
   );
 }
 
-async function sendJobs(queue: PicoQueue<Job>, key: string, sent: Job[], stopping: AbortSignal): Promise<void> {
+async function sendJobs(queue: PicoQueue<Job>, key: string, sent: SentJob[], stopping: AbortSignal): Promise<void> {
   for (let number = 0; !stopping.aborted; number++) {
-    await queue.send({ key, number }, { key });
-    sent.push({ key, number });
+    const job = { key, number };
+    sent.push({ ...job, ref: await queue.send(job, { key, output: hasOutput(job) }) });
     await Bun.sleep(SEND_PAUSE_MS);
   }
 }

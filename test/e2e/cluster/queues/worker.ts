@@ -28,7 +28,7 @@ const watched: Fetch = async (target, init) => {
   return new Response(text, response);
 };
 
-async function handle(queue: string, message: QueueMessage<Job>): Promise<void> {
+async function handle(queue: string, message: QueueMessage<Job>): Promise<Job> {
   const entry = { ...message.json(), queue, label: message.label, attempt: message.attempt, event: "started" } as const;
   record(entry);
   if (isPoison(entry)) throw new PermanentError("poison");
@@ -37,6 +37,7 @@ async function handle(queue: string, message: QueueMessage<Job>): Promise<void> 
   await Bun.sleep(Math.random() < 0.005 ? SLOW_MS : 5 * Math.random());
   record({ ...entry, event: "finished" });
   unsettled.set(message.receipt, entry);
+  return message.json();
 }
 
 const stopping = new AbortController();
