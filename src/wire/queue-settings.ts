@@ -76,7 +76,8 @@ export interface QueueSettings {
   readonly trim: boolean;
   readonly delayMs: number;
   readonly deduplicationMs: number;
-  readonly historyMax: number;
+  /** Absent in a description by an earlier release. */
+  readonly historyMax?: number;
   readonly concurrencyMax: number | null;
   readonly keyConcurrencyMax: number | null;
   readonly rateMax: number | null;
