@@ -174,6 +174,13 @@ describe("a schedule's last run", () => {
     expect(await lastRun(await queue.restart())).toBeNull();
   });
 
+  test("does not break a program that sends a schedule back without the members that it knows to be read-only", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    const { name: _name, nextTimesMs: _next, lastAtMs: _last, ...schedule } = await put(queue);
+    expect(await queue.call("PUT", "/schedules/nightly", { ...schedule, body: "changed" })).toMatchObject({ body: "changed" });
+  });
+
   test("ignores the tick of another queue's schedule of the same name", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster);

@@ -43,6 +43,8 @@ const ScheduleDocument = t.Object({
   ),
   ...messageFields,
 });
+/** A program may send a schedule back after removing the other read-only members, without knowing of this one. */
+const IgnoredLastRun = t.Optional(t.Unknown({ description: "Ignored" }));
 const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) });
 const INPUT = { cron: "0 9 * * MON-FRI", timeZone: "Europe/Berlin", body: "digest" };
 const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null, lastRun: null };
@@ -74,7 +76,7 @@ const put = route({
     "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time. It gets 403 if it would take the token's schedules together above its `appendBytesPerSec`.",
   body: {
     description: "The timing, and the members of a record in a JSON batch.",
-    schema: t.Object({ ...timingFields, ...messageFields }, { additionalProperties: false }),
+    schema: t.Object({ ...timingFields, ...messageFields, lastRun: IgnoredLastRun }, { additionalProperties: false }),
     example: INPUT,
   },
   responses: {
@@ -84,7 +86,7 @@ const put = route({
     409: failure("The queue has too many schedules", "conflict", "a queue can have 10000 schedules"),
   },
   async handle(call) {
-    const { cron, everyMs, timeZone, ...message } = await call.body();
+    const { cron, everyMs, timeZone, lastRun: _ignored, ...message } = await call.body();
     const timing = toTiming(cron ?? null, everyMs ?? null, timeZone ?? "UTC");
     const sent = decodeRecordMembers(message, "schedule");
     const [record = sent] = stampSubject([sent], call.exchange.grant?.subject ?? null);
