@@ -90,6 +90,7 @@ const FOLDER_ORDER: readonly string[] = [
   "api/http/pipeline",
   "api/http/topics",
   "api/http/routes/framework",
+  "api/http/routes/queues",
   "api/http/routes",
   "api/http/webhooks",
   "api/http/pico",

@@ -204,7 +204,7 @@ export interface EndedPage {
 /** `ended` is null if the queue does not remember how the job has ended. */
 export type FoundJob = Job | { readonly state: "done"; readonly ended: EndedJob | null };
 
-/** `routes/jobs.ts` explains the fields. The values are JSON texts, because parsing them would round their numbers. */
+/** `routes/queues/job-output.ts` explains the fields. The values are JSON texts, because parsing them would round their numbers. */
 export interface Report {
   readonly receipt: string;
   readonly seq: number | null;

@@ -1,10 +1,10 @@
 /** The routes under `/_sys/queues`. Any node serves them, because the service passes a call on to the queue's coordinator. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import { MIB } from "../../../lib/limits.ts";
-import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { GroupAccess } from "../../../services/groups/group-access.ts";
-import { originOf } from "../../../services/queues/message-format.ts";
-import { requireAction } from "../../../services/queues/queue-access.ts";
+import { MIB } from "../../../../lib/limits.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import { GroupAccess } from "../../../../services/groups/group-access.ts";
+import { originOf } from "../../../../services/queues/message-format.ts";
+import { requireAction } from "../../../../services/queues/queue-access.ts";
 import type {
   JobService,
   Message,
@@ -12,10 +12,10 @@ import type {
   QueueService,
   SentMessage,
   Settlement,
-} from "../../../services/queues/queue-service.ts";
-import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
-import { ADDED_DEFAULTS, QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
-import type { Document } from "../../../wire/schemas/parts.ts";
+} from "../../../../services/queues/queue-service.ts";
+import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
+import { ADDED_DEFAULTS, QUEUE_NAME_BYTES_MAX, QUEUE_RECEIVE_MAX, type QueueSettingsInput } from "../../../../wire/queue-settings.ts";
+import type { Document } from "../../../../wire/schemas/parts.ts";
 import {
   DeadLetters,
   Purge,
@@ -28,17 +28,17 @@ import {
   SettingsInput,
   Settle,
   Settled,
-} from "../../../wire/schemas/queues.ts";
-import { Expecting } from "../../../wire/schemas/read-value.ts";
-import type { Check } from "../access/permissions.ts";
-import { encodeBoundedJsonRecord } from "../codec/pico-json-batch.ts";
-import type { Exchange } from "../server/exchange.ts";
-import { readmitRequest, withdrawRequest } from "../server/metering.ts";
-import { NO_STORE } from "../server/response.ts";
-import type { Call } from "./framework/call.ts";
-import { failure, invalid, RETRY_AFTER } from "./framework/operation-spec.ts";
-import { listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
-import { type RouteFamily, routeOf } from "./framework/route.ts";
+} from "../../../../wire/schemas/queues.ts";
+import { Expecting } from "../../../../wire/schemas/read-value.ts";
+import type { Check } from "../../access/permissions.ts";
+import { encodeBoundedJsonRecord } from "../../codec/pico-json-batch.ts";
+import type { Exchange } from "../../server/exchange.ts";
+import { readmitRequest, withdrawRequest } from "../../server/metering.ts";
+import { NO_STORE } from "../../server/response.ts";
+import type { Call } from "../framework/call.ts";
+import { failure, invalid, RETRY_AFTER } from "../framework/operation-spec.ts";
+import { listDocument, listQuery, parseNameSegment, readListPage } from "../framework/parameters.ts";
+import { type RouteFamily, routeOf } from "../framework/route.ts";
 
 const ROOT = /^\/_sys\/queues(?:\/|$)/;
 const DEAD_LETTERS_DEFAULT = 100;

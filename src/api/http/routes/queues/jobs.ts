@@ -1,14 +1,14 @@
 /** The routes under `/_sys/queues/{queue}/messages`, which concern single jobs. */
 import { Type as t } from "@sinclair/typebox";
-import { BATCH_RECORDS_MAX } from "../../../lib/limits.ts";
-import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import type { EndedJob, Job } from "../../../services/queues/queue-service.ts";
-import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../wire/jobs.ts";
-import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
-import { Count, type Document, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
-import { encodeBoundedJsonRecord } from "../codec/pico-json-batch.ts";
-import { failure } from "./framework/operation-spec.ts";
-import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { BATCH_RECORDS_MAX } from "../../../../lib/limits.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import type { EndedJob, Job } from "../../../../services/queues/queue-service.ts";
+import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../../wire/jobs.ts";
+import { QUEUE_RECEIVE_MAX } from "../../../../wire/queue-settings.ts";
+import { Count, type Document, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { encodeBoundedJsonRecord } from "../../codec/pico-json-batch.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { OUTPUT_ROUTES } from "./job-output.ts";
 import { send } from "./job-send.ts";
 import { FAMILY, jobsOf, messagesResponse, OF_QUEUE, queuesOf, REF, WITH_BODY } from "./queues.ts";

@@ -1,13 +1,13 @@
 /** The routes under `/_sys/queues/{queue}/messages/{ref}/output`, for a job's progress and result. */
 import { Type as t } from "@sinclair/typebox";
-import { membersOf } from "../../../lib/json-text.ts";
-import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { GroupAccess } from "../../../services/groups/group-access.ts";
-import { valuesOfReport } from "../../../services/queues/output-streams.ts";
-import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
-import { Count, OneOf } from "../../../wire/schemas/parts.ts";
-import { failure } from "./framework/operation-spec.ts";
-import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { membersOf } from "../../../../lib/json-text.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import { GroupAccess } from "../../../../services/groups/group-access.ts";
+import { valuesOfReport } from "../../../../services/queues/output-streams.ts";
+import { QUEUE_WAIT_MS_MAX } from "../../../../wire/queue-settings.ts";
+import { Count, OneOf } from "../../../../wire/schemas/parts.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { FAMILY, jobsOf, OF_QUEUE, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
 
 const CLOSED = { additionalProperties: false };

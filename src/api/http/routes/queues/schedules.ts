@@ -1,17 +1,17 @@
 /** The routes under `/_sys/queues/{queue}/schedules`. */
 import { Type as t } from "@sinclair/typebox";
-import { PicoError } from "../../../lib/errors.ts";
-import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
-import { stampSubject } from "../../../services/auth/subject.ts";
-import type { Schedule } from "../../../services/queues/queue-service.ts";
-import { tickAfter, toTiming } from "../../../services/queues/schedule-timing.ts";
-import { formatRef, refPrefixOf } from "../../../wire/jobs.ts";
-import { SCHEDULE_EVERY_MS } from "../../../wire/queue-settings.ts";
-import { type Document, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
-import { Omissible } from "../../../wire/schemas/read-value.ts";
-import { decodeRecordMembers, encodePicoJsonRecord } from "../codec/pico-json-batch.ts";
-import { failure } from "./framework/operation-spec.ts";
-import { type RouteFamily, routeOf } from "./framework/route.ts";
+import { PicoError } from "../../../../lib/errors.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import { stampSubject } from "../../../../services/auth/subject.ts";
+import type { Schedule } from "../../../../services/queues/queue-service.ts";
+import { tickAfter, toTiming } from "../../../../services/queues/schedule-timing.ts";
+import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
+import { SCHEDULE_EVERY_MS } from "../../../../wire/queue-settings.ts";
+import { type Document, Nullable, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { Omissible } from "../../../../wire/schemas/read-value.ts";
+import { decodeRecordMembers, encodePicoJsonRecord } from "../../codec/pico-json-batch.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { FAMILY, OF_QUEUE, queuesOf, WITH_BODY } from "./queues.ts";
 
 const PAGE_SCHEDULES = 100;

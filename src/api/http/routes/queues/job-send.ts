@@ -1,20 +1,20 @@
 /** `POST /_sys/queues/{queue}/messages`, which sends one job and returns its reference. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import type { RecordHeader } from "../../../engine/records/record.ts";
-import { utf8Encoder } from "../../../lib/bytes.ts";
-import { invalidBody } from "../../../lib/errors.ts";
-import { RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
-import { stampSubject } from "../../../services/auth/subject.ts";
-import { textHeader } from "../../../services/queues/message-format.ts";
-import type { QueueService } from "../../../services/queues/queue-service.ts";
-import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../wire/jobs.ts";
-import { invalidMember } from "../../../wire/json-object.ts";
-import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
-import { Nullable } from "../../../wire/schemas/parts.ts";
-import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
-import { decodeRecordMembers } from "../codec/pico-json-batch.ts";
-import { failure } from "./framework/operation-spec.ts";
-import { routeOf } from "./framework/route.ts";
+import type { RecordHeader } from "../../../../engine/records/record.ts";
+import { utf8Encoder } from "../../../../lib/bytes.ts";
+import { invalidBody } from "../../../../lib/errors.ts";
+import { RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
+import { stampSubject } from "../../../../services/auth/subject.ts";
+import { textHeader } from "../../../../services/queues/message-format.ts";
+import type { QueueService } from "../../../../services/queues/queue-service.ts";
+import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../../wire/jobs.ts";
+import { invalidMember } from "../../../../wire/json-object.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
+import { Nullable } from "../../../../wire/schemas/parts.ts";
+import { Expecting, Omissible } from "../../../../wire/schemas/read-value.ts";
+import { decodeRecordMembers } from "../../codec/pico-json-batch.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { routeOf } from "../framework/route.ts";
 import { FAMILY, queuesOf, REF, WITH_BODY } from "./queues.ts";
 
 const Text = (description: string) => Omissible(t.String({ description }));
