@@ -2,7 +2,7 @@
  * Takes each delivery from the start of its handler to its outcome.
  *
  * Invariants:
- * - A job with output is acknowledged only after its result is stored, or has been rejected for good. Its lease is kept until then.
+ * - A job with output is acknowledged only after its result is stored, or has been permanently rejected. Its lease is kept until then.
  * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
  */
@@ -181,7 +181,7 @@ export class Attempts {
 
   /**
    * Waits for a handler that has timed out. A limit on a key holds for as long as it runs, unless the job is cancelled or the worker
-   * stops. Any other hold is bounded, so that a handler that never returns cannot block an ordered key or the whole queue for good.
+   * stops. Any other hold is bounded, so that a handler that never returns cannot block an ordered key or the whole queue permanently.
    */
   async #hold(message: QueueMessage, running: unknown): Promise<void> {
     const { clock, leases, isStopped, onError } = this.deps;

@@ -304,7 +304,7 @@ export class ClusterStreams {
     try {
       return await this.#appendToTopic({ ...request, partitionCount: this.#usableCount(name, producer?.partitionCount) });
     } catch (error) {
-      // An older release stored no count with its batches. A partition that has the request tells it, and would reject any other for good.
+      // An older release stored no count with its batches. A partition that has the request reports that count, and rejects any other.
       const partitionCount = isPicoError(error, "conflict") ? error.details.partitions : undefined;
       if (typeof partitionCount !== "number") throw error;
       return this.#appendToTopic({ ...request, partitionCount });

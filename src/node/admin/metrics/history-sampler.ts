@@ -78,7 +78,7 @@ export class HistorySampler {
       for (const name of new Set([...stream.names(), ...written])) {
         if (name.startsWith("/")) stream.add(name, [atMs, ...(this.#rates.get(name) ?? ([0, 0] as const))]);
       }
-      // Every live group is sampled anyway. An abandoned one must not be kept, because its lag never stands still.
+      // Every live group is sampled anyway. An abandoned one must not be kept, because its lag keeps changing.
       for (const each of this.groups.watch([], written)) if (each.lag !== null) group.add(each.group, [atMs, each.lag]);
       const queueSamples = this.queues.watch(queue.names(), written);
       this.#outcomes.update(queueSamples, atMs);
