@@ -37,8 +37,15 @@ const UNSTORED_ROWS_MAX = 2000;
 /** Limits one look ahead, if the messages are large. */
 const LOOKAHEAD_BYTES = 256 * MIB;
 
-/** Whether another round may find more. `slow` means that it may once an owner has responded. */
-type Outcome = "more" | "slow" | "done";
+interface Outcome {
+  /** Whether another round would find nothing more. */
+  readonly isDone: boolean;
+  /**
+   * If there are any, another round finds more only once one of these has ended. They must not include the reads of a later round: those
+   * may end without any I/O, and two callers would then wake each other forever, while the slow owner's response is never taken.
+   */
+  readonly slowReads: readonly Promise<void>[];
+}
 
 /** What is known about a stream, and not stored. */
 interface Progress {
@@ -96,8 +103,10 @@ export class Intake {
   /** Runs a round that starts after this call, and then others until `isEnough` or until there is nothing left to take. */
   async fill(isEnough: () => boolean): Promise<void> {
     const { clock, ended } = this.context;
-    for (let outcome = await this.#joinRound(); outcome !== "done" && !isEnough() && !ended.aborted; outcome = await this.#joinRound()) {
-      if (outcome === "slow" && this.#reads.size > 0) await settlesWithin(clock, Promise.race(this.#reads), RETRY_MS);
+    for (;;) {
+      const { isDone, slowReads } = await this.#joinRound();
+      if (isDone || isEnough() || ended.aborted) return;
+      if (slowReads.length > 0) await settlesWithin(clock, Promise.race(slowReads), RETRY_MS);
       // Reads from the cache never wait for I/O, so the rounds would block the event loop.
       else await new Promise<void>((resolve) => clock.soon(resolve));
     }
@@ -242,8 +251,9 @@ export class Intake {
     const isComplete = await settlesWithin(clock, Promise.all(reads), ROUND_WAIT_MS);
     if (state.changedCount >= UNSTORED_ROWS_MAX) await store();
     const known = new Set(readable.map(({ streamId }) => streamId));
-    if (hasMore || this.hasDueBlocks || this.#readableParts().some(({ streamId }) => !known.has(streamId))) return "more";
-    return hasEarlierReads || !isComplete ? "slow" : "done";
+    const canGoOn = hasMore || this.hasDueBlocks || this.#readableParts().some(({ streamId }) => !known.has(streamId));
+    if (canGoOn) return { isDone: false, slowReads: [] };
+    return { isDone: isComplete && !hasEarlierReads, slowReads: [...this.#reads] };
   }
 
   /** Returns whether the streams have more. */
