@@ -3,6 +3,7 @@ import type { StartGate } from "../api/http/pipeline/start-gate.ts";
 import { bindError } from "../api/http/server/listener.ts";
 import { Brokers } from "../api/kafka/brokers.ts";
 import { TopicList } from "../api/kafka/cluster/topic-list.ts";
+import { UseMarks } from "../api/kafka/cluster/use-marks.ts";
 import type { KafkaContext } from "../api/kafka/handler.ts";
 import { Notices } from "../api/kafka/notices.ts";
 import { Partitions } from "../api/kafka/partitions.ts";
@@ -48,6 +49,9 @@ export function startKafka(kafka: KafkaListenerSettings, deps: KafkaDeps): Runni
   const { host } = kafka.listen;
   const port = bindPort(listener, kafka, deps);
   core.kafkaAddress = { host: kafka.advertised?.host ?? host, port: kafka.advertised?.port || port };
+  const { loop } = new UseMarks({ ...context, onFatal: (error) => core.fail(error) });
+  if (!deps.stopping.aborted) loop.start();
+  deps.stopping.addEventListener("abort", () => void loop.stop(), { once: true });
   return { listener, address: formatListenAddress({ host, port }) };
 }
 
@@ -98,7 +102,7 @@ function createContext(
     enlist: partitionEnlister(core.transactions),
     partitions,
     brokers,
-    topicList: new TopicList({ clock: systemClock, metadata, notices, work, partitions, brokers, peers: core.peers }),
+    topicList: new TopicList({ clock: systemClock, metadata, notices, work }),
     work,
     stopping,
     onServerError: (code) => stats.onServerError(code),

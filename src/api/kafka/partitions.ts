@@ -1,7 +1,6 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { Permission } from "../../lib/auth/scope.ts";
-import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";
@@ -9,7 +8,6 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
-import { LISTED_TOPICS_MAX } from "./limits.ts";
 import { streamNameOf } from "./topic-names.ts";
 import { KafkaError } from "./wire/errors.ts";
 
@@ -56,19 +54,20 @@ export function unknownTopic(topic: string): KafkaError {
 
 /** Methods throw or reject with `KafkaError`. */
 export class Partitions {
-  readonly #usedTopicIds = new LruMap<number, number>(LISTED_TOPICS_MAX);
+  #usedStreamIds = new Set<number>();
 
   constructor(private readonly deps: PartitionsDeps) {}
 
   /** Notes that a client produces to the partition or fetches from it, so that a list of all topics keeps its topic. */
-  noteUse({ streamId, segment }: StreamEntry): void {
-    const topicId = segment?.topicId ?? streamId;
-    this.#usedTopicIds.set(topicId, topicId);
+  noteUse(streamId: number): void {
+    this.#usedStreamIds.add(streamId);
   }
 
-  /** The topics that were last used on this node. */
-  usedTopicIds(): number[] {
-    return this.#usedTopicIds.values();
+  /** Returns the partitions that were used since the previous call. */
+  takeUsedStreamIds(): ReadonlySet<number> {
+    const used = this.#usedStreamIds;
+    this.#usedStreamIds = new Set();
+    return used;
   }
 
   /** Looks an absolute name up in this node's view, which may lag. Throws `INVALID_TOPIC_EXCEPTION` for an elastic topic. */

@@ -56,7 +56,6 @@ const FEATURES = {
   viewPermission: { version: 10, label: "tokens that may only view" },
   mixedGroups: { version: 11, label: "groups with members of both of Kafka's protocols" },
   version11: { version: 11, label: "the features of command version 11" },
-  topicsInUse: { version: 11, label: "asking another node which topics are in use" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
 } as const satisfies Record<string, { version: number; label: string }>;

@@ -10,27 +10,34 @@ const OUTPUT_FOLDER = "/output/";
 
 /** Sorts stream names by how much a list needs them. Add them in byte order. */
 export class TopicChoice {
-  readonly #used: string[] = [];
-  readonly #unused: string[] = [];
+  readonly #ordinary: string[] = [];
   readonly #jobOutputs: string[] = [];
+  readonly #marked: { readonly name: string; readonly usedUntilMs: number }[] = [];
 
   get size(): number {
-    return this.#used.length + this.#unused.length + this.#jobOutputs.length;
+    return this.#ordinary.length + this.#jobOutputs.length;
   }
 
-  add(name: string, isUsed: boolean): void {
-    if (isUsed) this.#used.push(name);
-    else if (isJobOutput(name)) this.#jobOutputs.push(name);
-    else this.#unused.push(name);
+  /** `usedUntilMs` is the topic's mark (`use-marks.ts`), if it has one. */
+  add(name: string, usedUntilMs: number | null): void {
+    if (isJobOutput(name)) this.#jobOutputs.push(name);
+    else this.#ordinary.push(name);
+    if (usedUntilMs !== null) this.#marked.push({ name, usedUntilMs });
   }
 
-  /** Returns at most `room` names: those in use, then the others, and job output last. */
+  /** Returns at most `room` names: those with the latest marks, then the others, and job output last. */
   choose(room: number): string[] {
-    const reserved = Math.min(this.#unused.length, Math.floor(room * UNUSED_SHARE_MIN));
-    const used = shareAmongPrefixes(this.#used, room - reserved);
-    const unused = shareAmongPrefixes(this.#unused, room - used.length);
-    const jobOutputs = shareAmongPrefixes(this.#jobOutputs, room - used.length - unused.length);
-    return used.concat(unused, jobOutputs);
+    const latest = this.#marked.toSorted((left, right) => right.usedUntilMs - left.usedUntilMs);
+    const used = new Set(latest.slice(0, room - Math.floor(room * UNUSED_SHARE_MIN)).map(({ name }) => name));
+    const others = shareAmongPrefixes(
+      this.#ordinary.filter((name) => !used.has(name)),
+      room - used.size,
+    );
+    const jobOutputs = shareAmongPrefixes(
+      this.#jobOutputs.filter((name) => !used.has(name)),
+      room - used.size - others.length,
+    );
+    return [...used, ...others, ...jobOutputs];
   }
 }
 

@@ -173,7 +173,7 @@ export class Producing {
       checkOptions(request.body);
       const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
       const entry = resolved instanceof Promise ? await this.#awaitLeader(resolved, part, call) : resolved;
-      partitions.noteUse(entry);
+      partitions.noteUse(entry.streamId);
       // Batches are converted until the gate is open.
       if (mayBeWrapped(part.bytes)) void tryEnableFeature(this.context.metadata, "compression");
       const opening = enableFeature(this.context.metadata, "kafka", this.context.clock);

@@ -24,6 +24,7 @@ const SLOW_PARTITION_MS = 1000;
 const ROOM_SHARE_MIN = 1 / 4;
 /** With more partitions to catch up on, a prepared page would expire before its partition's next turn. */
 const PREPARED_PARTITIONS_MAX = 32;
+const NOTE_USE_INTERVAL_MS = 60_000;
 
 export function fetchHandlers(context: KafkaContext, sessions = new SessionCache(context)): Handlers {
   const prepared = new PreparedBatches<PreparedPage>(context.clock);
@@ -69,6 +70,7 @@ class Fetch {
   async serve(named: readonly SessionPartition[]): Promise<ResponseBody<"Fetch">["responses"]> {
     const { context, session } = this;
     const isIncremental = this.#request.sessionEpoch > 0;
+    this.#noteUse();
     session.onChanged = (partition) => this.#noteChange(partition);
     try {
       await this.#gather(isIncremental ? [...session.due] : named.filter(({ watch }) => watch === null));
@@ -92,6 +94,15 @@ class Fetch {
       topics.at(-1)?.partitions.push(results.get(each) ?? each.reported ?? emptyResponse(each.request));
     }
     return topics;
+  }
+
+  /** A session does not open its quiet partitions again, but they are still in use. */
+  #noteUse(): void {
+    const { clock, partitions } = this.context;
+    const nowMs = clock.monotonicMs();
+    if (nowMs < this.session.useNotedAtMs + NOTE_USE_INTERVAL_MS) return;
+    this.session.useNotedAtMs = nowMs;
+    for (const { streamId } of this.session.partitions) partitions.noteUse(streamId);
   }
 
   /** Notes what the consumer is told, and returns whether any of it is new. */

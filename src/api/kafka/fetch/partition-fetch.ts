@@ -71,7 +71,7 @@ export class PartitionFetch {
     const { partitions, streams } = this.context;
     try {
       const entry = await partitions.resolve(this.topic, this.request.partition, grant, "view");
-      partitions.noteUse(entry);
+      partitions.noteUse(entry.streamId);
       const info = await streams.head(entry.name);
       const isInRange = info.startOffset <= this.offset && this.offset <= (info.highWatermark ?? info.nextOffset);
       // Only a read knows why an offset is out of range, and renews a TTL. This one has no records.

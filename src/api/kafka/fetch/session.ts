@@ -36,6 +36,8 @@ export class SessionPartition implements Watcher {
 }
 
 export class FetchSession {
+  /** When all its partitions were last noted as in use. */
+  useNotedAtMs = Number.NEGATIVE_INFINITY;
   /** 0 unless the client has asked for a session. */
   id = 0;
   nextEpoch = 0;

@@ -81,7 +81,7 @@ export class TopicPatterns {
 
 function mostNeededFirst(names: ReadonlySet<string>): string[] {
   const choice = new TopicChoice();
-  for (const name of [...names].sort()) choice.add(name, false);
+  for (const name of [...names].sort()) choice.add(name, null);
   return [...new Set([...choice.choose(GROUP_UNITS_MAX), ...names])];
 }
 

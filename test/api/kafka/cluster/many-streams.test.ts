@@ -48,6 +48,7 @@ test("job output does not hide other topics, and what a client produces to or fe
   const partitionData = [{ index: 0, records: buildBatch([textRecord("x")]) }];
   await client.request("Produce", 9, { acks: -1, topicData: [{ name: produced, partitionData }] });
   await client.request("Fetch", 12, { topics: [{ topic: fetched, partitions: [{ partition: 0, partitionMaxBytes: 1000 }] }] });
+  await eventually("both are marked", async () => (await listTopics()).isSupersetOf(new Set([produced, fetched])));
   expect([...(await listTopics())]).toContainValues([produced, fetched, "orders"]);
 });
 

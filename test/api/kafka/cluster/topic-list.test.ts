@@ -1,12 +1,10 @@
 import { expect, test } from "bun:test";
-import type { Broker } from "../../../../src/api/kafka/brokers.ts";
 import { TopicChoice } from "../../../../src/api/kafka/cluster/topic-choice.ts";
 import { RESCANNED_NAMES_MAX, TopicList, type TopicListDeps } from "../../../../src/api/kafka/cluster/topic-list.ts";
 import { TopicPatterns } from "../../../../src/api/kafka/groups/topic-patterns.ts";
 import { LISTED_TOPICS_MAX } from "../../../../src/api/kafka/limits.ts";
 import { Notices } from "../../../../src/api/kafka/notices.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
-import { COMMAND_VERSION } from "../../../../src/metadata/commands/features.ts";
 import { NameIndex } from "../../../../src/metadata/tables/name-index.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
@@ -14,7 +12,7 @@ const numbered = (prefix: string, count: number) => Array.from({ length: count }
 
 function choose(room: number, unused: readonly string[], used: readonly string[] = []): string[] {
   const choice = new TopicChoice();
-  for (const name of [...unused, ...used].sort()) choice.add(name, used.includes(name));
+  for (const name of [...unused, ...used].sort()) choice.add(name, used.includes(name) ? used.indexOf(name) : null);
   return choice.choose(room);
 }
 
@@ -38,14 +36,19 @@ test("names in use are kept even in a crowd, but leave room for a new topic", ()
   expect(choose(100, ["/orders"], numbered("/chat/", 200))).toContain("/orders");
 });
 
-/** A view of plain streams that counts the names that it lists. The second broker uses the topics in `usedElsewhere`. */
+test("if more names are marked than fit, the latest marks win, and the others count like names without one", () => {
+  const steady = ["/chat/4998", "/chat/777"];
+  expect(choose(100, [], ["/orders", ...numbered("/chat/x", 500), ...steady])).toContainValues([...steady, "/orders"]);
+});
+
+/** A view of plain streams that counts the names that it lists. */
 function brokerWith(names: readonly string[]) {
   const clock = new ManualClock();
   const index = new NameIndex();
-  const entries: { readonly name: string; readonly streamId: number; readonly isDeleted: boolean }[] = [];
-  const state = { listedCount: 0, usedElsewhere: [] as string[], warnings: [] as unknown[], changed: "", onApplied: () => {} };
+  const entries: { readonly name: string; readonly streamId: number; readonly isDeleted: boolean; settings: object }[] = [];
+  const state = { listedCount: 0, warnings: [] as unknown[], changed: "", onApplied: () => {} };
   const change = (name: string, exists: boolean) => {
-    if (exists) index.add(name, entries.push({ name, streamId: entries.length, isDeleted: false }) - 1);
+    if (exists) index.add(name, entries.push({ name, streamId: entries.length, isDeleted: false, settings: {} }) - 1);
     else index.remove(name);
     state.changed = name;
     state.onApplied();
@@ -56,9 +59,6 @@ function brokerWith(names: readonly string[]) {
     changes: () => [{ kind: "topic", name: state.changed }],
     topics: { segmentCount: 0, byName: () => null, byId: () => null, list: () => [] },
     streamByName: (name: string) => entries[index.get(name) ?? -1] ?? null,
-    streamById: (streamId: number) => entries[streamId] ?? null,
-    registration: () => ({ addresses: { pico: "http://127.0.0.1:1" }, commandVersion: COMMAND_VERSION }),
-    currentRegistration: () => ({ state: "live" }),
     listStreams(prefix: string, after: string | null, limit: number) {
       const found = Array.from(Iterator.from(index.idsFrom(prefix, after)).take(limit), (streamId) => entries[streamId]);
       state.listedCount += found.length;
@@ -70,24 +70,22 @@ function brokerWith(names: readonly string[]) {
     metadata: {
       view,
       registration: { nodeId: 1, epoch: 1 },
+      databaseNowMs: () => 0,
       onApplied: (listener: () => void) => Object.assign(state, { onApplied: listener }),
     },
     notices: new Notices(clock, { warn: (_message, fields) => state.warnings.push(fields) }),
     work: new WorkQueue({ monotonicMs: () => clock.monotonicMs(), soon: (run) => void setImmediate(run) }),
-    partitions: { usedTopicIds: () => [] },
-    brokers: { list: () => [{ registration: { nodeId: 2, epoch: 1 } } as unknown as Broker] },
-    peers: { define: () => async () => ({ topicIds: state.usedElsewhere.map((name) => index.get(name)) }) },
   } as unknown as TopicListDeps;
   const topicList = new TopicList(deps);
-  return { clock, state, change, topicList, patterns: new TopicPatterns({ ...deps, topicList }) };
+  return { clock, view, state, change, topicList, patterns: new TopicPatterns({ ...deps, topicList }) };
 }
 
-test("a list that is cut keeps what another broker's clients use, and logs how much it leaves out", async () => {
-  const { state, topicList } = brokerWith([...numbered("/chat/", LISTED_TOPICS_MAX + 499), "/orders"]);
+test("a list that is cut keeps a topic with a mark, and logs how much it leaves out", async () => {
+  const { view, state, topicList } = brokerWith([...numbered("/chat/", LISTED_TOPICS_MAX + 499), "/orders"]);
   const listed = new Set(await topicList.list(null));
   const leftOut = numbered("chat.", LISTED_TOPICS_MAX + 499).find((topic) => !listed.has(topic)) ?? "";
   expect([listed.size, listed.has("orders"), state.warnings]).toEqual([LISTED_TOPICS_MAX, true, [{ listed: 10_000, leftOut: 500 }]]);
-  state.usedElsewhere = [`/${leftOut.replace(".", "/")}`];
+  Object.assign(view.streamByName(`/${leftOut.replace(".", "/")}`)?.settings ?? {}, { options: { kafkaUsedUntilMs: 0 } });
   expect(await topicList.list(null)).toContain(leftOut);
 });
 

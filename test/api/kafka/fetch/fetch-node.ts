@@ -49,5 +49,5 @@ export function serveFetches({ clock }: NodeGroup, node: NodeCore, { shareBytes 
     };
     return { socket, request };
   };
-  return { connect, warnings, stats: context.fetchStats };
+  return { connect, warnings, stats: context.fetchStats, partitions: context.partitions };
 }

@@ -49,6 +49,18 @@ describe.each([true, false])("a consumer of many partitions, with a session: %p"
     expect((await valuesOf(consumer.poll())).sort()).toEqual(["t3=a", "t7=b"]);
   });
 
+  test("keeps its idle partitions in use", async () => {
+    using group = new NodeGroup();
+    const { consumer, partitions } = await start(group, usesSession);
+    for (let second = 0; second < 70; second += 1) {
+      if (second === 1) partitions.takeUsedStreamIds();
+      await consumer.poll();
+      await group.clock.advance(1000);
+    }
+    const used = partitions.takeUsedStreamIds();
+    expect(used.difference(new Set([0])).size).toBe(COUNT);
+  });
+
   test("shares its live reads with the others, and gives them up when it stops fetching", async () => {
     using group = new NodeGroup();
     const { node, consumer, newConsumer } = await start(group, usesSession);
