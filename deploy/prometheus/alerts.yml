@@ -217,20 +217,33 @@ groups:
 
   - name: picomq-groups
     rules:
-      # It compares the lowest lags of three periods, so a backlog that keeps being cleared does not count. Without members, a group may be abandoned.
+      # It compares the lowest lags of three periods, so a backlog that keeps being cleared does not count. Older nodes report only the members.
       - alert: PicoGroupFallingBehind
         expr: >-
           min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m]))
           > min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 10m))
           and min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 10m))
           > min by (group) (min_over_time(pico_group_lag_records{job="picomq"}[10m] offset 20m))
-          and max by (group) (max_over_time(pico_group_members{job="picomq"}[5m])) > 0
+          and max by (group) (max_over_time(pico_group_live{job="picomq"}[5m]) or max_over_time(pico_group_members{job="picomq"}[5m])) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The group {{ $labels.group }} has members, but its lag has been growing for half an hour."
+          summary: "The group {{ $labels.group }} is in use, but its lag has been growing for half an hour."
           remedy: pico group describe shows which partitions are behind. Look for a member that hangs or does not commit, or add members.
+
+      # A group that was live for less than half an hour of the last day is taken to be abandoned, and so is that of Kafka's console consumer.
+      - alert: PicoGroupStopped
+        expr: >-
+          max by (group) (pico_group_lag_records{job="picomq", group!~"console-consumer-.*"}) > 0
+          and max by (group) (pico_group_live{job="picomq"} or pico_group_members{job="picomq"}) == 0
+          and count_over_time((max by (group) (pico_group_live{job="picomq"} or pico_group_members{job="picomq"}) > 0)[1d:1m]) >= 30
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} has stopped reading, and records are waiting for it."
+          remedy: Start its consumers again. If the group is no longer needed, remove it with pico group delete.
 
   - name: picomq-queues
     rules:

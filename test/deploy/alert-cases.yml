@@ -257,3 +257,26 @@ tests:
         eval_time: 60m
         exp_samples:
           - { labels: '{alertname="PicoGroupFallingBehind", group="slow"}', value: 1 }
+
+  - name: a group without members falls behind, and a service dies, beside groups that need nobody
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x130 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="assign"}', values: 0+100x120 }
+      - { series: 'pico_group_members{job="picomq", instance="a", group="assign"}', values: 0x120 }
+      - { series: 'pico_group_live{job="picomq", instance="a", group="assign"}', values: 1x120 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="died"}', values: 0x30 0+100x90 }
+      - { series: 'pico_group_members{job="picomq", instance="a", group="died"}', values: 2x30 0x90 }
+      - { series: 'pico_group_live{job="picomq", instance="a", group="died"}', values: 1x40 0x80 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="console-consumer-7"}', values: 0x50 0+100x70 }
+      - { series: 'pico_group_live{job="picomq", instance="a", group="console-consumer-7"}', values: 1x60 0x60 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="tried"}', values: 0x5 0+100x115 }
+      - { series: 'pico_group_live{job="picomq", instance="a", group="tried"}', values: 1x15 0x105 }
+      - { series: 'pico_group_lag_records{job="picomq", instance="a", group="finished"}', values: 0x120 }
+      - { series: 'pico_group_live{job="picomq", instance="a", group="finished"}', values: 1x60 0x60 }
+    promql_expr_test:
+      - expr: count by (alertname, group) (max_over_time(ALERTS{alertstate="firing"}[3h]))
+        eval_time: 120m
+        exp_samples:
+          - { labels: '{alertname="PicoGroupFallingBehind", group="assign"}', value: 1 }
+          - { labels: '{alertname="PicoGroupStopped", group="died"}', value: 1 }

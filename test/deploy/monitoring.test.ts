@@ -104,6 +104,8 @@ test("every label value that a query selects appears in a scrape", async () => {
   );
   // Queues are sampled only every 15 s. The test of the definitions has their labels.
   present.add("pico_queue_messages state=dead");
+  // Users name the groups. The cases of the alerts have one that matches.
+  present.add("pico_group_lag_records group=console-consumer-.*");
   const selected = queries
     .flatMap(({ expr }) => selectorsOf(expr))
     .flatMap(({ name, matchers }) =>

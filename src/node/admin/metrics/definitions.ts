@@ -165,6 +165,9 @@ const GROUPS: readonly MetricDefinition[] = [
   labelled("gauge", "pico_group_members", "Members of a group", ["group"], ({ groups }) =>
     groups.groups.map(({ group, memberCount }) => ({ labels: { group }, value: memberCount })),
   ),
+  labelled("gauge", "pico_group_live", "1 if a group has members, or keeps committing without any", ["group"], ({ groups }) =>
+    groups.groups.map(({ group, isLive }) => ({ labels: { group }, value: Number(isLive) })),
+  ),
   gauge("pico_group_metrics_truncated", "1 if some idle groups have no metrics", ({ core, groups }) =>
     core === null ? null : Number(groups.isTruncated),
   ),

@@ -10,6 +10,8 @@ const SHOWN_IDLE_MAX = 3;
 export interface GroupSample {
   readonly group: string;
   readonly memberCount: number;
+  /** Whether it has members, or keeps committing without any. */
+  readonly isLive: boolean;
   /** Null if the owner of a unit did not respond. */
   readonly lag: number | null;
 }
@@ -27,6 +29,7 @@ export interface SampledCore extends CoordinatingCore {
 export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   protected readonly prefix = groupStreamName("");
   #chosen: GroupsByUse = { live: [], idle: [] };
+  #live: ReadonlySet<string> = new Set();
 
   get latest(): GroupSamples {
     return { groups: this.samples, isTruncated: this.isTruncated };
@@ -41,6 +44,7 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
 
   protected async choose({ groups }: SampledCore): Promise<Chosen> {
     const { live, idle } = await groups.byUse();
+    this.#live = new Set(live);
     this.#chosen = { live, idle: idle.slice(0, SAMPLED_MAX) };
     return { names: [...live, ...this.#chosen.idle].map(groupStreamName), isTruncated: idle.length > SAMPLED_MAX };
   }
@@ -48,6 +52,6 @@ export class GroupSampler extends CoordinatorSampler<SampledCore, GroupSample> {
   protected async sample({ groups }: SampledCore, group: string): Promise<GroupSample> {
     const { members, units } = await groups.describe(group);
     const lag = units.reduce<number | null>((sum, unit) => (sum === null || unit.lag === null ? null : sum + unit.lag), 0);
-    return { group, memberCount: members.length, lag };
+    return { group, memberCount: members.length, isLive: members.length > 0 || this.#live.has(group), lag };
   }
 }

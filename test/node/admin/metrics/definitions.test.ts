@@ -147,8 +147,8 @@ const STATS: NodeStats = {
   },
   groups: {
     groups: [
-      { group: 'a "b"\\c', memberCount: 501, lag: 502 },
-      { group: "unknown", memberCount: 503, lag: null },
+      { group: 'a "b"\\c', memberCount: 501, isLive: true, lag: 502 },
+      { group: "unknown", memberCount: 503, isLive: false, lag: null },
     ],
     isTruncated: true,
   },
@@ -277,6 +277,8 @@ const EXPECTED = {
   [`pico_group_members${JSON.stringify({ group: ESCAPED_GROUP })}`]: 501,
   [`pico_group_lag_records${JSON.stringify({ group: ESCAPED_GROUP })}`]: 502,
   'pico_group_members{"group":"unknown"}': 503,
+  [`pico_group_live${JSON.stringify({ group: ESCAPED_GROUP })}`]: 1,
+  'pico_group_live{"group":"unknown"}': 0,
   pico_group_metrics_truncated: 1,
   'pico_queue_messages{"queue":"q","state":"ready"}': 511,
   'pico_queue_messages{"queue":"q","state":"leased"}': 512,

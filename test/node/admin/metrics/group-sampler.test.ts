@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { unavailable } from "../../../../src/lib/errors.ts";
 import { SAMPLE_INTERVAL_MS, SAMPLED_MAX } from "../../../../src/node/admin/metrics/coordinator-sampler.ts";
 import { GroupSampler, type SampledCore } from "../../../../src/node/admin/metrics/group-sampler.ts";
+import { STATE_STREAM } from "../../../../src/services/streams/stream-service.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { startMemoryCore } from "../../../support/memory-core.ts";
 import { silentLog } from "../../../support/silent-log.ts";
@@ -20,7 +21,7 @@ test("a group without members keeps its lag, and sampling does not renew the TTL
   await settled(core.streams.create({ ...stream, records: ["a", "b", "c"].map((body) => record(body)) }));
   await settled(core.groups.commit("workers", [{ unit: "/jobs", position: 1, metadata: null, streamId: null }], null));
   await pass(clock, 90_000);
-  expect(sampler.latest).toEqual({ groups: [{ group: "workers", memberCount: 0, lag: 2 }], isTruncated: false });
+  expect(sampler.latest).toEqual({ groups: [{ group: "workers", memberCount: 0, isLive: false, lag: 2 }], isTruncated: false });
   await pass(clock, 60_000);
   expect(core.metadata.view.streamByName("/jobs")).toBeNull();
   await settled(core.groups.delete("workers"));
@@ -47,8 +48,24 @@ test("only a bounded number of this node's idle groups are sampled, and an unkno
   sampler.stop();
   const { groups, isTruncated } = sampler.latest;
   expect(groups.slice(0, 2)).toEqual([
-    { group: "partial", memberCount: 1, lag: null },
-    { group: "z0", memberCount: 1, lag: 5 },
+    { group: "partial", memberCount: 1, isLive: true, lag: null },
+    { group: "z0", memberCount: 1, isLive: true, lag: 5 },
   ]);
   expect([groups.length, isTruncated]).toEqual([SAMPLED_MAX - 2, true]);
 });
+
+test("a group without members is live for as long as it keeps committing", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const sampler = new GroupSampler(clock, silentLog, () => core);
+  sampler.start();
+  await settled(core.streams.create({ ...STATE_STREAM, name: "/jobs", records: ["a", "b", "c"].map((body) => record(body)) }));
+  for (const position of [1, 2]) {
+    await settled(core.groups.commit("assign", [{ unit: "/jobs", position, metadata: null, streamId: null }], null));
+    await pass(clock, 70_000);
+  }
+  expect(sampler.latest.groups).toEqual([{ group: "assign", memberCount: 0, isLive: true, lag: 1 }]);
+  await pass(clock, 600_000);
+  expect(sampler.latest.groups).toEqual([{ group: "assign", memberCount: 0, isLive: false, lag: 1 }]);
+  sampler.stop();
+}, 60_000);
