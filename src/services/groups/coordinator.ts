@@ -3,7 +3,7 @@
  * It has one membership for Kafka's classic protocol, and one for both HTTP and Kafka's consumer protocol.
  *
  * Invariants, besides those of `BaseCoordinator`:
- * - HTTP and Kafka members never mix. Of Kafka's two protocols, only the members of one hold partitions (`protocol-change.ts`).
+ * - HTTP and Kafka members never mix. Of Kafka's two protocols, only the members of one read a topic (`protocol-change.ts`).
  * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
  * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
  */
@@ -377,10 +377,10 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   /** Moves the members on, and writes what has changed. */
   reconcile(): void {
-    const { clock } = this.deps;
+    const { clock, view } = this.deps;
     const nowMs = clock.monotonicMs();
-    const change = reconcileSides(this, nowMs);
-    const hasClassicEnded = this.classic.isWaiting && this.classic.size === 0 && this.classic.protocolType !== "";
+    const change = reconcileSides(this, view, nowMs);
+    const hasClassicEnded = this.classic.division.isWaiting && this.classic.size === 0 && this.classic.protocolType !== "";
     if (hasClassicEnded) this.classic = new ClassicMembership({ ...emptyClassicGroup(0), isWaiting: true }, nowMs);
     if (change !== null) this.write(change);
     this.#noteMixture();
@@ -395,7 +395,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const wasMixed = this.#isMixed;
     this.#isMixed = isMixed(this);
     if (!this.#isMixed || wasMixed) return;
-    const message = "a group has members of both Kafka protocols; the newer ones get no partitions until the others have left";
+    const message = "a group has members of both Kafka protocols; the newer ones get only the topics that the others do not read";
     this.deps.log.warn(message, { stream: this.log.name, activeProtocol: this.protocol });
   }
 

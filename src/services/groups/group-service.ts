@@ -227,7 +227,7 @@ export interface ConsumerState {
 export interface ConsumerGroup extends Pick<GroupDescription, "state" | "generation"> {
   readonly assignor: Assignor;
   readonly members: readonly (StoredMember & { readonly target: readonly number[] })[];
-  /** They wait for the others to leave. */
+  /** They have only the topics that the others do not read. */
   readonly classicMembers: readonly ClassicMember[];
 }
 

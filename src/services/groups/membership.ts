@@ -12,6 +12,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../lib/limits.ts";
 import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "./assign.ts";
 import { unknownMember } from "./classic/admission.ts";
+import type { TopicFilter } from "./classic/protocol.ts";
 import type { GroupState, HeldUnits, JoinRequest, MemberClaim } from "./group-service.ts";
 import type { GroupRecord, StoredMember, StoredMembership } from "./record-format.ts";
 
@@ -263,14 +264,18 @@ export class Membership {
     return (this.#rebalanceSinceMs ?? Number.POSITIVE_INFINITY) + Math.max(0, ...timeouts);
   }
 
-  /** Removes the members that have timed out, and hands out the units that are free. None is while classic members hold them. */
-  reconcile(nowMs: number, isWaiting = false): void {
+  removeExpired(nowMs: number): void {
     const rebalanceEndMs = this.#rebalanceEndMs();
     for (const member of this.members.values()) if (nowMs >= expiryOf(member, rebalanceEndMs)) this.leave(member, nowMs);
+  }
+
+  /** Removes the members that have timed out, and hands out the units that are free. Those that belong to classic members are not. */
+  reconcile(nowMs: number, isClassicTopic: TopicFilter | null = null): void {
+    this.removeExpired(nowMs);
     const members = [...this.members.values()];
     const rejoining = members.filter(({ stored }) => !stored.isIncremental);
     if (this.#target === null || nowMs >= this.#zonesDueMs) this.#refreshZones(nowMs);
-    this.#refreshShares(isWaiting);
+    this.#refreshShares(isClassicTopic);
     if (this.isKafka) return;
     const hasNews = (member: Member) => member.stored.assigned.join() !== this.grantsOf(member).join();
     for (const member of members) if (member.stored.isIncremental && hasNews(member)) this.#assign(member, nowMs);
@@ -299,7 +304,7 @@ export class Membership {
     this.#zonesDueMs = hasZones ? nowMs + ZONE_CHECK_MS : Number.POSITIVE_INFINITY;
   }
 
-  #refreshShares(isWaiting: boolean): void {
+  #refreshShares(isClassicTopic: TopicFilter | null): void {
     const members = Array.from(this.members.values(), ({ stored }) => stored);
     if (this.#target === null) {
       this.#target =
@@ -308,12 +313,17 @@ export class Membership {
       for (const [streamId, memberId] of this.#target) this.#previous.set(streamId, memberId);
     }
     const holders = new Map(members.flatMap((member) => heldBy(member).map((streamId) => [streamId, member.memberId] as const)));
+    const withheld = new Set(
+      isClassicTopic && this.#units.entries().flatMap(([name, streamIds]) => (isClassicTopic(name) ? streamIds : [])),
+    );
     this.#shares = new Map(members.map(({ memberId }) => [memberId, { target: [], grants: [] }]));
     for (const [streamId, memberId] of this.#target) this.#shares.get(memberId)?.target.push(streamId);
     for (const [memberId, { target, grants }] of this.#shares) {
       target.sort((left, right) => left - right);
-      if (isWaiting) continue;
-      for (const streamId of target) if ((holders.get(streamId) ?? memberId) === memberId) grants.push(streamId);
+      for (const streamId of target) {
+        const isFree = !withheld.has(streamId) && (holders.get(streamId) ?? memberId) === memberId;
+        if (isFree) grants.push(streamId);
+      }
     }
   }
 

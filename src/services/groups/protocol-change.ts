@@ -1,19 +1,24 @@
 /**
  * A group whose members use both of Kafka's protocols, as during a rolling change of `group.protocol`.
  *
- * The members that were there first keep all partitions. Those of the other protocol are admitted and stored like any member, because
- * several clients give up if a join is rejected, but they *wait*: they get no partitions until the last of the first has gone.
- * `ClassicMembership.isWaiting` says which side waits.
+ * Each topic belongs to one side. The members that were there first keep theirs. The *newcomers*, of the other protocol, are admitted and
+ * stored like any member, because several clients give up if a join is rejected, but they *wait* for those topics. They get the ones
+ * that the first side neither subscribes to nor holds, because a consumer that starts at the tail would otherwise skip records.
+ * `ClassicMembership.division` says which side waits, and which topics it has.
  *
- * Invariant: a waiting member holds nothing. So no partition has a holder on each side, and a wait can end without a hand-over.
+ * Invariant: a member holds only partitions of its side's topics, and a topic changes sides only when no member of its side subscribes
+ * to it or holds any of it. So no partition has a holder on each side, and no hand-over is needed.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { hasFeature } from "../../metadata/commands/features.ts";
+import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import { enableFeature, type FeatureSource } from "../../metadata/log/enable-feature.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { type Division, isClassicTopic, ONLY_CLASSIC, ONLY_CONSUMER } from "./classic/division.ts";
 import { type ClassicMembership, emptyClassicGroup, withoutMembers } from "./classic/membership.ts";
 import type { ClassicGroup } from "./classic/protocol.ts";
 import type { GroupProtocol } from "./group-service.ts";
-import { type Membership, withChanges } from "./membership.ts";
+import { heldBy, type Membership, withChanges } from "./membership.ts";
 import type { GroupRecord, StoredMembership } from "./record-format.ts";
 
 interface Sides {
@@ -32,19 +37,20 @@ export function isMixed({ membership, classic }: Sides): boolean {
   return membership.members.size > 0 && classic.size > 0;
 }
 
-/** That of the members that may hold partitions. In an empty group, that of the last member. */
+/** That of the members that were there first. In an empty group, that of the last member. */
 export function activeProtocol({ membership, classic }: Sides): GroupProtocol {
-  if (classic.protocolType !== "" && !classic.isWaiting) return "classic";
+  if (classic.protocolType !== "" && !classic.division.isWaiting) return "classic";
   return membership.isKafka ? "consumer" : "http";
 }
 
 /** Moves the members of both sides on, and returns the record to write, if any. */
-export function reconcileSides(sides: Sides, nowMs: number): GroupRecord | null {
+export function reconcileSides(sides: Sides, view: View, nowMs: number): GroupRecord | null {
   const { membership, classic } = sides;
   classic.reconcile(nowMs);
-  membership.reconcile(nowMs, classic.size > 0 && !classic.isWaiting);
-  if (membership.members.size === 0) classic.endWait(nowMs);
-  else if (classic.size === 0) classic.isWaiting = true;
+  if (isMixed(sides)) membership.removeExpired(nowMs);
+  const division = isMixed(sides) ? divideTopics(sides, view) : null;
+  membership.reconcile(nowMs, division && ((name) => isClassicTopic(division, name)));
+  classic.divide(division ?? (membership.members.size === 0 ? ONLY_CLASSIC : ONLY_CONSUMER), nowMs);
 
   const memberChange = membership.takeChange() ? membership.changeRecord() : null;
   const classicChange = classic.takeChange();
@@ -54,6 +60,20 @@ export function reconcileSides(sides: Sides, nowMs: number): GroupRecord | null 
   const hasOtherSideLeft = (isClassic ? memberChange : classicChange) !== null;
   if (hasOtherSideLeft) return recordOfSides(sides);
   return isClassic ? classicChange : memberChange;
+}
+
+function divideTopics({ membership, classic }: Sides, view: View): Division {
+  const namesOf = (streamIds: readonly number[]): Set<string> =>
+    new Set(streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []).map((entry) => sourceName(view, entry)));
+  const heldByClassic = classic.current.members.flatMap(({ assigned }) => assigned);
+  const heldByConsumers = [...membership.members.values()].flatMap(({ stored }) => heldBy(stored));
+  const ofClassic = classic.subscribedNames().union(namesOf(heldByClassic));
+  const ofConsumers = membership.subscribedNames().union(namesOf(heldByConsumers));
+
+  const { isWaiting, newcomerTopics } = classic.division;
+  const ofFirst = isWaiting ? ofConsumers : ofClassic;
+  const ofNewcomers = isWaiting ? ofClassic : ofConsumers;
+  return { isWaiting, newcomerTopics: ofNewcomers.difference(ofFirst.difference(newcomerTopics)) };
 }
 
 /** A record that replaces all members. */

@@ -30,6 +30,7 @@
  *
  * - `isMixed`: the record's `membership` and `classic` do not replace each other.
  * - `isWaiting` in `classic`: its members are the ones that wait. Otherwise those of `membership` do.
+ * - `newcomerTopics` in `classic`: the names that belong to the side that waits.
  *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */

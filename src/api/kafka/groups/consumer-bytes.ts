@@ -4,7 +4,13 @@ import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
-import type { ClassicMember, Opaque } from "../../../services/groups/classic/protocol.ts";
+import {
+  type ClassicMember,
+  type MemberShare,
+  NO_PARTITIONS,
+  type Opaque,
+  type TopicFilter,
+} from "../../../services/groups/classic/protocol.ts";
 import { streamNameOf, topicNameOf } from "../topic-names.ts";
 import { decodeConsumerMessage, encodeConsumerMessage } from "../wire/consumer-protocol.ts";
 import { KafkaError } from "../wire/errors.ts";
@@ -44,6 +50,18 @@ export function assignedStreamIds({ context, client: { grant } }: GroupCall, ass
     }),
   );
   return [...new Set(streamIds)];
+}
+
+/** Returns the share with only the topics that pass, or null if its bytes are not an assignment. */
+export function narrowShare(call: GroupCall, share: MemberShare, mayRead: TopicFilter): MemberShare | null {
+  const [decoded] = orNothing(() => [decodeConsumerMessage("ConsumerProtocolAssignment", fromOpaque(share.assignment))]);
+  if (decoded === undefined) return null;
+  const kept = decoded.assignedPartitions.filter(({ topic }) => orNothing(() => [streamNameOf(topic, call.client.grant)]).every(mayRead));
+  if (kept.length === decoded.assignedPartitions.length) return share;
+  if (kept.length === 0) return { assignment: NO_PARTITIONS, assigned: [] };
+  // Every version of an assignment has the same fields.
+  const bytes = encodeConsumerMessage("ConsumerProtocolAssignment", 0, { ...decoded, assignedPartitions: kept });
+  return { assignment: toOpaque(bytes), assigned: assignedStreamIds(call, bytes) };
 }
 
 /** The coordinator passes on bytes that it cannot read, and names that are not topics, as Kafka's does. */

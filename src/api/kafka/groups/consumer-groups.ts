@@ -144,7 +144,7 @@ export class ConsumerGroupRequests {
         assignment: this.#assignmentOf(member.assigned, call),
         targetAssignment: this.#assignmentOf(member.target, call),
       }));
-      const classicMembers = group.classicMembers.map(({ memberId, instanceId, clientId, clientHost, subscription }) => ({
+      const classicMembers = group.classicMembers.map(({ memberId, instanceId, clientId, clientHost, subscription, assigned }) => ({
         memberId,
         instanceId,
         memberEpoch: generation,
@@ -152,8 +152,8 @@ export class ConsumerGroupRequests {
         clientId,
         clientHost: `/${clientHost}`,
         subscribedTopicNames: subscription.flatMap((name) => topicNameOf(name, call.client.grant) ?? []),
-        assignment: { topicPartitions: [] },
-        targetAssignment: { topicPartitions: [] },
+        assignment: this.#assignmentOf(assigned, call),
+        targetAssignment: this.#assignmentOf(assigned, call),
       }));
       return {
         groupId,

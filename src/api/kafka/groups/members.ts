@@ -9,11 +9,11 @@ import {
   KAFKA_SESSION_MS_MAX,
 } from "../../../lib/limits.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
-import type { ClassicClaim, ClassicJoin, MemberShare } from "../../../services/groups/classic/protocol.ts";
+import type { ClassicClaim, ClassicJoin, ClassicSync, MemberShare } from "../../../services/groups/classic/protocol.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
-import { assignedStreamIds, CONSUMER_PROTOCOL_TYPE, fromOpaque, subscribedNames, toOpaque } from "./consumer-bytes.ts";
+import { assignedStreamIds, CONSUMER_PROTOCOL_TYPE, fromOpaque, narrowShare, subscribedNames, toOpaque } from "./consumer-bytes.ts";
 import type { GroupCall } from "./group-call.ts";
 
 export async function joinGroup(request: KafkaRequest<"JoinGroup">, call: GroupCall): Promise<ResponseBody<"JoinGroup">> {
@@ -82,7 +82,9 @@ export async function syncGroup({ body }: KafkaRequest<"SyncGroup">, call: Group
   try {
     const group = await call.open(body.groupId);
     const shares = assignments.length === 0 ? new Map() : await readShares(group, assignments, call);
-    const result = await call.groups.classic.sync(group, { ...claimOf(body), protocolType, protocolName, shares }, call.client.signal);
+    const narrow: ClassicSync["narrow"] = (share, mayRead) => narrowShare(call, share, mayRead);
+    const request = { ...claimOf(body), protocolType, protocolName, shares, narrow };
+    const result = await call.groups.classic.sync(group, request, call.client.signal);
     return { ...result, assignment: fromOpaque(result.assignment) };
   } catch (error) {
     return { errorCode: call.errorCodeOf(error), assignment: EMPTY_BYTES };

@@ -12,19 +12,19 @@ import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../lib/limits.ts";
 import { checkJoinFits, sizeOf, unknownMember } from "./admission.ts";
-import {
-  type ClassicClaim,
-  type ClassicGroup,
-  type ClassicJoin,
-  type ClassicMember,
-  type ClassicState,
-  type ClassicSync,
-  type JoinedGeneration,
-  type JoinResult,
-  type Leaver,
-  type MemberShare,
-  NO_PARTITIONS,
-  type SyncResult,
+import { allowedShare, type Division, isClassicTopic, isSameDivision } from "./division.ts";
+import type {
+  ClassicClaim,
+  ClassicGroup,
+  ClassicJoin,
+  ClassicMember,
+  ClassicState,
+  ClassicSync,
+  JoinedGeneration,
+  JoinResult,
+  Leaver,
+  MemberShare,
+  SyncResult,
 } from "./protocol.ts";
 import { metadataFor, selectProtocol } from "./selection.ts";
 
@@ -34,7 +34,6 @@ export type Reply<Result> = (outcome: Result | PicoError) => void;
 export type ClassicChange = { readonly classic: ClassicGroup } | { readonly classicLeft: readonly string[] };
 
 const NO_SHARE: MemberShare = { assignment: "", assigned: [] };
-const WAITING_SHARE: MemberShare = { assignment: NO_PARTITIONS, assigned: [] };
 
 interface Member {
   stored: ClassicMember;
@@ -64,8 +63,7 @@ export class ClassicMembership {
   generation: number;
   /** Empty until a member has joined. */
   protocolType: string;
-  /** While it is set, the leader's assignment is replaced by an empty one (`protocol-change.ts`). */
-  isWaiting: boolean;
+  #division: Division;
   #protocolName: string | null;
   #leaderId: string | null;
   #lastSubscription: readonly string[];
@@ -85,7 +83,7 @@ export class ClassicMembership {
     this.state = group.state;
     this.generation = group.generation;
     this.protocolType = group.protocolType;
-    this.isWaiting = group.isWaiting ?? false;
+    this.#division = { isWaiting: group.isWaiting ?? false, newcomerTopics: new Set(group.newcomerTopics) };
     this.#protocolName = group.protocolName;
     this.#leaderId = group.leaderId;
     this.#lastSubscription = group.lastSubscription ?? [];
@@ -95,6 +93,10 @@ export class ClassicMembership {
 
   get size(): number {
     return this.#members.size;
+  }
+
+  get division(): Division {
+    return this.#division;
   }
 
   /** Includes the new members. */
@@ -108,10 +110,12 @@ export class ClassicMembership {
 
   #groupOf(members: readonly Member[]): ClassicGroup {
     const { state, generation, protocolType } = this;
+    const { isWaiting, newcomerTopics } = this.#division;
     return {
       ...{ state, generation, protocolType, protocolName: this.#protocolName, leaderId: this.#leaderId },
       members: members.map(({ stored }) => stored),
-      ...(this.isWaiting && { isWaiting: true }),
+      ...(isWaiting && { isWaiting: true }),
+      ...(newcomerTopics.size > 0 && { newcomerTopics: [...newcomerTopics].sort() }),
       ...(members.length === 0 ? { lastSubscription: this.#lastSubscription } : {}),
     };
   }
@@ -211,13 +215,13 @@ export class ClassicMembership {
 
   sync(request: ClassicSync, nowMs: number, reply: Reply<SyncResult>): void {
     const member = this.#renew(request, nowMs);
-    const { protocolType, protocolName, shares } = request;
+    const { protocolType, protocolName } = request;
     if ((protocolType ?? this.protocolType) !== this.protocolType || (protocolName ?? this.#protocolName) !== this.#protocolName) {
       throw new PicoError("inconsistent_protocol", "the protocol is not the one that the join returned");
     }
     if (this.state === "PreparingRebalance") throw rebalancing();
     const isAssigning = this.state === "CompletingRebalance" && request.memberId === this.#leaderId;
-    if (isAssigning) this.#assign(shares);
+    if (isAssigning) this.#assign(request);
     member.mustSync = false;
     member.onSynced?.(superseded());
     member.onSynced = reply;
@@ -228,7 +232,7 @@ export class ClassicMembership {
     }
   }
 
-  #assign(shares: ClassicSync["shares"]): void {
+  #assign({ shares, narrow }: ClassicSync): void {
     const bytes = this.#members.keys().reduce((sum, memberId) => sum + sizeOf(shares.get(memberId) ?? NO_SHARE), 0);
     if (bytes > KAFKA_GROUP_BYTES_MAX) {
       throw new PicoError(
@@ -237,19 +241,21 @@ export class ClassicMembership {
       );
     }
     for (const [memberId, member] of this.#members) {
-      const share = this.isWaiting ? WAITING_SHARE : (shares.get(memberId) ?? NO_SHARE);
+      const share = allowedShare(this.#division, member.stored, shares.get(memberId) ?? NO_SHARE, narrow);
       member.stored = { ...member.stored, ...share };
     }
     this.state = "Stable";
     this.#hasUnsavedChange = true;
   }
 
-  /** Members that have an empty assignment because of the wait get their partitions in a rebalance. */
-  endWait(nowMs: number): void {
-    if (!this.isWaiting) return;
-    this.isWaiting = false;
-    if (this.size === 0) return;
-    if (this.state === "Stable") this.#prepareRebalance(nowMs);
+  /** The members get the topics that they gain in a rebalance. They must hold nothing of those that they lose. */
+  divide(division: Division, nowMs: number): void {
+    const before = this.#division;
+    this.#division = division;
+    if (this.size === 0 || isSameDivision(before, division)) return;
+    const isGained = (name: string): boolean => isClassicTopic(division, name) && !isClassicTopic(before, name);
+    const hasWaitEnded = before.isWaiting && !division.isWaiting;
+    if (this.state === "Stable" && (hasWaitEnded || this.subscribedNames().values().some(isGained))) this.#prepareRebalance(nowMs);
     this.#hasUnsavedChange = true;
   }
 

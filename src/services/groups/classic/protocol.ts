@@ -50,8 +50,10 @@ export interface ClassicGroup {
   readonly protocolName: string | null;
   readonly leaderId: string | null;
   readonly members: readonly ClassicMember[];
-  /** The members get no partitions, because those of Kafka's consumer protocol have them. */
+  /** The members of Kafka's consumer protocol were there first (`protocol-change.ts`). */
   readonly isWaiting?: true;
+  /** The streams and topics that belong to the side that waits, sorted. */
+  readonly newcomerTopics?: readonly string[];
   /** In a group without members, the subscription of the last one. */
   readonly lastSubscription?: readonly string[];
 }
@@ -96,7 +98,12 @@ export interface ClassicSync extends ClassicClaim {
   readonly protocolName: string | null;
   /** By member id. Only the leader's are used. */
   readonly shares: ReadonlyMap<string, MemberShare>;
+  /** Returns a consumer's share with only the topics that pass, or null if its bytes cannot be read. */
+  readonly narrow?: (share: MemberShare, mayRead: TopicFilter) => MemberShare | null;
 }
+
+/** Takes the name of a stream or topic. */
+export type TopicFilter = (name: string) => boolean;
 
 export interface SyncResult {
   readonly protocolType: string;

@@ -1,5 +1,6 @@
 /** Groups with `group.protocol=consumer`, on one node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { NO_PARTITIONS } from "../../../../src/services/groups/classic/protocol.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
@@ -210,6 +211,25 @@ test("members that are not consumers never share a group with the consumer proto
   expect((await worker("consumers")).error).toBe("INCONSISTENT_GROUP_PROTOCOL");
   await worker("workers");
   expect(await (await clientOf("workers")).enter()).toBe("GROUP_ID_NOT_FOUND");
+});
+
+test("a classic newcomer's assignment keeps only the topics that no other member reads", async () => {
+  const older = await memberOf("added");
+  const newer = new GroupClient(await node.connect(), "added", "left");
+  const metadata = encodeConsumerMessage("ConsumerProtocolSubscription", 0, { topics: ["left", "t"] });
+  await newer.join({ protocols: [{ name: "range", metadata }] });
+  await newer.join({ protocols: [{ name: "range", metadata }] });
+  const left = { topic: "left", partitions: [0, 1, 2] };
+  const bytesOf = (...assignedPartitions: (typeof left)[]) =>
+    encodeConsumerMessage("ConsumerProtocolAssignment", 0, { assignedPartitions, userData: Uint8Array.of(7) });
+  const { groupId, memberId, generationId } = newer;
+  const assignments = [{ memberId, assignment: bytesOf(left, { topic: "t", partitions: [0, 1] }) }];
+  const { assignment } = await newer.connection.request("SyncGroup", 3, { groupId, memberId, generationId, assignments });
+  expect([assignment.toHex(), await newer.commit({ 0: 0 })]).toEqual([bytesOf(left).toHex(), "NONE"]);
+  expect((await older.describeConsumers())?.members).toMatchObject([
+    { assignment: { topicPartitions: [{ topicName: "t" }] } },
+    { assignment: { topicPartitions: [{ topicName: "left", partitions: [0, 1, 2] }] } },
+  ]);
 });
 
 test("a static member changes its protocol without waiting for its session to end", async () => {

@@ -1,21 +1,31 @@
-/** The group's only member with Kafka's classic protocol. As its own leader, it assigns itself all streams. */
-import type { ClassicClaim } from "../../../../src/services/groups/classic/protocol.ts";
+/** The group's only member with Kafka's classic protocol. As its own leader, it assigns itself what it subscribes to. */
+import type { View } from "../../../../src/metadata/state/view.ts";
+import type { ClassicClaim, ClassicSync, MemberShare } from "../../../../src/services/groups/classic/protocol.ts";
 import { type ClassicGroupService, groupStreamName } from "../../../../src/services/groups/group-service.ts";
 import { joinRequest } from "../../../services/groups/classic/requests.ts";
 import { Actor } from "../../clients/stage.ts";
 import { type Deployment, type GroupMember, KAFKA_GROUP, SESSION_MS } from "./deployment.ts";
 import { KAFKA_STREAM, type KafkaStage } from "./kafka-stage.ts";
 
-const ASSIGNMENT = "AQ==";
-const ALL_STREAMS = 0;
 const NEVER = new AbortController().signal;
+
+interface Assignment {
+  readonly names: readonly string[];
+  readonly assigned: readonly number[];
+}
+
+/** Its bytes are an `Assignment` in JSON. */
+function shareOf(view: View, names: readonly string[]): MemberShare {
+  const assigned = names.flatMap((name) => view.streamByName(name)?.streamId ?? []);
+  return { assignment: JSON.stringify({ names, assigned }), assigned };
+}
 
 export class ClassicMember extends Actor implements GroupMember {
   readonly protocol = "classic";
   #memberId: string | null = null;
   #generation = 0;
   /** Null while it has to join. */
-  #assignment: string | null = null;
+  #assignment: Assignment | null = null;
   /** Until this true time its session cannot have ended, even by a fast clock. */
   #safeUntilMs = 0;
 
@@ -27,7 +37,7 @@ export class ClassicMember extends Actor implements GroupMember {
   }
 
   get held(): readonly number[] {
-    return this.#assignment === ASSIGNMENT && this.stage.world.nowMs <= this.#safeUntilMs ? [ALL_STREAMS] : [];
+    return this.stage.world.nowMs <= this.#safeUntilMs ? (this.#assignment?.assigned ?? []) : [];
   }
 
   get #claim(): ClassicClaim {
@@ -57,30 +67,35 @@ export class ClassicMember extends Actor implements GroupMember {
     if (isMember !== true) return false;
     this.#safeUntilMs = sentMs + SESSION_MS / 2;
     this.deployment.checkSingleHolder(this);
-    return this.#assignment === ASSIGNMENT;
+    return this.#assignment?.names.includes(KAFKA_STREAM) ?? false;
   }
 
   async #join(): Promise<boolean> {
-    const profile = { sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: SESSION_MS, subscription: [KAFKA_STREAM] };
+    const subscription = [KAFKA_STREAM, ...this.stage.plans.map(({ name }) => name).filter(() => this.prng.chance(0.5))].sort();
+    const protocols = [{ name: "range", metadata: subscription.join() }];
+    const profile = { sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: SESSION_MS, subscription, protocols };
     const request = { ...joinRequest(this.#memberId, profile), needsIdFirst: true };
     const joined = await this.#send("join", (classic) => classic.join(KAFKA_GROUP, request, NEVER));
     if (joined === null) return false;
     this.#memberId = joined.memberId;
     if (joined.kind !== "joined") return false;
     this.#generation = joined.generation;
-    const shares = new Map([[joined.memberId, { assignment: ASSIGNMENT, assigned: [] }]]);
-    const sync = { ...this.#claim, protocolType: null, protocolName: null, shares };
-    const synced = await this.#send("sync", (classic) => classic.sync(KAFKA_GROUP, sync, NEVER));
-    this.#assignment = synced?.assignment ?? null;
+    const claim = this.#claim;
+    const synced = await this.#send("sync", (classic, view) => {
+      const shares = new Map([[claim.memberId, shareOf(view, subscription)]]);
+      const narrow: ClassicSync["narrow"] = (_share, mayRead) => shareOf(view, subscription.filter(mayRead));
+      return classic.sync(KAFKA_GROUP, { ...claim, protocolType: null, protocolName: null, shares, narrow }, NEVER);
+    });
+    this.#assignment = synced === null ? null : JSON.parse(synced.assignment);
     return synced !== null;
   }
 
   /** Returns null if the request fails. */
-  async #send<Result>(what: string, request: (classic: ClassicGroupService) => Promise<Result>): Promise<Result | null> {
+  async #send<Result>(what: string, request: (classic: ClassicGroupService, view: View) => Promise<Result>): Promise<Result | null> {
     const response = await this.shared.client.ask(
       `classic kafka ${what}`,
       { name: groupStreamName(KAFKA_GROUP), detail: ` by ${this.#memberId} in generation ${this.#generation}` },
-      (_streams, _topics, { groups }) => request(groups.classic),
+      (_streams, _topics, { groups, metadata }) => request(groups.classic, metadata.view),
       SESSION_MS / 4,
     );
     if (response.kind === "value") return response.value;

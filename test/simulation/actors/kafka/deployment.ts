@@ -31,13 +31,16 @@ export class Deployment {
     return Math.floor((this.world.nowMs + this.#shiftMs) / PROTOCOL_MS) % 2 === 0 ? "consumer" : "classic";
   }
 
-  /** Call it when a member learns of its assignment. A classic member holds all streams or none. */
+  /** Call it when a member learns of its assignment. */
   checkSingleHolder(member: GroupMember): void {
     const { world } = this;
     for (const other of this.members) {
       if (other === member || other.held.length === 0) continue;
-      if (other.protocol !== member.protocol) world.trace.count(`kafka ${member.protocol} member waits`);
-      const shared = member.held.find((streamId) => other.protocol !== member.protocol || other.held.includes(streamId));
+      if (other.protocol !== member.protocol) {
+        world.trace.count(`kafka ${member.protocol} member waits`);
+        if (member.held.length > 0) world.trace.count("kafka members of both protocols read");
+      }
+      const shared = member.held.find((streamId) => other.held.includes(streamId));
       world.check(shared === undefined, () => `${member.name} was given stream ${shared}, which ${other.name} holds`);
     }
   }

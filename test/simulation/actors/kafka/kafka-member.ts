@@ -88,7 +88,8 @@ export class KafkaMember extends Actor implements GroupMember {
       sessionTimeoutMs: SESSION_MS,
       rebalanceTimeoutMs: isJoin ? REBALANCE_MS : null,
       assignor: isJoin ? this.assignor : null,
-      names: isJoin ? this.stage.plans.map(({ name }) => name) : null,
+      // Members differ, so that in a change of protocol each side has streams that the other does not subscribe to.
+      names: isJoin ? this.stage.plans.map(({ name }) => name).filter(() => this.prng.chance(0.5)) : null,
       pattern: isJoin ? "kafka.*" : null,
       holding: this.#mustReport ? this.#holding : null,
       match: async () => [KAFKA_STREAM, ...this.shared.forks],
