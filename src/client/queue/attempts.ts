@@ -2,7 +2,7 @@
  * Takes each delivery from the start of its handler to its outcome.
  *
  * Invariants:
- * - A job with output is acknowledged only after its result is stored, or has been permanently rejected. Its lease is kept until then.
+ * - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
  * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
  */
@@ -42,8 +42,6 @@ export interface AttemptsDeps {
   /** Called when a delivery has its outcome. */
   readonly onChange: () => void;
   readonly onError: (error: unknown, message: QueueMessage) => void;
-  /** Called if the retries of a result have ended, which ends the worker as it does for an acknowledgement. */
-  readonly onAbandoned: (error: unknown) => void;
 }
 
 export class Attempts {
@@ -68,7 +66,7 @@ export class Attempts {
     if (writing === undefined) return false;
     leases.endHandler(message);
     void writing.then(({ status }) => {
-      if (status === "stale" || status === "abandoned") {
+      if (status === "stale") {
         leases.finish(message, false);
         outcomes.release(message.receipt);
       } else this.#acknowledge(message);
@@ -105,10 +103,10 @@ export class Attempts {
     onChange();
   }
 
-  /** Returns `finished` if an earlier attempt has stored a result. Only a later attempt waits to learn that. */
+  /** Returns `finished` if an earlier delivery has stored a result. Only a later one waits to learn that. */
   async #begin(message: QueueMessage, output: JobOutput): Promise<"running" | "finished"> {
     message.report = (value) => output.report(value);
-    if (message.attempt === 1) {
+    if (message.attempt === 1 && !message.isRedelivered) {
       output.startSoon();
       return "running";
     }
@@ -143,11 +141,8 @@ export class Attempts {
   }
 
   #settleResult(message: QueueMessage, written: Written): void {
-    const { leases, outcomes, onAbandoned } = this.deps;
-    if (written.status === "abandoned") {
-      leases.forget(message);
-      onAbandoned(written.error);
-    } else if (written.status === "stale") {
+    const { leases, outcomes } = this.deps;
+    if (written.status === "stale") {
       leases.finish(message, false);
       outcomes.retry(message.receipt, "the lease was lost before the result was stored");
     } else this.#acknowledge(message);

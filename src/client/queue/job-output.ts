@@ -40,8 +40,10 @@ const REJECTIONS: readonly StreamErrorCode[] = [
   "payload_too_large",
 ];
 
-/** `rejected` means that it can never be stored, and `abandoned` that the retries have ended. */
-export type Written = { readonly status: ReportStatus | "rejected" } | { readonly status: "abandoned"; readonly error: unknown };
+/** `rejected` means that it can never be stored, or that the retries have ended. */
+export interface Written {
+  readonly status: ReportStatus | "rejected";
+}
 
 /** The values are JSON text. */
 interface Batch {
@@ -186,13 +188,8 @@ export class JobOutput {
       if (status === "stale") onStale();
       return { status };
     } catch (error) {
-      const hasResult = batch.result !== null;
-      if (isRejection(error)) {
-        this.#warn(hasResult ? "succeeded" : "goes on", error);
-        return { status: "rejected" };
-      }
-      if (!hasResult && !signal.aborted) this.#warn("goes on", error);
-      return { status: "abandoned", error };
+      if (!signal.aborted) this.#warn(batch.result === null ? "goes on" : "succeeded", error);
+      return { status: "rejected" };
     } finally {
       stallTimer.cancel();
       this.#isStalled = false;

@@ -119,11 +119,6 @@ export class Leases {
     for (const { receipt } of [...retry, ...reject, ...snooze]) this.#byReceipt.delete(receipt);
   }
 
-  /** Lets the lease expire without an outcome. */
-  forget({ receipt }: QueueMessage): void {
-    this.#byReceipt.delete(receipt);
-  }
-
   /** A handler that has blocked the event loop ends before the timer can notice that its lease ran out. */
   #moveTo(lease: Lease, phase: "writing" | "settling"): void {
     const wasRunning = lease.phase === "running";

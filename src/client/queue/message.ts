@@ -52,6 +52,8 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     readonly holdsKey: boolean = false,
     /** True if it counts against the queue's `concurrencyMax`. */
     readonly holdsSlot: boolean = false,
+    /** True if this is attempt 1 again, after a release, a snooze or a redrive. */
+    readonly isRedelivered: boolean = false,
   ) {
     super(record, segment);
   }

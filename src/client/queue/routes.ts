@@ -237,6 +237,7 @@ function readMessage(item: JsonObject): QueueMessage {
     item.ordered === true,
     item.holdsKey === true,
     item.holdsSlot === true,
+    item.redelivered === true,
   );
 }
 

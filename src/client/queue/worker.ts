@@ -124,7 +124,6 @@ export class QueueWorker {
       openOutput: (message) => this.#openOutput(message),
       freeSlot: () => this.#freeSlot(),
       onError: (error, message) => this.#report(error, message),
-      onAbandoned: (error) => this.#fail(error),
     });
   }
 

@@ -141,6 +141,8 @@ export interface Message extends SentMessage {
   readonly attempt: number;
   readonly leaseMs: number;
   readonly firstReceivedAtMs: number;
+  /** This is attempt 1, but not the first delivery. The job has been released, snoozed or redriven, and may have a result. */
+  readonly isRedelivered?: boolean;
   /** The message is a suspect, so the worker should run no other next to it. */
   readonly isAlone?: boolean;
   /** The later messages of its key wait for it. */

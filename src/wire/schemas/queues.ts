@@ -110,6 +110,7 @@ export const Received = t.Object(
           receipt: Text("Settles this delivery"),
           attempt: Count("1 for the first attempt"),
           leaseMs: Count("The length of the lease"),
+          redelivered: t.Optional(t.Boolean({ description: "This is attempt 1 again, after a release, a snooze or a redrive" })),
           alone: t.Optional(t.Boolean({ description: "This is the last attempt after an expired lease; run no other message next to it" })),
           ordered: t.Optional(t.Boolean({ description: "The later messages of its key wait for this one" })),
           holdsKey: t.Optional(t.Boolean({ description: "It counts towards `keyConcurrencyMax` until it is settled" })),

@@ -103,26 +103,31 @@ describe("a result", () => {
     expect([runs, server.outcomes]).toEqual([2, ["retry 0.1", "ack 0.2"]]);
   });
 
+  const NOT_STORED = expect.stringContaining("the job succeeded, but its output cannot be written");
+
   test.each([
-    [5000, ["ack 0.1"], "resolved"],
-    [15_000, [], expect.stringContaining("503")],
-  ])("is retried for 10 s after a stop: an outage of %d ms", async (outageMs, outcomes, end) => {
+    [5000, false],
+    [15_000, true],
+  ])("is retried for 10 s after a stop, and its job is then acknowledged: an outage of %d ms", async (outageMs, isGivenUp) => {
     const server = new ScriptedQueue().work(() => 7);
     server.outputReply = 503;
     await server.deliver("0.1", WITH_OUTPUT);
     await server.stop();
-    await server.clock.advance(outageMs);
+    await server.clock.advance(4000);
+    expect(server.outcomes).toEqual([]);
+    await server.clock.advance(outageMs - 4000);
     server.outputReply = null;
     await server.clock.advance(2000);
-    expect([server.outcomes, server.end]).toEqual([outcomes, end]);
+    expect([server.outcomes, server.end]).toEqual([["ack 0.1"], "resolved"]);
+    expect(server.errors.some((error) => error.includes("the job succeeded"))).toBe(isGivenUp);
   });
 
-  test("ends the worker without an acknowledgement once the retry limits are reached", async () => {
+  test("is given up at the retry limits, and its job is still acknowledged, because it has succeeded", async () => {
     const server = new ScriptedQueue().work(() => 7, { retry: { totalMs: 3000 } });
     server.outputReply = 503;
     await server.deliver("0.1", WITH_OUTPUT);
     await server.clock.advance(10_000);
-    expect([server.outcomes, server.end]).toEqual([[], expect.stringContaining("503")]);
+    expect([server.outcomes, server.errors.at(-1)]).toEqual([["ack 0.1"], NOT_STORED]);
   });
 
   test("is awaited through an outage, until the signal aborts", async () => {

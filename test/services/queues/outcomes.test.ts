@@ -105,6 +105,16 @@ describe("the history", () => {
     expect(await queue.fates(...old)).toEqual(["done", "done"]);
   });
 
+  test("does not call a job purged that was sent before or after those at its position, as happens after a restore", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    await cluster.clock.advance(10_000);
+    const ref = await queue.post();
+    await queue.call("POST", "/purge");
+    const sentAt = (byMs) => ref.replace(/\d+$/, (timestampMs) => String(Number(timestampMs) + byMs));
+    expect(await queue.fates(sentAt(-5000), ref, sentAt(5000))).toEqual(["done", "purged", "done"]);
+  });
+
   test("does not call a job purged that had ended before the purge, even once that end is forgotten", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { historyMax: 1 });

@@ -140,3 +140,18 @@ test("the report of a start does not wait for a database that is down", async ()
   await cluster.during(queue.call("POST", `/messages/${ref}/output`, { receipt, seq: 1, result: 7 }));
   expect((await queue.call("GET", `/messages/${ref}/output`)).end).toEqual({ type: "result", value: 7 });
 });
+
+test("a delete of a queue that a crash interrupts can be repeated, and then leaves no output behind", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await JobRequests.create(cluster);
+  const stream = await queue.openOutput(await queue.post(OUTPUT));
+  const { streams } = queue.node.core;
+  const append = streams.append.bind(streams);
+  const interrupted = Promise.withResolvers();
+  streams.append = (request) => (request.name === stream ? new Promise(() => interrupted.resolve()) : append(request));
+  queue.node.core.queues.delete("jobs").catch(() => {});
+  await cluster.during(interrupted.promise);
+  queue = await queue.restart();
+  const { status } = await cluster.during(queue.fetch("DELETE", ""));
+  expect([status, (await fetch(queue.node.url + stream)).status]).toEqual([204, 404]);
+});

@@ -113,3 +113,14 @@ test("only the latest ranges of purges are kept", () => {
     expect(outcomes).toEqual([undefined, "purged"]);
   }
 });
+
+test.each([{ outcome: "cancelled" }, { attempts: 2 }, { endedAtMs: 2001 }, { owesEvent: true }])(
+  "consecutive ends that differ in %j do not share a row",
+  (difference) => {
+    const { history } = load([configOf(1000)]);
+    const end = { outcome: "succeeded", endedAtMs: 2000, attempts: 1, duplicateOf: null, owesEvent: false };
+    history.add({ ...end, origin: { ...ORIGINAL, offset: 0 } });
+    history.add({ ...end, origin: { ...ORIGINAL, offset: 1 }, ...difference });
+    expect(history.takeChangedEnds()).toHaveLength(2);
+  },
+);

@@ -1,5 +1,7 @@
 /** The route that sends one job, unique names and snoozing. */
 import { describe, expect, test } from "bun:test";
+import { dropIfDuplicate } from "../../../src/services/queues/messages/duplicates.ts";
+import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -49,6 +51,18 @@ describe("a send", () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster);
     expect(await queue.errorOf("POST", "/messages?delayMs=5", { body: "a" })).toMatch(/^400 .*delayMs/);
+  });
+
+  test.each(["Pico-Delay-Ms", "Pico-Message-Id", "Pico-Key", "Pico-Producer-Id"])("refuses the header %s of an append", async (header) => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    const init = { method: "POST", body: '{"body":"a"}', headers: { [header]: "5" } };
+    const response = await fetch(`${queue.node.url}/_sys/queues/jobs/messages`, init);
+    expect([response.status, await response.text(), await queue.receive()]).toEqual([
+      400,
+      expect.stringContaining(header.toLowerCase()),
+      [],
+    ]);
   });
 
   test("needs append on the source, cannot claim a subject, and counts towards the token's limit", async () => {
@@ -126,6 +140,50 @@ describe("a unique name", () => {
     queue = await queue.restart();
     const again = await queue.post(SYNC);
     expect(await queue.refsReceived()).toEqual([again]);
+  });
+
+  test("does not keep the id of a job that it drops, so that job can be sent again after a cancel", async () => {
+    await using cluster = new PayloadCluster();
+    let queue = await JobRequests.create(cluster);
+    const first = await queue.post({ ...SYNC, id: "a" });
+    await queue.post({ ...SYNC, id: "b" });
+    await queue.cancel(first);
+    queue = await queue.restart();
+    const again = await queue.post({ ...SYNC, id: "b" });
+    expect(await queue.refsReceived()).toEqual([again]);
+  });
+
+  test("stays with the job that waits while an earlier one is delivered again", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await JobRequests.create(cluster);
+    const running = await queue.post(SYNC);
+    const { receipt } = await queue.receiveOne();
+    const waiting = await queue.post({ ...SYNC, delayMs: HOUR_MS });
+    await queue.describe();
+    await queue.settle({ retry: [{ receipt, delayMs: 0 }] });
+    expect(await queue.refsReceived()).toEqual([running]);
+    expect(await queue.job(await queue.post(SYNC))).toMatchObject({ duplicateOf: waiting });
+  });
+
+  test("drops nothing from a compacted source, where the later record may replace the one that waits", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = new JobRequests(cluster, await cluster.start());
+    await queue.node.create("/jobs", { "pico-compact": "true" });
+    await queue.call("PUT", "");
+    const refs = [await queue.post({ ...SYNC, key: "k" }), await queue.post({ ...SYNC, key: "k" })];
+    expect(await queue.refsReceived()).toEqual(refs);
+  });
+
+  test("drops a Kafka record only for a job that still waits, because its transaction may have been committed after that job started", () => {
+    const state = new QueueState();
+    state.apply({ config: { settings: { deduplicationMs: 0 } } });
+    state.canStoreVersion3 = true;
+    const name = Buffer.from("sync");
+    const recordAt = (offset, more) => ({ offset, timestampMs: 1000, headers: [{ name: "pico-unique", value: name }], ...more });
+    const isDropped = (record) => dropIfDuplicate(state, { streamId: 1, isCompacted: false }, record, 9000);
+    isDropped(recordAt(0));
+    state.uniques.noteLease(name, 1, 0, 5000);
+    expect([isDropped(recordAt(1)), isDropped(recordAt(2, { eventTimeMs: 1000 }))]).toEqual([true, false]);
   });
 
   test("keeps the ticks of a schedule from piling up", async () => {

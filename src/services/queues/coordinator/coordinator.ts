@@ -47,7 +47,7 @@ import { type MessageStatus, QueueState } from "../state/state.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Limiter } from "./limiter.ts";
-import { purgeMessages } from "./purge.ts";
+import { findPurgeBounds, purgeMessages } from "./purge.ts";
 import { QueueTime } from "./queue-time.ts";
 import { Receivers } from "./receivers.ts";
 import { RecordVersions } from "./record-versions.ts";
@@ -233,9 +233,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   async #purgeMessages(): Promise<number> {
-    const tails = await this.deps.cluster.requireTails(this.state.config.settings.source);
     this.#intake.followView();
-    const count = purgeMessages(this.#context, tails);
+    const bounds = await findPurgeBounds(this.#context);
+    this.#intake.followView();
+    const count = purgeMessages(this.#context, bounds);
     this.#intake.noteMove();
     this.state.ids.forget(() => true);
     return count;

@@ -132,6 +132,8 @@ export class Delivery {
     const { state } = this.context;
     const message = messageOfEntry(this.context, entry, stored);
     const { record, segmentId } = message;
+    const isRedriven = state.cursors.get(entry.streamId)?.end !== null;
+    const isRedelivered = entry.attempts === 0 && (entry.leaseId !== 0 || isRedriven);
     // Each delivery of a message is in a later record of the log, so the tail is a new id.
     assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
     state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
@@ -148,6 +150,7 @@ export class Delivery {
       attempt: entry.attempts,
       leaseMs,
       firstReceivedAtMs: entry.firstReceivedAtMs,
+      isRedelivered,
       isAlone: isSuspect(entry),
       isOrdered: entry.keyHash !== 0,
       holdsKey: entry.slotKey !== 0 && state.entries.slots.isTracking,

@@ -1,20 +1,31 @@
-/** Discards a queue's messages. It reads no records, so the history gets ranges of offsets. */
-import { liveEntry } from "../../../metadata/live-entry.ts";
+/** Discards a queue's messages. It does not read them, so the history gets ranges of offsets. */
 import type { QueueContext } from "../messages/context.ts";
 import { removeUnread } from "../messages/followed-jobs.ts";
-import { originOfEntry } from "../state/endings.ts";
+import { originOfEntry, succeed } from "../state/endings.ts";
 import type { Entry } from "../state/entries.ts";
 import { PURGED_RANGES_MAX } from "../state/history.ts";
 import type { Cursor } from "../state/state.ts";
 
-/** A record's time may come from another node than that of its stream's creation. */
-const CLOCK_MARGIN_MS = 1000;
+/** What a purge must know about the source before it begins. Both are by stream id. */
+export interface PurgeBounds {
+  readonly tails: ReadonlyMap<number, number>;
+  /** When the oldest unsettled message was sent. A reference from before that names another job, which once had the same offset. */
+  readonly oldestSentAtMs: ReadonlyMap<number, number>;
+}
 
-/** Discards the messages below `tails` and all redriven ones, and returns their number. The caller must store the change. */
-export function purgeMessages(context: QueueContext, tails: ReadonlyMap<number, number>): number {
+export async function findPurgeBounds({ state, cluster }: QueueContext): Promise<PurgeBounds> {
+  const tails = await cluster.requireTails(state.config.settings.source);
+  const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
+  return { tails, oldestSentAtMs: await cluster.timestampsAt(floors) };
+}
+
+/** Discards the messages below the tails and all redriven ones, and returns their number. The caller must store the change. */
+export function purgeMessages(context: QueueContext, bounds: PurgeBounds): number {
+  const { state, nowMs } = context;
+  for (const entry of state.entries.all()) if (entry.hasResult && entry.state !== "dead") succeed(state, entry, nowMs());
   let count = 0;
   removeUnread(context, "purged", () => {
-    for (const [streamId, cursor] of context.state.cursors) count += purgeStream(context, streamId, cursor, tails.get(streamId) ?? 0);
+    for (const [streamId, cursor] of state.cursors) count += purgeStream(context, streamId, cursor, bounds);
   });
   return count;
 }
@@ -25,10 +36,10 @@ interface Run {
   count: number;
 }
 
-function purgeStream(context: QueueContext, streamId: number, { position, end }: Cursor, sourceTail: number): number {
+function purgeStream(context: QueueContext, streamId: number, { position, end }: Cursor, bounds: PurgeBounds): number {
   const { state } = context;
   const isSource = end === null;
-  const tail = end ?? sourceTail;
+  const tail = end ?? bounds.tails.get(streamId) ?? 0;
   const runs: Run[] = [];
   const redriven: Entry[] = [];
   const takenCount = state.discard(streamId, (offset, entry) => {
@@ -39,7 +50,8 @@ function purgeStream(context: QueueContext, streamId: number, { position, end }:
   });
   const untakenCount = state.marks.countLeft(streamId, position, tail);
   if (state.canStoreVersion3) {
-    if (isSource) noteSource(context, streamId, runs.concat(untakenRuns(context, streamId, position, tail)));
+    const sentFromMs = isSource ? bounds.oldestSentAtMs.get(streamId) : undefined;
+    if (sentFromMs !== undefined) noteSource(context, streamId, runs.concat(untakenRuns(context, streamId, position, tail)), sentFromMs);
     noteRedriven(context, redriven);
   }
   if (tail > position) state.moveCursor(streamId, tail);
@@ -65,16 +77,13 @@ function untakenRuns({ state }: QueueContext, streamId: number, from: number, to
   return runs;
 }
 
-/** A reference from before the stream was created names a job of an earlier stream, which this purge says nothing about. */
-function noteSource({ state, view, nowMs }: QueueContext, streamId: number, runs: Run[]): void {
+function noteSource({ state, nowMs }: QueueContext, streamId: number, runs: Run[], sentFromMs: number): void {
   const segmentId = state.segmentIdOf(streamId);
-  const stream = liveEntry(view, streamId);
-  if (segmentId === null || stream === null) return;
+  if (segmentId === null) return;
   const endedAtMs = nowMs();
   const joined: Run[] = [];
   for (const run of runs.sort((left, right) => left.offset - right.offset)) addRun(joined, run);
-  for (const run of joined.slice(-PURGED_RANGES_MAX))
-    state.history.addPurged({ segmentId, ...run }, stream.createdAtMs - CLOCK_MARGIN_MS, endedAtMs);
+  for (const run of joined.slice(-PURGED_RANGES_MAX)) state.history.addPurged({ segmentId, ...run }, sentFromMs, endedAtMs);
 }
 
 function noteRedriven({ state, nowMs }: QueueContext, entries: readonly Entry[]): void {

@@ -15,6 +15,7 @@ import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import { findDeadLetterQueue } from "../messages/dead-letter-queue.ts";
 import type { DeadLetters } from "../messages/dead-letters.ts";
 import type { Intake } from "../messages/intake.ts";
+import { hasStoredResult, mayHaveResult, succeedWithResult } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
 import { noteEnd } from "../state/endings.ts";
 import type { Mark } from "../state/record-format.ts";
@@ -55,7 +56,7 @@ export class Jobs {
     return entry?.sentAtMs === timestampMs && entry.traits?.hasOutput === true ? summaryOf(this.context, entry) : null;
   }
 
-  /** Returns the job as it was before, or null if it was done. */
+  /** Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. */
   async change(origin: JobOrigin, action: "cancel" | "retry"): Promise<Job | null> {
     const { state, clock } = this.context;
     await enableFeature(this.deps.metadata, "secondQueueRecord", clock);
@@ -63,10 +64,16 @@ export class Jobs {
       await this.deadLetters.catchUp();
       const held = await this.#findHeld(origin);
       if (held === null) return null;
+      const hasResult = action === "cancel" && mayHaveResult(this.context, held.job) && (await hasStoredResult(this.context, held.job));
       const job = jobAt(this.context, held);
       if (job?.state !== held.job.state) continue;
+      const entry = state.entries.find(held.streamId, held.record.offset);
+      if (entry !== undefined && job.state !== "dead" && action === "cancel" && (hasResult || entry.hasResult)) {
+        succeedWithResult(this.context, entry, job);
+        return null;
+      }
       if (job.state !== "dead") this.#changeWaiting(held, job.state, action);
-      else if (this.deadLetters.isBeingTaken || state.entries.find(held.streamId, held.record.offset) !== undefined) {
+      else if (this.deadLetters.isBeingTaken || entry !== undefined) {
         throw unavailable(this.deadLetters.failure ?? "the job's dead letter is being moved");
       } else if (held.holderId === null) this.#changeLetter(held, action);
       else await this.#changeHeldLetter(held, held.holderId, action);

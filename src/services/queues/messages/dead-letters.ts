@@ -23,6 +23,7 @@ import { messageOfEntry, type OtherQueues, parsePageCursor, type QueueContext, r
 import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
+import { hasStoredResult, mayHaveResult, succeedWithResult } from "./stored-result.ts";
 
 const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;
@@ -180,12 +181,14 @@ export class DeadLetters {
     const { dead } = state.entries;
     const begun = (this.#batch ?? [...dead]).filter((entry) => entry.state === "dead" && entry.dueAtMs !== 0);
     if (begun.length > 0) return this.#load(begun, Number.POSITIVE_INFINITY);
+    const candidates = await this.#load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES);
+    await Promise.all(Array.from(candidates, ([entry, record]) => this.#spareIfFinished(entry, record)));
     const batch = new Map<Entry, Found>();
     // The time is part of it, so that a number is not used again after a restore.
     const number = Math.max(state.totals.lastBatch + 1, nowMs());
     let sizeBytes = 0;
     let failure: PicoError | null = null;
-    for (const [entry, record] of await this.#load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES)) {
+    for (const [entry, record] of candidates) {
       if (record instanceof PicoError) failure = record;
       else if (sizeBytes < BATCH_BYTES && entry.state === "dead") {
         sizeBytes += record === "missing" ? 0 : sizeOf(record);
@@ -198,6 +201,15 @@ export class DeadLetters {
     state.setTotals({ lastBatch: number, ...(state.canStoreVersion3 && { batchPartitionCount }) });
     this.#batch = [...batch.keys()];
     return batch;
+  }
+
+  /** Lets a dead entry succeed if its result is stored. */
+  async #spareIfFinished(entry: Entry, record: Found): Promise<void> {
+    const { context } = this;
+    if (record === "missing" || record instanceof PicoError) return;
+    const job = messageOfEntry(context, entry, record);
+    if (!mayHaveResult(context, job) || !(await hasStoredResult(context, job)) || entry.state !== "dead") return;
+    succeedWithResult(context, entry, job);
   }
 
   /** Keeps the order of the entries, because a redrive delivers the dead letters of a key in the order in which they are stored. */

@@ -5,16 +5,18 @@ import { messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
 import { noteEnd } from "../state/endings.ts";
 import type { QueueState } from "../state/state.ts";
 
-/**
- * Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record.
- *
- * The id comes first, and stays even if the job is then dropped for its name. So a send that is repeated does not start another run.
- */
-export function dropIfDuplicate(state: QueueState, streamId: number, record: StoredRecord, nowMs: number): boolean {
+export interface SourceStream {
+  readonly streamId: number;
+  readonly isCompacted: boolean;
+}
+
+/** Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record. */
+export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: SourceStream, record: StoredRecord, nowMs: number): boolean {
   const { ids, originals, uniques, canStoreVersion3 } = state;
   const { deduplicationMs } = state.config.settings;
   const id = deduplicationMs === 0 ? null : messageIdOf(record);
-  const name = canStoreVersion3 ? uniqueNameOf(record) : null;
+  // Compaction may remove the job that waits in favour of the one that was dropped, and then neither would run.
+  const name = canStoreVersion3 && !isCompacted ? uniqueNameOf(record) : null;
   if (id === null && name === null) return false;
 
   const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };
@@ -31,8 +33,12 @@ export function dropIfDuplicate(state: QueueState, streamId: number, record: Sto
     if (!isNew) return drop(ids.jobOf(id));
   }
 
-  const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput });
+  // Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
+  const sentAtMs = record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
+  const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentAtMs);
   if (holder === null) return false;
+  // If the job that waits is cancelled, this one must be able to be sent again.
+  if (id !== null) ids.forgetOne(id, record.timestampMs);
   const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
   if (hasOutput && holder.hasOutput) originals.share(origin, original);
   return drop(original);

@@ -8,6 +8,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
@@ -292,6 +293,8 @@ export class Intake {
     const { state, view, queueId } = this.context;
     const delayAt = delaysOf(state, streamId);
     const end = state.cursors.get(streamId)?.end ?? null;
+    const settings = view.streamById(streamId)?.settings;
+    const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
     const nowMs = this.context.nowMs();
     for (const record of records) {
       this.#takenBytes += sizeOf(record);
@@ -301,7 +304,7 @@ export class Intake {
         if (record.offset < end && isDeadLetterOf(queueId, record)) this.#addEntry(streamId, record, nowMs, nowMs);
         continue;
       }
-      if (record.headers.length > 0 && dropIfDuplicate(state, streamId, record, nowMs)) continue;
+      if (record.headers.length > 0 && dropIfDuplicate(state, stream, record, nowMs)) continue;
       const due = mark === "now" ? nowMs : dueTimeOf(record, delayAt(record.offset));
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;

@@ -1,4 +1,4 @@
-/** What the delete of a queue does to the output of its jobs. It runs on the node that got the request, because the coordinator is gone. */
+/** What the delete of a queue does to the output of its jobs. It runs on the node that got the request, because the coordinator may be gone. */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
@@ -7,7 +7,7 @@ import { type OutputStream, removedEvent, toEventRecord } from "../output-stream
 
 type CleanupDeps = Pick<CoordinatorDeps, "cluster">;
 
-/** Tells the readers of these streams that their jobs will not run. The queue is gone either way, so a failure is not reported. */
+/** Tells the readers of these streams that their jobs will not run. The jobs are gone either way, so a failure is not reported. */
 export async function endOutputs({ cluster }: CleanupDeps, names: readonly string[]): Promise<void> {
   const records = [toEventRecord(removedEvent("deleted"))];
   await mapConcurrently(names, COMMANDS_PER_BATCH_MAX, async (name) => {

@@ -212,21 +212,24 @@ export class Queues implements QueueService {
     const owned = keepsSource ? [] : await this.#call(queue, "consume", this.calls.ownedStreams, []);
     for (const name of owned) this.access.require("delete", name);
     const followed = await this.#followedOutputs(queue, source, streamId);
-    // The streams come first, so that a delete that is repeated after a crash still finds them.
-    const unfollowed = owned.includes(source) ? listOutputs(metadata.view, source, null).filter(({ name }) => !followed.has(name)) : [];
-    await deleteOutputs(this.deps, unfollowed);
-    for (const name of owned) await cluster.delete(name);
+    // The streams come first, so that a delete that is repeated after a crash still finds them. The source may then be gone already.
+    const removesOutput = owned.includes(source) || (!keepsSource && !cluster.exists(source));
+    if (removesOutput) {
+      const outputs = listOutputs(metadata.view, source, owned.includes(source) ? null : streamId);
+      const finished = outputs.filter(({ name }) => !followed.has(name));
+      await deleteOutputs(this.deps, finished);
+      for (const name of owned) await cluster.delete(name);
+      await endOutputs(this.deps, [...followed]);
+      if (followed.size > 0) await sleep(clock, LAST_EVENT_MS);
+      await deleteOutputs(this.deps, listOutputs(metadata.view, source, streamId));
+    } else for (const name of owned) await cluster.delete(name);
     try {
       await topics.changeStream(streamId, { kind: "delete" });
     } catch (error) {
       if (!isPicoError(error) || this.#entryOf(queue)?.streamId === streamId) throw error;
     }
-    // Only now is it certain that these jobs will never run.
-    await endOutputs(this.deps, [...followed]);
-    if (!owned.includes(source)) return;
-    if (followed.size > 0) await sleep(clock, LAST_EVENT_MS);
-    // A new queue of this name may have jobs by now.
-    await deleteOutputs(this.deps, listOutputs(metadata.view, source, streamId));
+    // If the source stays, it is only now certain that these jobs will never run.
+    if (!removesOutput) await endOutputs(this.deps, [...followed]);
   }
 
   /** Returns the output streams of the queue's unsettled jobs. */

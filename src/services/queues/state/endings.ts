@@ -30,8 +30,12 @@ export function succeed(state: QueueState, entry: Entry, nowMs: number): void {
   noteRun(state, entry, "succeeded", nowMs);
 }
 
-/** The job's output gets its event once the dead letter is stored. */
+/** A job whose result is stored succeeds instead. Otherwise its output gets an event once the dead letter is stored. */
 export function kill(state: QueueState, entry: Entry, error: string, nowMs: number): void {
+  if (entry.hasResult) {
+    succeed(state, entry, nowMs);
+    return;
+  }
   state.entries.kill(entry, error);
   noteRun(state, entry, "dead", nowMs);
 }

@@ -13,6 +13,8 @@ import type { EndedJob } from "../queue-service.ts";
 import type { QueueRecord, StoredEnds, StoredPurge } from "./record-format.ts";
 
 export const PURGED_RANGES_MAX = 1000;
+/** A record's time may come from another node than that of the purge. */
+const CLOCK_MARGIN_MS = 1000;
 
 /** The end of a single job. */
 export interface End extends EndedJob {
@@ -109,7 +111,7 @@ export class History {
       return row.number + position >= firstNumber ? jobOf(row, position) : null;
     }
     const purge = this.limit() === 0 ? undefined : this.#purges.findLast((row) => covers(row, origin));
-    if (purge === undefined || origin.timestampMs < purge.sentFromMs) return null;
+    if (purge === undefined || origin.timestampMs < purge.sentFromMs || origin.timestampMs > purge.endedAtMs + CLOCK_MARGIN_MS) return null;
     return { origin, outcome: "purged", endedAtMs: purge.endedAtMs, attempts: null, duplicateOf: null };
   }
 

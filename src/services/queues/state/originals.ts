@@ -28,10 +28,7 @@ export class Originals {
 
   noteDuplicate(id: Uint8Array, duplicate: JobOrigin): void {
     const row = this.#rows.get(digestOf(id));
-    if (row === undefined || !this.#isCurrent(row)) return;
-    const original = originOfRow(row);
-    // The job with that id may itself have been dropped, for its unique name.
-    this.share(duplicate, this.of(original) ?? original);
+    if (row !== undefined && this.#isCurrent(row)) this.share(duplicate, originOfRow(row));
   }
 
   share(duplicate: JobOrigin, { segmentId, offset, timestampMs }: JobOrigin): void {

@@ -28,12 +28,12 @@ export class UniqueNames {
   }
 
   /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the holder, and the result is null. */
-  admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">): UniqueHolder | null {
+  admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueHolder | null {
     const digest = digestOf(name);
     const undelivered = this.#undelivered.get(digest);
     if (undelivered !== undefined && this.isWaiting(undelivered)) return undelivered;
     const delivered = this.#delivered.get(digest);
-    if (delivered !== undefined && job.timestampMs < delivered.leasedAtMs - DOUBT_MS) return delivered;
+    if (delivered !== undefined && sentAtMs < delivered.leasedAtMs - DOUBT_MS) return delivered;
     this.#change(digest, { ...job, leasedAtMs: 0 });
     return null;
   }

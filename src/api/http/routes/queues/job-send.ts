@@ -2,17 +2,19 @@
 import { type Static, Type as t } from "@sinclair/typebox";
 import type { RecordHeader } from "../../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../../lib/bytes.ts";
-import { invalidBody } from "../../../../lib/errors.ts";
+import { invalidBody, PicoError } from "../../../../lib/errors.ts";
 import { RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
 import { textHeader } from "../../../../services/queues/message-format.ts";
 import type { QueueService } from "../../../../services/queues/queue-service.ts";
+import { PICO_HEADERS } from "../../../../wire/header-names.ts";
 import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../../wire/jobs.ts";
 import { invalidMember } from "../../../../wire/json-object.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
 import { Nullable } from "../../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../../wire/schemas/read-value.ts";
 import { decodeRecordMembers } from "../../codec/pico-json-batch.ts";
+import type { HeaderRecord } from "../../server/exchange.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { routeOf } from "../framework/route.ts";
 import { FAMILY, queuesOf, REF, WITH_BODY } from "./queues.ts";
@@ -35,6 +37,21 @@ const NewJob = t.Object(
   },
   { additionalProperties: false },
 );
+
+/** The request headers of an append, with the member that serves the same purpose here. */
+const APPEND_HEADERS = {
+  [PICO_HEADERS.delayMs]: "delayMs",
+  [PICO_HEADERS.messageId]: "id",
+  [PICO_HEADERS.producerId]: "id",
+  [PICO_HEADERS.key]: "key",
+};
+
+function rejectAppendHeaders(headers: HeaderRecord): void {
+  for (const [header, member] of Object.entries(APPEND_HEADERS)) {
+    if (!headers[header]) continue;
+    throw new PicoError("bad_request", `header ${header} does not apply to this route; put "${member}" in the body`, { what: header });
+  }
+}
 
 /** Returns null if the member is absent. An empty text is an error, because it is mostly an unset variable and would protect nothing. */
 function encodeName(member: "id" | "unique", text: string | null): Uint8Array | null {
@@ -78,6 +95,7 @@ export const send = routeOf(FAMILY)({
   async handle(call) {
     const { queue } = call.params;
     const queues = queuesOf(call);
+    rejectAppendHeaders(call.exchange.headers);
     const job = await call.body();
     if (job.body === undefined && job.body_b64 === undefined) {
       throw invalidBody('the job has no body; send JSON such as {"body":"hello"}, or "body":null for none');

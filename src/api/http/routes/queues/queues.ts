@@ -180,10 +180,14 @@ export function messagesResponse<Item extends SentMessage>(
   return protocol.respond(exchange, 200, body, { "content-type": "application/json", "cache-control": NO_STORE });
 }
 
-function deliveryMembers({ receipt, attempt, leaseMs, isAlone, isOrdered, holdsKey, holdsSlot }: Message): string {
-  const flags = `${isAlone ? ',"alone":true' : ""}${isOrdered ? ',"ordered":true' : ""}`;
-  const holds = `${holdsKey ? ',"holdsKey":true' : ""}${holdsSlot ? ',"holdsSlot":true' : ""}`;
-  return `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}${flags}${holds}`;
+function deliveryMembers({ receipt, attempt, leaseMs, isRedelivered, isAlone, isOrdered, holdsKey, holdsSlot }: Message): string {
+  let members = `"receipt":"${receipt}","attempt":${attempt},"leaseMs":${leaseMs}`;
+  if (isRedelivered) members += ',"redelivered":true';
+  if (isAlone) members += ',"alone":true';
+  if (isOrdered) members += ',"ordered":true';
+  if (holdsKey) members += ',"holdsKey":true';
+  if (holdsSlot) members += ',"holdsSlot":true';
+  return members;
 }
 
 const list = route({
