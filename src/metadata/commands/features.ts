@@ -54,7 +54,7 @@ const FEATURES = {
   search: { version: 10, label: "a search" },
   history: { version: 10, label: "the history of the last hour" },
   viewPermission: { version: 10, label: "tokens that may only view" },
-  mixedGroups: { version: 11, label: "groups with members of both of Kafka's protocols" },
+  mixedGroups: { version: 11, label: "groups that mix Kafka's protocols or share a pattern's matches" },
   version11: { version: 11, label: "the features of command version 11" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },

@@ -1,14 +1,17 @@
 /** Implements `ConsumerGroupService` with the incremental members of a group's `Membership`. */
 import { PicoError } from "../../lib/errors.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
+import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
+import type { View } from "../../metadata/state/view.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { ConsumerGroup, ConsumerGroupService, ConsumerHeartbeat, ConsumerState, OnApplied } from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
 import { AWAY_EPOCH, advance, awaitConfirmation, checkEpoch, identify, JOIN_EPOCH } from "./member-epochs.ts";
-import type { Member, Profile } from "./membership.ts";
+import { explicitNames, type Member, type Profile } from "./membership.ts";
 import { fitMatches } from "./pattern-matches.ts";
 import { enableMixedGroups, type ProtocolChangeDeps } from "./protocol-change.ts";
-import type { StoredMember } from "./record-format.ts";
+import { matchesKeyOf, subscriptionOf } from "./shared-matches.ts";
 
 export class ConsumerGroups implements ConsumerGroupService {
   constructor(
@@ -27,6 +30,8 @@ export class ConsumerGroups implements ConsumerGroupService {
       await enableMixedGroups(this.deps);
       await coordinator.prepareMixedJoin("consumer", request.instanceId, signal);
     }
+    // Until the feature is enabled, each member has its own copy of the matches.
+    if (pattern !== "" && coordinator.memberCount > 1) void tryEnableFeature(this.deps.metadata, "mixedGroups");
     this.lookup.checkGuard(coordinator);
     return coordinator.respond((nowMs) => {
       if (epoch < 0) return leave(coordinator, request, nowMs);
@@ -34,8 +39,8 @@ export class ConsumerGroups implements ConsumerGroupService {
       const before = membership.members.get(memberId)?.stored;
       // A repeated join may be a late copy of the first, so it must not free the units that the member is reading.
       const isNew = isJoin && (before?.kafka === undefined || before.revision === AWAY_EPOCH || before.revoked.length > 0);
-      const fitting = fitMatches(this.deps.metadata.view, membership, request, matches);
-      const member = (isNew ? join : renew)(coordinator, { ...request, pattern }, fitting, nowMs);
+      const profile = profileOf(this.deps.metadata.view, coordinator, { ...request, pattern }, matches, isNew);
+      const member = (isNew ? join : renew)(coordinator, request, profile, nowMs);
       const exists = (streamId: number): boolean => liveEntry(this.deps.metadata.view, streamId) !== null;
       if ((isNew || epoch === member.stored.revision) && advance(membership, member, holding, exists, nowMs)) coordinator.reconcile();
       return { epoch: member.stored.revision, assigned: member.stored.assigned, isSettled: membership.isSettled(member) };
@@ -54,7 +59,7 @@ export class ConsumerGroups implements ConsumerGroupService {
   }
 }
 
-function join(coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], nowMs: number): Member {
+function join(coordinator: Coordinator, request: ConsumerHeartbeat, profile: Profile, nowMs: number): Member {
   const { memberId, instanceId, clientId, sessionTimeoutMs } = request;
   coordinator.checkProtocol("consumer");
   const holder = coordinator.membership.withInstanceId(instanceId)?.stored;
@@ -62,20 +67,16 @@ function join(coordinator: Coordinator, request: ConsumerHeartbeat, matches: rea
     throw new PicoError("conflict", `the instance id ${JSON.stringify(instanceId)} is in use until its member leaves or times out`);
   }
   const identity = { memberId: null, instanceId, clientId, sessionTimeoutMs, isIncremental: true };
-  return coordinator.admit({ ...identity, ...profileOf(request, matches) }, memberId, nowMs);
+  return coordinator.admit({ ...identity, ...profile }, memberId, nowMs);
 }
 
-function renew(coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], nowMs: number): Member {
+function renew(coordinator: Coordinator, request: ConsumerHeartbeat, profile: Profile, nowMs: number): Member {
   const member = identify(coordinator.membership, request);
   if (request.epoch === JOIN_EPOCH) awaitConfirmation(member, member.stored.assigned, nowMs);
   else checkEpoch(member, request.epoch);
   member.lastSeenMs = nowMs;
-  const profile = profileOf(request, matches, member.stored);
-  if (!Bun.deepEquals(member.stored, { ...member.stored, ...profile })) {
-    coordinator.checkUnitCount(profile.subscription);
-    coordinator.membership.changeProfile(member, profile);
-    coordinator.refreshUnits();
-  }
+  if (request.names !== null) coordinator.checkUnitCount(explicitNames(profile));
+  if (coordinator.membership.changeProfile(member, profile)) coordinator.refreshUnits();
   return member;
 }
 
@@ -89,13 +90,25 @@ function leave(coordinator: Coordinator, request: ConsumerHeartbeat, nowMs: numb
   return { epoch: request.epoch, assigned: [], isSettled: true };
 }
 
-function profileOf(request: ConsumerHeartbeat, matches: readonly string[], before?: StoredMember): Profile {
+function profileOf(view: View, coordinator: Coordinator, request: ConsumerHeartbeat, matches: readonly string[], isNew: boolean): Profile {
+  const { membership } = coordinator;
+  const replaced = (membership.members.get(request.memberId) ?? membership.withInstanceId(request.instanceId))?.stored;
+  const before = isNew ? undefined : replaced;
   const names = request.names ?? (request.epoch === JOIN_EPOCH ? null : before?.kafka?.names) ?? [];
   const assignor = request.assignor ?? before?.kafka?.assignor ?? null;
+  const pattern = request.pattern ?? "";
+
+  const key = pattern !== "" && supports(view, "mixedGroups") ? matchesKeyOf(pattern, request.scope) : undefined;
+  const fitting = fitMatches(view, coordinator, { before: replaced, names, key, matches });
+  if (fitting.length < matches.length) request.onMatchesLeftOut?.(matches.length - fitting.length);
+  // The group tells by identity whether shared matches have changed.
+  const known = key === undefined ? undefined : membership.matches.get(key);
+  const kept = known !== undefined && Bun.deepEquals(known, fitting) ? known : fitting;
   return {
-    subscription: [...new Set([...names, ...matches])].sort(),
+    subscription: subscriptionOf(names, kept),
+    sharedMatches: key === undefined ? undefined : { key, names: kept },
     zone: request.zone ?? before?.zone,
     rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? before?.rebalanceTimeoutMs ?? request.sessionTimeoutMs,
-    kafka: { clientHost: request.clientHost, names, pattern: request.pattern ?? "", assignor },
+    kafka: { clientHost: request.clientHost, names, pattern, assignor },
   };
 }

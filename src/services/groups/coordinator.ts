@@ -36,7 +36,7 @@ import type {
   UnitCommit,
 } from "./group-service.ts";
 import { AWAY_EPOCH } from "./member-epochs.ts";
-import { heldBy, type Member, Membership } from "./membership.ts";
+import { explicitNames, heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { PendingOffsets } from "./pending-offsets.ts";
 import { activeProtocol, isMixed, NO_MEMBERS, reconcileSides, recordOfSides, replaySides } from "./protocol-change.ts";
@@ -217,8 +217,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const pendingIds = this.pending.offsets().map(([streamId]) => streamId);
     const committed = [...offsets.stored.keys(), ...pendingIds].flatMap((streamId) => liveEntry(view, streamId) ?? []);
     // A consumer that fails before its first commit leaves no offsets, but its group still lags.
-    const subscribed =
-      this.protocol === "classic" ? this.classic.subscribedNames() : (membership.stored.lastSubscription ?? membership.subscribedNames());
+    const subscribed = this.protocol === "classic" ? this.classic.subscribedNames() : membership.latestNames();
     const ofBothSides = isMixed(this) ? [...this.classic.subscribedNames(), ...membership.subscribedNames()] : [];
     return [...new Set([...subscribed, ...ofBothSides, ...committed.map((entry) => sourceName(view, entry))])].sort();
   }
@@ -244,14 +243,18 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   /** Call it within `respond`. */
   admit(request: JoinRequest, newId: string, nowMs: number): Member {
-    this.checkUnitCount(request.subscription);
+    this.checkUnitCount(explicitNames(request));
     const member = this.membership.join(request, newId, nowMs);
     this.refreshUnits();
     return member;
   }
 
-  checkUnitCount(subscription: readonly string[]): void {
-    const names = new Set([...this.membership.subscribedNames(), ...subscription]);
+  /** Topics grow without the members' doing, so only a member that adds a name to the group can be rejected. */
+  checkUnitCount(explicit: readonly string[]): void {
+    const names = new Set(this.membership.members.values().flatMap(({ stored }) => explicitNames(stored)));
+    const known = this.membership.members.size === 0 ? this.membership.latestNames() : names;
+    if (explicit.every((name) => known.has(name))) return;
+    for (const name of explicit) names.add(name);
     const count = names.values().reduce((sum, name) => sum + (this.deps.view.topics.byName(name)?.active.length ?? 1), 0);
     if (count <= GROUP_UNITS_MAX) return;
     const message = `the group would have ${count} streams, partitions and segments, the limit is ${GROUP_UNITS_MAX}; use several groups`;

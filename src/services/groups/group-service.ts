@@ -45,6 +45,14 @@ export interface JoinRequest {
   /** The member gets changes in its heartbeats, and does not rejoin for a rebalance. */
   readonly isIncremental: boolean;
   readonly kafka?: KafkaProfile | undefined;
+  /** The part of `subscription` that the member has in common with all others of the same key. */
+  readonly sharedMatches?: SharedMatches | undefined;
+}
+
+export interface SharedMatches {
+  readonly key: string;
+  /** Sorted. */
+  readonly names: readonly string[];
 }
 
 /** Identifies the member that makes a request. A null field is not checked. */
@@ -211,7 +219,9 @@ export interface ConsumerHeartbeat extends Leaver, Pick<JoinRequest, "clientId" 
   readonly names: readonly string[] | null;
   readonly pattern: string | null;
   readonly holding: ReadonlySet<number> | null;
-  /** Returns the streams and topics that match a pattern now, and that the member may read. */
+  /** Stands for what the member's token covers. Members share a pattern's matches only if it is equal. */
+  readonly scope?: string | undefined;
+  /** Returns the streams and topics that match a pattern now, and that the member may read, the most needed first. */
   readonly match: (pattern: string) => Promise<readonly string[]>;
   /** Called if the group has no room for some of them. */
   readonly onMatchesLeftOut?: (count: number) => void;

@@ -13,8 +13,9 @@ import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../lib/limit
 import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "./assign.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { TopicFilter } from "./classic/protocol.ts";
-import type { GroupState, HeldUnits, JoinRequest, MemberClaim } from "./group-service.ts";
+import type { GroupState, HeldUnits, JoinRequest, MemberClaim, SharedMatches } from "./group-service.ts";
 import type { GroupRecord, StoredMember, StoredMembership } from "./record-format.ts";
+import { MatchTable } from "./shared-matches.ts";
 
 /** How often the units' zones are looked up. They come with the nodes' heartbeats, so no event announces them. */
 const ZONE_CHECK_MS = 5000;
@@ -32,10 +33,11 @@ export interface Member {
 }
 
 /** What a Kafka member may change without joining again. */
-export type Profile = Pick<StoredMember, "subscription" | "zone" | "rebalanceTimeoutMs" | "kafka">;
+export type Profile = Pick<JoinRequest, "subscription" | "zone" | "rebalanceTimeoutMs" | "kafka" | "sharedMatches">;
 
 export class Membership {
   readonly members = new Map<string, Member>();
+  readonly matches: MatchTable;
   generation: number;
   /** Whether the members use Kafka's consumer protocol, or the last one did. */
   isKafka: boolean;
@@ -59,14 +61,15 @@ export class Membership {
 
   /** The members' timers start again, because their last heartbeats went to another coordinator. */
   constructor(
-    { generation, members, lastSubscription = [], isKafka = false }: StoredMembership,
+    { generation, members, matches, lastSubscription = [], isKafka = false }: StoredMembership,
     nowMs: number,
     private readonly zoneOfUnit: (streamId: number) => string | null = () => null,
   ) {
     this.#lastSubscription = lastSubscription;
     this.generation = generation;
     this.isKafka = isKafka;
-    for (const stored of members) {
+    this.matches = new MatchTable(matches);
+    for (const stored of members.map((member) => this.matches.expand(member))) {
       this.members.set(stored.memberId, { stored, lastSeenMs: nowMs, isJoining: false, handOverSinceMs: nowMs });
       for (const streamId of stored.assigned) this.#previous.set(streamId, stored.memberId);
     }
@@ -78,11 +81,15 @@ export class Membership {
   }
 
   /** A member that has never been given its id need not be remembered. */
+  get #remembered(): StoredMember[] {
+    return Array.from(this.members.values(), ({ stored }) => stored).filter(({ generation }) => generation > 0);
+  }
+
   get stored(): StoredMembership {
     return {
       ...(this.isKafka && { isKafka: true }),
       generation: this.generation,
-      members: Array.from(this.members.values(), ({ stored }) => stored).filter(({ generation }) => generation > 0),
+      ...this.matches.compact(this.#remembered),
       ...(this.members.size === 0 ? { lastSubscription: this.#lastSubscription } : {}),
     };
   }
@@ -96,12 +103,13 @@ export class Membership {
 
   /** Returns the record for a change. Kafka members change one at a time, so storing all of them each time would be quadratic. */
   changeRecord(): GroupRecord {
-    const { stored } = this;
+    const members = this.#remembered;
     const saved = this.#saved;
-    this.#saved = new Map(stored.members.map((member) => [member.memberId, member]));
-    if (!this.isKafka || saved.size === 0 || this.#saved.size === 0) return { membership: stored };
-    const members = stored.members.filter((member) => saved.get(member.memberId) !== member);
-    return { memberChanges: { generation: stored.generation, members, left: [...saved.keys()].filter((id) => !this.#saved.has(id)) } };
+    this.#saved = new Map(members.map((member) => [member.memberId, member]));
+    const changed = members.filter((member) => saved.get(member.memberId) !== member);
+    const changes = this.matches.takeChanges(changed, members);
+    if (!this.isKafka || saved.size === 0 || this.#saved.size === 0) return { membership: this.stored };
+    return { memberChanges: { generation: this.generation, ...changes, left: [...saved.keys()].filter((id) => !this.#saved.has(id)) } };
   }
 
   /** The one that most members ask for. */
@@ -132,7 +140,13 @@ export class Membership {
   }
 
   subscribedNames(): Set<string> {
-    return new Set(this.members.values().flatMap(({ stored }) => stored.subscription));
+    const subscriptions = new Set(this.members.values().map(({ stored }) => stored.subscription));
+    return new Set([...subscriptions].flat());
+  }
+
+  /** Like `subscribedNames`, but without members those of the last one. */
+  latestNames(): Set<string> {
+    return this.members.size === 0 ? new Set(this.#lastSubscription) : this.subscribedNames();
   }
 
   setUnits(units: UnitsByName): void {
@@ -164,7 +178,7 @@ export class Membership {
     const { memberId: knownId, instanceId, clientId, subscription, sessionTimeoutMs, rebalanceTimeoutMs, isIncremental } = request;
     const known = knownId === null ? null : this.check({ memberId: knownId, instanceId, generation: null });
     const replaced = known ?? this.withInstanceId(instanceId) ?? this.members.get(newId);
-    this.#checkCapacity(subscription, replaced);
+    this.#checkCapacity(request, replaced);
     const memberId = knownId ?? newId;
     if (replaced !== undefined) this.#remove(replaced, memberId);
     this.isKafka = request.kafka !== undefined;
@@ -175,6 +189,7 @@ export class Membership {
         clientId,
         zone: request.zone,
         kafka: request.kafka,
+        matchesKey: request.sharedMatches?.key,
         subscription,
         sessionTimeoutMs,
         rebalanceTimeoutMs,
@@ -186,6 +201,7 @@ export class Membership {
       revoked: [],
     };
     const member: Member = { stored, lastSeenMs: nowMs, isJoining: !isIncremental, handOverSinceMs: nowMs };
+    this.#share(request.sharedMatches);
     this.members.set(memberId, member);
     this.#target = null;
     this.#hasUnsavedChange ||= isIncremental;
@@ -193,22 +209,35 @@ export class Membership {
     return member;
   }
 
-  /** The member keeps its units. */
-  changeProfile(member: Member, profile: Profile): void {
-    this.#checkCapacity(profile.subscription, member);
-    this.update(member, profile);
+  /** The member keeps its units. Returns whether anything has changed. */
+  changeProfile(member: Member, { sharedMatches, ...profile }: Profile): boolean {
+    const change = { ...profile, matchesKey: sharedMatches?.key };
+    const hasSameMatches = sharedMatches === undefined || sharedMatches.names === this.matches.get(sharedMatches.key);
+    if (hasSameMatches && Bun.deepEquals(member.stored, { ...member.stored, ...change })) return false;
+    this.#checkCapacity(profile, member);
+    this.#share(sharedMatches);
+    this.update(member, change);
     this.#target = null;
+    return true;
   }
 
-  #checkCapacity(subscription: readonly string[], replaced: Member | undefined): void {
+  /** Gives new matches to all members that share them. */
+  #share(matches: SharedMatches | undefined): void {
+    if (matches === undefined || !this.matches.set(matches)) return;
+    for (const member of this.members.values()) {
+      if (member.stored.matchesKey === matches.key) this.update(member, this.matches.expand(member.stored));
+    }
+  }
+
+  #checkCapacity(profile: Profile, replaced: Member | undefined): void {
     const others = [...this.members.values()].filter((member) => member !== replaced);
     if (others.length >= GROUP_MEMBERS_MAX) {
       throw new PicoError("capacity_exceeded", `the group has reached its limit of ${GROUP_MEMBERS_MAX} members`, {
         limit: GROUP_MEMBERS_MAX,
       });
     }
-    const bytes = [subscription, ...others.map(({ stored }) => stored.subscription)]
-      .flat()
+    const bytes = [profile, ...others.map(({ stored }) => stored)]
+      .flatMap(explicitNames)
       .reduce((sum, name) => sum + Buffer.byteLength(name), 0);
     if (bytes <= GROUP_SUBSCRIPTION_BYTES_MAX) return;
     const message = `the subscriptions of all members would have ${bytes} bytes, the limit is ${GROUP_SUBSCRIPTION_BYTES_MAX}; use several groups`;
@@ -339,7 +368,13 @@ export class Membership {
 export function withChanges(stored: StoredMembership, changes: NonNullable<GroupRecord["memberChanges"]>): StoredMembership {
   const replaced = new Set([...changes.left, ...changes.members.map(({ memberId }) => memberId)]);
   const kept = stored.members.filter(({ memberId }) => !replaced.has(memberId));
-  return { isKafka: true, generation: changes.generation, members: [...kept, ...changes.members] };
+  const matches = (stored.matches ?? changes.matches) && { matches: { ...stored.matches, ...changes.matches } };
+  return { isKafka: true, generation: changes.generation, members: [...kept, ...changes.members], ...matches };
+}
+
+/** Leaves out a pattern's matches. Only these names can exceed a limit, because matches give way (`pattern-matches.ts`). */
+export function explicitNames({ subscription, kafka }: Pick<StoredMember, "subscription" | "kafka">): readonly string[] {
+  return kafka?.names ?? subscription;
 }
 
 export function heldBy({ assigned, revoked }: Pick<StoredMember, "assigned" | "revoked">): number[] {

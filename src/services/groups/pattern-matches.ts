@@ -1,35 +1,87 @@
-/** Keeps a pattern's matches within the limits of its group. New streams appear without the member's doing, so they must not end it. */
+/**
+ * Keeps a pattern's matches within the limits of its group. Streams appear and topics grow without a member's doing, so that must not end
+ * the member or keep another out. Matches get the room that explicit names leave, and give way at the next heartbeat if it shrinks.
+ */
 import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
-import type { ConsumerHeartbeat } from "./group-service.ts";
-import type { Membership } from "./membership.ts";
+import type { Coordinator } from "./coordinator.ts";
+import { explicitNames, type Membership } from "./membership.ts";
+import type { StoredMember } from "./record-format.ts";
 
-/** Returns the matches that fit. Those that the group already reads come first, and then the others in their order. */
-export function fitMatches(view: View, membership: Membership, request: ConsumerHeartbeat, matches: readonly string[]): readonly string[] {
-  const before = (membership.members.get(request.memberId) ?? membership.withInstanceId(request.instanceId))?.stored;
-  const own = new Set(before?.subscription);
-  if (matches.every((name) => own.has(name))) return matches;
+export interface PatternRequest {
+  /** The member as it was before this heartbeat, or the one that it replaces. */
+  readonly before: StoredMember | undefined;
+  readonly names: readonly string[];
+  /** Undefined if the member does not share its matches. */
+  readonly key: string | undefined;
+  /** The most needed first. */
+  readonly matches: readonly string[];
+}
 
+/** Returns the matches that fit, sorted. Those that the group reads come first, then those in which it has offsets, then the others. */
+export function fitMatches(
+  view: View,
+  { membership, offsets }: Pick<Coordinator, "membership" | "offsets">,
+  request: PatternRequest,
+): string[] {
+  if (request.matches.length === 0) return [];
   const unitCountOf = (name: string): number => view.topics.byName(name)?.active.length ?? 1;
-  const names = request.names ?? before?.kafka?.names ?? [];
-  const ofOthers = [...membership.members.values()].flatMap(({ stored }) => (stored === before ? [] : stored.subscription));
-  const counted = new Set([...membership.subscribedNames(), ...names]);
-  let unitsLeft = counted.values().reduce((left, name) => left - unitCountOf(name), GROUP_UNITS_MAX);
-  let bytesLeft = [...ofOthers, ...names].reduce((left, name) => left - Buffer.byteLength(name), GROUP_SUBSCRIPTION_BYTES_MAX);
-  const ranked = [
-    ...matches.filter((name) => own.has(name)),
-    ...matches.filter((name) => !own.has(name) && counted.has(name)),
-    ...matches.filter((name) => !counted.has(name)),
-  ];
+  const { named, taken, takenBytes } = roomTaken(membership, request);
+  let unitsLeft = taken.values().reduce((left, name) => left - unitCountOf(name), GROUP_UNITS_MAX);
+  let bytesLeft = GROUP_SUBSCRIPTION_BYTES_MAX - takenBytes;
   const fitting: string[] = [];
-  for (const name of ranked) {
-    const unitCount = counted.has(name) ? 0 : unitCountOf(name);
+  const add = (name: string): void => {
+    const unitCount = taken.has(name) ? 0 : unitCountOf(name);
     const sizeBytes = Buffer.byteLength(name);
-    if (unitCount > Math.max(0, unitsLeft) || sizeBytes > bytesLeft) continue;
+    if (unitCount > Math.max(0, unitsLeft) || sizeBytes > bytesLeft) return;
     unitsLeft -= unitCount;
     bytesLeft -= sizeBytes;
     fitting.push(name);
+  };
+
+  const read = membership.latestNames();
+  for (const name of request.matches) if (read.has(name)) add(name);
+
+  const hasOffsets = (name: string): boolean => {
+    const streamIds = view.topics.byName(name)?.active ?? [view.streamByName(name)?.streamId ?? -1];
+    return streamIds.some((streamId) => offsets.stored.has(streamId));
+  };
+  const unread = request.matches.filter((name) => !read.has(name) && (unitsLeft > 0 || taken.has(name)));
+  const { committed = [], fresh = [] } = Object.groupBy(unread, (name) => (hasOffsets(name) ? "committed" : "fresh"));
+  for (const name of [...committed, ...fresh]) add(name);
+
+  // Matches that another pattern has too cost nothing, but both must give them up if the group is over its limit.
+  const givenUp = new Set<string>();
+  for (const name of fitting.toReversed()) {
+    if (unitsLeft >= 0) break;
+    if (named.has(name)) continue;
+    givenUp.add(name);
+    unitsLeft += unitCountOf(name);
   }
-  if (fitting.length < matches.length) request.onMatchesLeftOut?.(matches.length - fitting.length);
-  return fitting;
+  return fitting.filter((name) => !givenUp.has(name)).sort();
+}
+
+/** What the group has besides one member's matches. */
+interface RoomTaken {
+  /** The explicit names of all members. */
+  readonly named: ReadonlySet<string>;
+  /** Those, and the matches that the member does not share. */
+  readonly taken: ReadonlySet<string>;
+  readonly takenBytes: number;
+}
+
+function roomTaken(membership: Membership, { before, names, key }: PatternRequest): RoomTaken {
+  const named = new Set(names);
+  const lists = [names];
+  const otherKeys = new Set<string>();
+  for (const { stored } of membership.members.values()) {
+    if (stored === before) continue;
+    for (const name of explicitNames(stored)) named.add(name);
+    const { matchesKey } = stored;
+    lists.push(matchesKey === undefined ? stored.subscription : explicitNames(stored));
+    if (matchesKey !== undefined && matchesKey !== key) otherKeys.add(matchesKey);
+  }
+  for (const otherKey of otherKeys) lists.push(membership.matches.get(otherKey) ?? []);
+  const all = lists.flat();
+  return { named, taken: new Set(all), takenBytes: all.reduce((sum, name) => sum + Buffer.byteLength(name), 0) };
 }

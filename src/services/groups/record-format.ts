@@ -32,6 +32,11 @@
  * - `isWaiting` in `classic`: its members are the ones that wait. Otherwise those of `membership` do.
  * - `newcomerTopics` in `classic`: the names that belong to the side that waits.
  *
+ * It also lets the members that have the same pattern share its matches:
+ *
+ * - `matches` in `membership` and `memberChanges`: sorted names by key. In `memberChanges` they replace those of the same keys.
+ * - `matchesKey` in a member, whose `subscription` is then stored empty. It is the member's `kafka.names` and the matches with this key.
+ *
  * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { Assignor } from "./assign.ts";
@@ -64,6 +69,7 @@ export interface StoredMember {
   /** Those that it has been told to give up, and has not yet. */
   readonly revoked: readonly number[];
   readonly kafka?: KafkaProfile | undefined;
+  readonly matchesKey?: string | undefined;
   readonly previousRevision?: number;
   /** By stream id, the revision in which the member was granted each unit that it holds. */
   readonly heldSince?: Readonly<Record<number, number>>;
@@ -81,6 +87,7 @@ export interface StoredMembership {
   readonly isKafka?: boolean;
   readonly generation: number;
   readonly members: readonly StoredMember[];
+  readonly matches?: Readonly<Record<string, readonly string[]>>;
   /** In a group without members, the subscription of the last one. */
   readonly lastSubscription?: readonly string[];
 }
@@ -100,7 +107,7 @@ export interface PendingCommit {
 
 export interface GroupRecord {
   readonly membership?: StoredMembership;
-  readonly memberChanges?: Pick<StoredMembership, "generation" | "members"> & { readonly left: readonly string[] };
+  readonly memberChanges?: Pick<StoredMembership, "generation" | "members" | "matches"> & { readonly left: readonly string[] };
   readonly offsets?: readonly StoredOffset[];
   readonly classic?: ClassicGroup;
   readonly classicLeft?: readonly string[];
@@ -114,7 +121,8 @@ export interface GroupRecord {
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
-  if (record.isMixed) return 6;
+  const { members = [], matches } = record.membership ?? record.memberChanges ?? {};
+  if (record.isMixed || matches !== undefined || members.some(({ matchesKey }) => matchesKey !== undefined)) return 6;
   if (offsets.some(([, position]) => position < 0) || record.membership?.isKafka || record.memberChanges) return 5;
   if ((pending ?? endedProducerId) !== undefined) return 4;
   if (topicTotals !== undefined) return 3;

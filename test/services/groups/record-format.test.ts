@@ -22,6 +22,10 @@ test.each<[string, GroupRecord]>([
     '{"version":5,"memberChanges":{"generation":3,"members":[],"left":["a"]}}',
     { memberChanges: { generation: 3, members: [], left: ["a"] } },
   ],
+  [
+    '{"version":6,"memberChanges":{"generation":3,"members":[],"matches":{"k":["/a"]},"left":[]}}',
+    { memberChanges: { generation: 3, members: [], matches: { k: ["/a"] }, left: [] } },
+  ],
   ['{"version":6,"classicLeft":["a"],"isMixed":true}', { classicLeft: ["a"], isMixed: true }],
   [
     '{"version":6,"classic":{"state":"Empty","generation":0,"protocolType":"","protocolName":null,"leaderId":null,"members":[],"isWaiting":true},"isMixed":true}',

@@ -94,6 +94,7 @@ export class ConsumerGroupRequests {
       names: validTopics === undefined ? null : Array.from(new Set(validTopics), (topic) => authorizeTopic(topic, grant, "read")).sort(),
       pattern: body.subscribedTopicRegex,
       holding: body.topicPartitions && this.#streamIdsOf(body.topicPartitions),
+      scope: grant === null ? undefined : JSON.stringify(grant.scope),
       match: (pattern) => this.#patterns.match(pattern, grant),
       onMatchesLeftOut: (leftOut) => this.context.notices.warn(PATTERN_TOO_WIDE, { group: body.groupId, leftOut }),
     };
