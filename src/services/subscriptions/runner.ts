@@ -15,7 +15,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
@@ -187,11 +187,27 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
   }
 
   /** Resolves once a stream is known to have new records, or every stream that might has been asked. */
-  async whenWorkIsKnown(): Promise<void> {
-    while (!this.ended.aborted && !this.links.hasWork && (this.lookup.isRunning || this.sweep.isRunning)) {
+  whenWorkIsKnown(): Promise<void> {
+    return this.#awaitTailsWhile(() => !this.links.hasWork && (this.lookup.isRunning || this.sweep.isRunning));
+  }
+
+  /** Resolves once a sweep that is in progress has asked for every tail. */
+  whenSwept(): Promise<void> {
+    return this.#awaitTailsWhile(() => this.sweep.isRunning);
+  }
+
+  async #awaitTailsWhile(isWaiting: () => boolean): Promise<void> {
+    while (!this.ended.aborted && isWaiting()) {
       this.#nextTails ??= Promise.withResolvers();
       await this.#nextTails.promise;
     }
+  }
+
+  /** A request may wait for tails while the subscription leaves. It has had no effect then, so it can be routed to the next owner. */
+  override respond<Result>(request: (nowMs: number) => Result): Promise<Result> {
+    if (!this.ended.aborted) return super.respond(request);
+    const { name } = this.log;
+    return Promise.reject(unavailable(`${name} is moving to another node`, { details: { ownedElsewhere: name } }));
   }
 
   /** Resolves once the configuration is known to be durable and current. Also stores `baseUrl`, if it is given. */

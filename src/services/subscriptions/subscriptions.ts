@@ -35,6 +35,8 @@ import {
 
 /** How long a claim waits to learn of the latest appends. Any that it misses lead to another wake. */
 const CLAIM_CATCH_UP_MS = 2000;
+/** A longer sweep is of so many streams that a description does not wait for all of them. */
+const DESCRIBE_SWEEP_MS = 1000;
 
 const NO_WEBHOOKS_PROBLEM = "this node cannot call webhooks";
 const NO_WEBHOOKS: WebhookTransport = {
@@ -160,7 +162,10 @@ export class Subscriptions implements SubscriptionService {
   }
 
   async describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription> {
-    return (await this.#require(name)).describe(page);
+    const runner = await this.#require(name);
+    // A subscription that has just moved here does not know its tails yet, and would show that nothing is pending.
+    if (runner.sweep.isRunning) await settlesWithin(this.deps.clock, runner.whenSwept(), DESCRIBE_SWEEP_MS);
+    return runner.describe(page);
   }
 
   async setWebhookUrl(name: SubscriptionName, url: string): Promise<void> {

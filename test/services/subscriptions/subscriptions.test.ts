@@ -1,5 +1,6 @@
 /** The timing of wakes, leases and retries, and what survives a restart, on a manual clock. */
 import { afterEach, expect, spyOn, test } from "bun:test";
+import { Runner } from "../../../src/services/subscriptions/runner.ts";
 import { subscriptionStreamName, type WebhookResponse } from "../../../src/services/subscriptions/subscription-service.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
@@ -301,14 +302,40 @@ test("a late ack of a deleted stream does not pass to a new stream that a retry 
 
 test("a worker that ends its wake just after a move is told that another one follows", async () => {
   const stage = await setUp(ACCEPTED);
-  const cluster = Object.getPrototypeOf(stage.core.cluster);
-  const { peekTails } = cluster;
-  using _slowOwners = spyOn(cluster, "peekTails").mockImplementation(async function (...args) {
-    await new Promise((resolve) => stage.clock.schedule(100, resolve));
-    return peekTails.apply(this, args);
-  });
+  using _slowOwners = slowDownSweeps(stage);
   await stage.restart();
   const hasNext = stage.callBack(stage.calls[0].wake, true);
   await stage.clock.advance(200);
   expect(await hasNext).toBe(true);
+});
+
+/** Makes each sweep take 100 ms. */
+function slowDownSweeps({ core, clock }: Awaited<ReturnType<typeof setUp>>): Disposable {
+  const cluster = Object.getPrototypeOf(core.cluster);
+  const { peekTails } = cluster;
+  return spyOn(cluster, "peekTails").mockImplementation(async function (...args) {
+    await new Promise((resolve) => clock.schedule(100, resolve));
+    return peekTails.apply(this, args);
+  });
+}
+
+test("a description just after a move has the pending records", async () => {
+  const stage = await setUp(ACCEPTED);
+  using _slowOwners = slowDownSweeps(stage);
+  await stage.restart();
+  const described = stage.core.subscriptions.describe(NAME);
+  await stage.clock.advance(500);
+  expect((await described).links).toMatchObject([{ position: 0, tail: 1 }]);
+});
+
+test("an ack that waits while its subscription leaves the node is routed to the next owner", async () => {
+  const stage = await setUp(ACCEPTED);
+  using _slowOwners = slowDownSweeps(stage);
+  await stage.restart();
+  using waits = spyOn(Runner.prototype, "whenWorkIsKnown");
+  const { wake_id: wakeId, generation, callback_token: token = "" } = stage.calls[0].wake;
+  const failure = stage.core.subscriptions.acknowledge(NAME, { wakeId, generation, token }, [], true).catch((error: unknown) => error);
+  await stage.clock.advance(10);
+  (waits.mock.contexts[0] as Runner).end();
+  expect(await settled(failure)).toMatchObject({ code: "unavailable", details: { ownedElsewhere: subscriptionStreamName(NAME) } });
 });

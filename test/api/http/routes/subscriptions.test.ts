@@ -31,7 +31,8 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
       [first, second, pico, stop] = [node.durableStreams, node.durableStreams, node.pico, () => node[Symbol.asyncDispose]()];
       return;
     }
-    const { owner, other, stop: stopCluster } = await startSplitCluster("redirect", []);
+    // If no node has slots, the balancer leaves each subscription on the node that created it.
+    const { owner, other, stop: stopCluster } = await startSplitCluster("redirect", ["--slots", "0"]);
     [first, second, pico, stop] = [other.durableStreamsUrl, owner.durableStreamsUrl, owner.picoUrl, stopCluster];
   });
   afterAll(() => stop());
@@ -216,8 +217,7 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
     const wakes = receiver.calls.map((call) => call.wake);
     expect(wakes.slice(-2).map(pendingOf)).toEqual([["events/a 0-1"], ["events/a 1-2"]]);
     expect(wakes.at(-2)?.wake_id).toBe(wake.wake_id);
-    // The first node has no slots, so the balancer may have moved the subscription already.
-    expect(wake.callback_url).toBeOneOf([first, second].map((base) => `${base}${requests.root}/__ds/subscriptions/s/callback`));
+    expect(wake.callback_url).toBe(`${first}${requests.root}/__ds/subscriptions/s/callback`);
   });
 
   test("the same configuration is confirmed, another is a conflict, and the list has the id", async () => {
