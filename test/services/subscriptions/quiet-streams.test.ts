@@ -210,6 +210,26 @@ test("a record behind a transaction that has no coordinator is delivered, althou
   expect(stage.wakes).toEqual([["chat/0 1-3"]]);
 });
 
+test("a record that another node took, but never reported, is delivered after that node has ended", async () => {
+  const stage = new Stage();
+  await stage.start();
+  await stage.start(2);
+  await settled(stage.create("/chat/0", 2));
+  await stage.subscribe();
+  await stage.clock.advance(3000);
+  const other = stage.core(2);
+  const silence = spyOn(other.peers, "serve").mockImplementation(() => Promise.reject(unavailable("the network is down")));
+  // The poll that is in progress has to end first.
+  await stage.clock.advance(11_000);
+  await settled(other.cluster.append("/chat/0", RECORDS));
+  await stage.clock.advance(1000);
+  expect(stage.wakes).toEqual([]);
+  await settled(other.stop());
+  await stage.clock.advance(3000);
+  silence.mockRestore();
+  expect(stage.wakes).toEqual([["chat/0 1-2"]]);
+});
+
 test("a sweep waits until the view is current, because another node may have acquired a stream that it shows as unowned", async () => {
   const stage = new Stage();
   await stage.start();

@@ -257,6 +257,16 @@ test("the URL changes only once every node can read the change, and older nodes 
   expect(metadata.view.commandVersion).toBeGreaterThan(older.commandVersion);
 });
 
+test("only the record of a new URL has version 2, so that an older node rejects it instead of calling the previous URL", async () => {
+  const stage = await setUp(DONE);
+  await settled(stage.core.subscriptions.setWebhookUrl(NAME, "https://new.example"));
+  const name = subscriptionStreamName(NAME);
+  const { slices } = await settled(stage.core.streams.read({ name, from: "start", recordsMax: 1000, bytesMax: 1_000_000 }));
+  const records = slices.flatMap(({ batch, from, to }) => [...batch.records(from).take(to - from)]);
+  const stored = records.map(({ body }) => JSON.parse(Buffer.from(body).toString()));
+  expect(stored.filter(({ version }) => version !== 1)).toEqual([{ version: 2, webhookUrl: "https://new.example" }]);
+});
+
 test("a worker keeps its lease when the URL changes", async () => {
   const stage = await setUp(ACCEPTED);
   await settled(stage.core.subscriptions.setWebhookUrl(NAME, "https://new.example"));
