@@ -1,18 +1,24 @@
 /**
  * Sorts a list by a column. A column is `{ key, label, value, isText }`, and has no `value` if it cannot be sorted. An order is a key,
- * with a leading minus if it is descending, or empty for the node's own order, which is that of the first column.
+ * with a leading minus if it is descending, or empty for the node's own order, which is that of the first column unless that column has a
+ * `listOrder`, the label of another.
  */
 import { element } from "../dom.js";
 
 function parseOrder(columns, order) {
   const column = columns.find(({ key, value }) => value !== undefined && key === order.replace(/^-/, ""));
-  return column === undefined ? { column: columns[0], sign: 1 } : { column, sign: order.startsWith("-") ? -1 : 1 };
+  if (column !== undefined) return { column, sign: order.startsWith("-") ? -1 : 1 };
+  return { column: columns[0].listOrder === undefined ? columns[0] : null, sign: 1 };
+}
+
+function isOwnOrder(columns, column, sign) {
+  return column === null || (column === columns[0] && sign === 1 && column.listOrder === undefined);
 }
 
 /** Items without a value come last in both directions. */
 export function sortItems(items, columns, order) {
   const { column, sign } = parseOrder(columns, order);
-  if (column === columns[0] && sign === 1) return items;
+  if (isOwnOrder(columns, column, sign)) return items;
   return items.toSorted((left, right) => {
     const [a, b] = [column.value(left) ?? null, column.value(right) ?? null];
     if (a === null || b === null) return Number(a === null) - Number(b === null);
@@ -23,7 +29,7 @@ export function sortItems(items, columns, order) {
 /** Returns the table's `head`, and a `menu` that replaces it on a phone. */
 export function makeSortControls(columns, onSort) {
   let shown = parseOrder(columns, "");
-  const orderOf = (column, sign) => (column === columns[0] && sign === 1 ? "" : `${sign === 1 ? "" : "-"}${column.key}`);
+  const orderOf = (column, sign) => (isOwnOrder(columns, column, sign) ? "" : `${sign === 1 ? "" : "-"}${column.key}`);
   // Text starts at A, and numbers at the largest.
   const firstSign = (column) => (column.isText ? 1 : -1);
   const headings = columns.map((column) => {
@@ -38,6 +44,7 @@ export function makeSortControls(columns, onSort) {
         element("option", { value: orderOf(column, sign) }, `${column.label}, ${sign === 1 ? "ascending" : "descending"}`),
       ),
     );
+  if (columns[0].listOrder !== undefined) options.unshift(element("option", { value: "" }, columns[0].listOrder));
   const menu = element("select", { class: "sort-menu", "aria-label": "Sort by", onchange: () => onSort(menu.value) }, options);
   const show = (order) => {
     shown = parseOrder(columns, order);

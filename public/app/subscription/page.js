@@ -95,8 +95,9 @@ export function showSubscription(root, route, { feed, signal, navigate }) {
   return { title: `Subscription ${name.id}` };
 }
 
-/** By name, so that rows stay in place while their lag changes. */
+/** The links with a lag come first. Otherwise by name, so that rows stay in place while their lag changes. */
 function compareLinks(left, right) {
+  if (Math.sign(left.lag) !== Math.sign(right.lag)) return right.lag - left.lag;
   if (left.name === right.name) return Number(left.segment) - Number(right.segment);
   return left.name < right.name ? -1 : 1;
 }

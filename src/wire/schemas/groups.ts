@@ -88,6 +88,9 @@ export const Group = t.Object(
 );
 
 export const GroupList = t.Object(
-  { items: Texts("Names of groups, in byte order"), next: t.Optional(Text("The `cursor` of the next page; absent on the last")) },
+  {
+    items: Texts("Names of groups, in byte order unless another was asked for"),
+    next: t.Optional(Text("The `cursor` of the next page; absent on the last")),
+  },
   { $id: "GroupList" },
 );

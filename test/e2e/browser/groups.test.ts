@@ -69,6 +69,9 @@ describeInBrowser("consumer groups", () => {
 
       await page.reload();
       await page.getByText("Groups: 100 on this page").waitFor();
+      expect(await page.getByRole("rowheader").first().textContent()).toBe(GROUP);
+      await page.getByRole("columnheader").first().getByRole("button").click();
+      await page.getByRole("rowheader").first().getByText("audit-").waitFor();
       await page.getByRole("button", { name: "Next" }).click();
       await page.getByText("Groups: 1 on this page").waitFor();
       await page.keyboard.press("/");

@@ -54,6 +54,7 @@ describeInBrowser("subscriptions", () => {
       expect(await nextLinkCount()).toBe(500);
       await page.locator(".tile", { hasText: "With new records1" }).waitFor();
       await page.getByRole("link", { name: "/chat/599" }).waitFor();
+      expect(await page.getByRole("rowheader").first().textContent()).toBe("/chat/599");
 
       await page.getByRole("button", { name: "Change webhook" }).click();
       await page.getByLabel("Webhook URL").fill(`${webhook.url}new`);

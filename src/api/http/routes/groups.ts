@@ -13,7 +13,7 @@ import { reservedSegmentOf } from "../../../wire/stream-name.ts";
 import type { Exchange } from "../server/exchange.ts";
 import type { Call } from "./framework/call.ts";
 import { failure, invalid, Offset, REDIRECT, RETRY_AFTER } from "./framework/operation-spec.ts";
-import { decodeSegment, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
+import { decodeSegment, encodeCursor, listDocument, listQuery, parseNameSegment, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { assignmentDocument, Commit, groupDocument, Heartbeat, Join, SESSION_MS_DEFAULT } from "./group-documents.ts";
 
@@ -108,7 +108,8 @@ const list = route({
   query: {
     prefix: { description: "Only names that start with this.", schema: t.String() },
     order: {
-      description: "`use` returns a single page: the live groups first, and last those that were used only briefly or long ago.",
+      description:
+        "`use` puts the live groups first, and last those that were used only briefly or long ago. A group whose use changes between two pages may be repeated or missed.",
       schema: Expecting("use, or absent", t.String({ pattern: "^(use)?$" })),
     },
     ...listQuery("Names", Expecting("a whole number in plain digits", t.String({ pattern: "^\\+?[0-9]*$" }))),
@@ -118,10 +119,7 @@ const list = route({
     const { prefix: given = "", order, ...paging } = query();
     const { after, limit } = readListPage(paging);
     const access = new GroupAccess(grant);
-    if (order === "use") {
-      if (after !== null) throw new PicoError("bad_request", "a list with order=use has a single page; leave out the cursor");
-      return listDocument(await listByUse(context.groups, access, given, limit), false);
-    }
+    if (order === "use") return listByUse(context.groups, access, given, readRank(after), limit);
     const found: string[] = [];
     for (const prefix of access.listedPrefixes(given)) {
       const page = await context.groups.list(prefix, after === null ? null : (grant?.resolve(after) ?? after), limit - found.length);
@@ -132,11 +130,20 @@ const list = route({
   },
 });
 
-async function listByUse(groups: GroupService, access: GroupAccess, given: string, limit: number): Promise<string[]> {
+/** A cursor in the order of use is the number of groups on the earlier pages. */
+function readRank(after: string | null): number {
+  if (after === null) return 0;
+  if (/^\d{1,9}$/.test(after)) return Number(after);
+  throw invalidField("parameter", "cursor", "the next field of the previous response with order=use", encodeCursor(after));
+}
+
+async function listByUse(groups: GroupService, access: GroupAccess, given: string, from: number, limit: number) {
   const prefixes = access.listedPrefixes(given);
   const { live, idle } = await groups.byUse();
   const listed = [...live, ...idle].filter((name) => prefixes.some((prefix) => name.startsWith(prefix)));
-  return listed.slice(0, limit).map((name) => access.listedName(name));
+  const to = from + limit;
+  const items = listed.slice(from, to).map((name) => access.listedName(name));
+  return to < listed.length ? { items, next: encodeCursor(String(to)) } : { items };
 }
 
 const describe = route({

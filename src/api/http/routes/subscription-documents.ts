@@ -123,7 +123,7 @@ export const SubscriptionPage = t.Object(
 );
 
 export const SubscriptionChange = t.Object(
-  { webhook: Expecting(WEBHOOK, t.Object({ url: WebhookUrl })) },
+  { webhook: Expecting(WEBHOOK, t.Object({ url: WebhookUrl }, { additionalProperties: false })) },
   { $id: "SubscriptionChange", additionalProperties: false },
 );
 

@@ -224,7 +224,7 @@ test("members and offsets survive a restart, after many more commits than the gr
   expect(found).toEqual([204, { [zero]: 7, [one]: 200 }]);
 });
 
-test("a list by use begins with the groups that have members, and is a single page", async () => {
+test("a list by use begins with the groups that have members, and has pages", async () => {
   await using node = await MemoryNode.start();
   await fetch(`${node.pico}/orders`, { method: "PUT" });
   for (const name of ["app/left-1", "app/left-2", "other"]) {
@@ -232,7 +232,10 @@ test("a list by use begins with the groups that have members, and is a single pa
   }
   await new GroupRequests(node.pico, "app/workers").send("POST", "/members", { subscription: ["/orders"], sessionTimeoutMs: 300_000 });
   const list = (query: string) => fetch(`${node.pico}/_groups?order=use&${query}`);
-  expect(await (await list("limit=1")).json()).toEqual({ items: ["app/workers"] });
+  const first = (await (await list("limit=1")).json()) as { next: string };
+  expect(first).toEqual({ items: ["app/workers"], next: expect.any(String) });
+  const rest = (await (await list(`limit=3&cursor=${first.next}`)).json()) as { items: string[]; next?: string };
+  expect([rest.items.sort(), rest.next]).toEqual([["app/left-1", "app/left-2", "other"], undefined]);
   expect(await (await list("prefix=oth")).json()).toEqual({ items: ["other"] });
   const { next } = (await (await fetch(`${node.pico}/_groups?limit=1`)).json()) as { next: string };
   expect((await list(`cursor=${next}`)).status).toBe(400);

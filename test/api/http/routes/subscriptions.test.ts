@@ -82,6 +82,7 @@ describe.each(["one node", "two nodes"] as const)("%s", (setup) => {
     const change = async (body: object) => (await sendToPico(requests, "", "PATCH", body)).status;
     expect(await change({ webhook: { url: "ftp://127.0.0.1" } })).toBe(400);
     expect(await change({ webhook: { url: next.url }, pattern: "other/*" })).toBe(400);
+    expect(await change({ webhook: { url: next.url, secret: "s" } })).toBe(400);
     expect(await change({})).toBe(400);
     expect(await change({ webhook: { url: next.url } })).toBe(204);
     expect(pendingOf((await next.call(0)).wake)).toEqual(["events/a 0-1"]);
