@@ -20,7 +20,9 @@ import { type GroupOverview, type GroupsByUse, groupOfStream, groupStreamName } 
 import type { GroupLookup } from "./lookup.ts";
 import { type GroupMark, markOf, optionsOfMark, roundUsedMs } from "./mark-format.ts";
 
-/** It is cheap to load this many, so a cluster with no more has no marks. A list also loads no more groups that lack one. */
+/** A cluster with no more groups has no marks: they are cheap to load, and fit on one page of the dashboard. */
+const UNCROWDED_GROUPS_MAX = 100;
+/** A list loads no more groups that lack a mark. */
 export const UNMARKED_GROUPS_MAX = 200;
 /** Nearly all groups that are left behind are like this. */
 const UNMARKED_OVERVIEW = { protocol: "classic", protocolType: "consumer", state: "Empty" } as const;
@@ -48,7 +50,7 @@ export class GroupDirectory {
   /** Whether the groups in memory get marks. */
   get isMarking(): boolean {
     const { view } = this.deps.metadata;
-    const isCrowded = view.listStreams(groupStreamName(""), null, UNMARKED_GROUPS_MAX + 1).length > UNMARKED_GROUPS_MAX;
+    const isCrowded = view.listStreams(groupStreamName(""), null, UNCROWDED_GROUPS_MAX + 1).length > UNCROWDED_GROUPS_MAX;
     return isCrowded && hasFeature(view, "streamOptions");
   }
 

@@ -60,8 +60,8 @@ describeInBrowser("consumer groups", () => {
       await createStream(otherUrl, "/orders", { "pico-segments": "1..4" });
       await appendMany(otherUrl, "/orders", 5, String);
       await send("POST", "/_sys/topics/orders", { split: 0 });
-      await Promise.all(Array.from({ length: 100 }, (_, index) => commit(`audit-${index}`, 0)));
       await commit(GROUP, 10);
+      await Promise.all(Array.from({ length: 100 }, (_, index) => commit(`audit-${index}`, 0)));
       const member = { subscription: [STREAM, "/orders"], clientId: HOSTILE, sessionTimeoutMs: TEST_MS_MAX };
       const { memberId } = JSON.parse(await send("POST", `${groupPath(GROUP)}/members`, member));
       const direct = await fetch(dashboard.picoUrl + groupPath(GROUP), { redirect: "manual" });
@@ -69,7 +69,7 @@ describeInBrowser("consumer groups", () => {
 
       await page.reload();
       await page.getByText("Groups: 100 on this page").waitFor();
-      expect(await page.getByRole("rowheader").first().textContent()).toBe(GROUP);
+      await page.getByRole("rowheader").first().getByText(GROUP).waitFor();
       await page.getByRole("columnheader").first().getByRole("button").click();
       await page.getByRole("rowheader").first().getByText("audit-").waitFor();
       await page.getByRole("button", { name: "Next" }).click();
