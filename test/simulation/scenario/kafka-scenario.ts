@@ -60,7 +60,8 @@ export class KafkaScenario {
       { length: MEMBERS },
       (_, at) => new KafkaMember(this.#shared, `kafka member ${at}`, this.#deployment, assignor),
     );
-    const members = [...consumers, new ClassicMember(this.#shared, this.#deployment)];
+    const streamIdOf = (name: string) => checker.state.streamByName(name)?.streamId;
+    const members = [...consumers, new ClassicMember(this.#shared, this.#deployment, streamIdOf)];
     this.#deployment.members.push(...members);
     const mover = new CoordinatorMover(stage, MOVE_EVERY_MS, groupStreamName(KAFKA_GROUP), operator, cluster.nodes.length, checker.cluster);
     const group = this.options.cluster === null ? members : [...members, mover];

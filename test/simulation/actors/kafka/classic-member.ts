@@ -1,5 +1,4 @@
 /** The group's only member with Kafka's classic protocol. As its own leader, it assigns itself what it subscribes to. */
-import type { View } from "../../../../src/metadata/state/view.ts";
 import type { ClassicClaim, ClassicSync, MemberShare } from "../../../../src/services/groups/classic/protocol.ts";
 import { type ClassicGroupService, groupStreamName } from "../../../../src/services/groups/group-service.ts";
 import { joinRequest } from "../../../services/groups/classic/requests.ts";
@@ -14,12 +13,6 @@ interface Assignment {
   readonly assigned: readonly number[];
 }
 
-/** Its bytes are an `Assignment` in JSON. */
-function shareOf(view: View, names: readonly string[]): MemberShare {
-  const assigned = names.flatMap((name) => view.streamByName(name)?.streamId ?? []);
-  return { assignment: JSON.stringify({ names, assigned }), assigned };
-}
-
 export class ClassicMember extends Actor implements GroupMember {
   readonly protocol = "classic";
   #memberId: string | null = null;
@@ -32,6 +25,7 @@ export class ClassicMember extends Actor implements GroupMember {
   constructor(
     private readonly shared: KafkaStage,
     private readonly deployment: Deployment,
+    private readonly streamIdOf: (name: string) => number | undefined,
   ) {
     super(shared.stage, "classic kafka member", 400);
   }
@@ -80,22 +74,26 @@ export class ClassicMember extends Actor implements GroupMember {
     this.#memberId = joined.memberId;
     if (joined.kind !== "joined") return false;
     this.#generation = joined.generation;
-    const claim = this.#claim;
-    const synced = await this.#send("sync", (classic, view) => {
-      const shares = new Map([[claim.memberId, shareOf(view, subscription)]]);
-      const narrow: ClassicSync["narrow"] = (_share, mayRead) => shareOf(view, subscription.filter(mayRead));
-      return classic.sync(KAFKA_GROUP, { ...claim, protocolType: null, protocolName: null, shares, narrow }, NEVER);
-    });
+    const shares = new Map([[joined.memberId, this.#shareOf(subscription)]]);
+    const narrow: ClassicSync["narrow"] = (_share, mayRead) => this.#shareOf(subscription.filter(mayRead));
+    const sync = { ...this.#claim, protocolType: null, protocolName: null, shares, narrow };
+    const synced = await this.#send("sync", (classic) => classic.sync(KAFKA_GROUP, sync, NEVER));
     this.#assignment = synced === null ? null : JSON.parse(synced.assignment);
     return synced !== null;
   }
 
+  /** Its bytes are an `Assignment` in JSON. */
+  #shareOf(names: readonly string[]): MemberShare {
+    const assigned = names.flatMap((name) => this.streamIdOf(name) ?? []);
+    return { assignment: JSON.stringify({ names, assigned }), assigned };
+  }
+
   /** Returns null if the request fails. */
-  async #send<Result>(what: string, request: (classic: ClassicGroupService, view: View) => Promise<Result>): Promise<Result | null> {
+  async #send<Result>(what: string, request: (classic: ClassicGroupService) => Promise<Result>): Promise<Result | null> {
     const response = await this.shared.client.ask(
       `classic kafka ${what}`,
       { name: groupStreamName(KAFKA_GROUP), detail: ` by ${this.#memberId} in generation ${this.#generation}` },
-      (_streams, _topics, { groups, metadata }) => request(groups.classic, metadata.view),
+      (_streams, _topics, { groups }) => request(groups.classic),
       SESSION_MS / 4,
     );
     if (response.kind === "value") return response.value;
