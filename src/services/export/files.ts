@@ -154,6 +154,12 @@ export class Files implements FileService {
     const isTable = () => exports()[0]?.format === "iceberg";
     const wasTable = isTable();
     const { flushIndex = 0 } = (await this.#propose(name, () => ({ type: "flush_files", scopeId }))).details;
+    // The command marks every stream that can still grow, unless the export was off at that moment.
+    const canGrow = streamsOfScope(metadata.view, scopeId).some(({ segment }) => (segment?.seal ?? null) === null);
+    if (canGrow && exports().every((files) => files.flushIndex < flushIndex)) {
+      requireOn();
+      throw unavailable(`the export of ${name} was turned off during the flush; try again`);
+    }
     const pending = (): FileExport[] => exports().filter((files) => files.flushIndex >= flushIndex && files.flushedIndex < flushIndex);
     const pointer = () => (wasTable ? findTable(metadata, store, scopeId)?.pointer : undefined);
     const versionAtStart = pointer()?.version;

@@ -405,3 +405,19 @@ test("many flushes that wait for open transactions leave the node responsive", a
   await stage.wait(flushed);
   expect(stage.store.texts.size).toBe(writers.length);
 });
+
+test("a flush does not report success if the export was off when its command was applied, and is on again", async () => {
+  const stage = await setUp();
+  await stage.append("a");
+  const { metadata } = stage.core;
+  const propose = metadata.propose.bind(metadata);
+  metadata.propose = (command) => {
+    if (command.type !== "flush_files") return propose(command);
+    const { scopeId } = command;
+    propose({ type: "set_files", scopeId, change: { format: null } });
+    const flushed = propose(command);
+    const turnedOn = propose({ type: "set_files", scopeId, change: { format: "jsonl" } });
+    return { ...flushed, outcome: turnedOn.outcome.then(() => flushed.outcome) };
+  };
+  await expect(stage.flush()).rejects.toThrow("turned off during the flush");
+});
