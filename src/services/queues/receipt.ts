@@ -10,8 +10,15 @@ export interface Receipt {
   readonly leaseId: number;
 }
 
-export function formatReceipt({ queueId, streamId, offset, leaseId }: Receipt): string {
-  return `${queueId}-${streamId}-${offset}-${leaseId}`;
+export function formatReceipt(receipt: Receipt): string {
+  return receiptsOf(receipt)(receipt.offset);
+}
+
+/** Returns a function that gives the receipt for an offset. Printing the other numbers only once saves a few percent of a job's cost. */
+export function receiptsOf({ queueId, streamId, leaseId }: Omit<Receipt, "offset">): (offset: number) => string {
+  const head = `${queueId}-${streamId}-`;
+  const tail = `-${leaseId}`;
+  return (offset) => head + offset + tail;
 }
 
 /** Returns null if the text is not a receipt. */

@@ -15,12 +15,12 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { attemptsMaxOf, uniqueNameOf } from "../message-format.ts";
-import { messageOfEntry, noteOrigin, type QueueContext, removeMissing } from "../messages/context.ts";
+import { attemptsMaxOf, fromDeadLetter, uniqueNameOf } from "../message-format.ts";
+import { noteOrigin, type QueueContext, removeMissing } from "../messages/context.ts";
 import type { DeadLetters } from "../messages/dead-letters.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
-import { formatReceipt } from "../receipt.ts";
+import { formatReceipt, receiptsOf } from "../receipt.ts";
 import { type Entry, isSuspect } from "../state/entries.ts";
 import type { QueueRecord } from "../state/record-format.ts";
 import { applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
@@ -45,6 +45,15 @@ interface DeliveryDeps {
   readonly deadLetters: DeadLetters;
   /** Starts to write what has changed. */
   readonly write: () => void;
+}
+
+/** What the messages of one receive share if they come from the same stream. */
+interface LeasedStream {
+  readonly streamId: number;
+  /** The stream is that of the dead letters. */
+  readonly isRedriven: boolean;
+  readonly segmentId: number | null;
+  readonly receiptOf: (offset: number) => string;
 }
 
 export class Delivery {
@@ -109,6 +118,7 @@ export class Delivery {
     const nowMs = this.context.nowMs();
     const leaseMs = wantedMs ?? state.config.settings.leaseMs;
     const leased = new Map<Entry, Message>();
+    let stream: LeasedStream | undefined;
     let roomBytes = isOver() || state.config.settings.paused ? 0 : RECEIVE_BYTES;
     for (const entry of reserved) {
       const record = found.get(entry);
@@ -119,7 +129,8 @@ export class Delivery {
       else if (record instanceof PicoError) state.entries.putBack(entry, nowMs, UNREADABLE_MS);
       else if (record === undefined || roomBytes <= 0 || !isNextOfKey) state.entries.putBack(entry, nowMs, 0);
       else {
-        leased.set(entry, this.#leaseOne(entry, record, nowMs, leaseMs));
+        if (stream?.streamId !== entry.streamId) stream = this.#leasedStreamOf(entry.streamId);
+        leased.set(entry, this.#leaseOne(entry, record, stream, nowMs, leaseMs));
         roomBytes -= sizeOf(record);
       }
     }
@@ -128,17 +139,28 @@ export class Delivery {
     return leased;
   }
 
-  #leaseOne(entry: Entry, stored: StoredRecord, nowMs: number, leaseMs: number): Message {
+  #leasedStreamOf(streamId: number): LeasedStream {
+    const { state, view, queueId } = this.context;
+    return {
+      streamId,
+      isRedriven: state.cursors.get(streamId)?.end !== null,
+      segmentId: view.streamById(streamId)?.segment?.segmentId ?? null,
+      receiptOf: receiptsOf({ queueId, streamId, leaseId: this.deps.log.tail }),
+    };
+  }
+
+  #leaseOne(entry: Entry, stored: StoredRecord, stream: LeasedStream, nowMs: number, leaseMs: number): Message {
     const { state } = this.context;
-    const message = messageOfEntry(this.context, entry, stored);
-    const { record, segmentId } = message;
-    const isRedriven = state.cursors.get(entry.streamId)?.end !== null;
+    const { isRedriven, segmentId: sourceSegmentId, receiptOf } = stream;
+    const letter = isRedriven ? fromDeadLetter(stored) : null;
+    const record = letter?.record ?? stored;
+    const segmentId = letter === null ? sourceSegmentId : letter.segmentId;
     const isRedelivered = entry.attempts === 0 && (entry.leaseId !== 0 || isRedriven);
     // Each delivery of a message is in a later record of the log, so the tail is a new id.
     assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
     state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
     // The entry may have been stored in a version that has neither its origin nor its details.
-    if (entry.sentAtMs === 0) noteOrigin(this.context, entry, message);
+    if (entry.sentAtMs === 0) noteOrigin(this.context, entry, stored);
     const attemptsMax = attemptsMaxOf(record);
     if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
     const uniqueName = uniqueNameOf(record);
@@ -146,7 +168,7 @@ export class Delivery {
     return {
       record,
       segmentId,
-      receipt: this.#receiptOf(entry),
+      receipt: receiptOf(entry.offset),
       attempt: entry.attempts,
       leaseMs,
       firstReceivedAtMs: entry.firstReceivedAtMs,

@@ -69,7 +69,7 @@ export class Jobs {
       if (job?.state !== held.job.state) continue;
       const entry = state.entries.find(held.streamId, held.record.offset);
       if (entry !== undefined && job.state !== "dead" && action === "cancel" && (hasResult || entry.hasResult)) {
-        succeedWithResult(this.context, entry, job);
+        succeedWithResult(this.context, entry, held.record);
         return null;
       }
       if (job.state !== "dead") this.#changeWaiting(held, job.state, action);

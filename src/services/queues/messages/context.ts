@@ -61,20 +61,24 @@ export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick
   return { record: letter.record, segmentId: letter.segmentId };
 }
 
-/** Notes on the entry what the queue must know when its job ends. `message` is what `messageOfEntry` returns for it. */
-export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, { record, segmentId }: SentMessage): void {
+/** Notes on the entry what the queue must know when its job ends. `stored` is the record at the entry's position. */
+export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, stored: StoredRecord): void {
+  entry.sentAtMs = stored.timestampMs;
+  // Most jobs end here. A dead letter always has headers.
+  if (stored.headers.length === 0) return;
+  const letter = state.cursors.get(entry.streamId)?.end === null ? null : fromDeadLetter(stored);
+  const record = letter?.record ?? stored;
   const hasOutput = wantsOutput(record);
   const schedule = scheduleOf(queueId, record);
-  const isRedriven = state.cursors.get(entry.streamId)?.end !== null;
   entry.sentAtMs = record.timestampMs;
-  if (schedule === null && !isRedriven) {
+  if (schedule === null && letter === null) {
     entry.traits = hasOutput ? ONLY_OUTPUT : null;
     return;
   }
   entry.traits = {
     ...(hasOutput && { hasOutput }),
     ...(schedule !== null && { schedule }),
-    ...(isRedriven && { sentTo: [segmentId ?? 0, record.offset] }),
+    ...(letter !== null && { sentTo: [letter.segmentId ?? 0, record.offset] }),
   };
 }
 

@@ -209,7 +209,7 @@ export class DeadLetters {
     if (record === "missing" || record instanceof PicoError) return;
     const job = messageOfEntry(context, entry, record);
     if (!mayHaveResult(context, job) || !(await hasStoredResult(context, job)) || entry.state !== "dead") return;
-    succeedWithResult(context, entry, job);
+    succeedWithResult(context, entry, record);
   }
 
   /** Keeps the order of the entries, because a redrive delivers the dead letters of a key in the order in which they are stored. */

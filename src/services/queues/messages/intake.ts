@@ -20,7 +20,7 @@ import { attemptsMaxOf, dueTimeOf, isDeadLetterOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
-import { messageOfEntry, noteMissing, noteOrigin, type QueueContext } from "./context.ts";
+import { noteMissing, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { dropIfDuplicate } from "./duplicates.ts";
 import { removeUnread } from "./followed-jobs.ts";
@@ -327,7 +327,7 @@ export class Intake {
     const dueAtMs = typeof due === "number" ? due : 0;
     const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
     if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
-    noteOrigin(this.context, entry, messageOfEntry(this.context, entry, record));
+    noteOrigin(this.context, entry, record);
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
     if (typeof due === "string") entry.error = due;
     const attemptsMax = attemptsMaxOf(record);

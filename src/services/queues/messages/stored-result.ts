@@ -2,6 +2,7 @@
  * A job whose result is stored has succeeded, even if its worker dies before the acknowledgement. The coordinator that stored the result
  * knows that from `Entry.hasResult`. Any other must look at the job's stream before it lets the job end in another way.
  */
+import type { StoredRecord } from "../../../engine/records/record.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { originOf, wantsOutput } from "../message-format.ts";
 import { fromEventRecord, outputName } from "../output-streams.ts";
@@ -29,9 +30,9 @@ export async function hasStoredResult({ state, cluster, queueId }: QueueContext,
   }
 }
 
-/** Call it for an entry that the queue holds, once its result is known to be stored. */
-export function succeedWithResult(context: QueueContext, entry: Entry, job: SentMessage): void {
-  noteOrigin(context, entry, job);
+/** Call it for an entry that the queue holds, once its result is known to be stored. `stored` is the entry's record. */
+export function succeedWithResult(context: QueueContext, entry: Entry, stored: StoredRecord): void {
+  noteOrigin(context, entry, stored);
   entry.hasResult = true;
   succeed(context.state, entry, context.nowMs());
 }
