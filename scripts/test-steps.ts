@@ -118,14 +118,14 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
 
 /** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
 const processes: Stage = [
-  bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 12),
+  bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 20),
   {
-    ...bunTests("other real processes", ["test/e2e/cluster"], 110, 12),
+    ...bunTests("other real processes", ["test/e2e/cluster"], 110, 20),
     ignore: [TOPIC_PROCESSES, ...FAILOVER_PROCESSES, ...ACCIDENT_PROCESSES],
   },
-  { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 30, 12), ignore: [RELEASED_FULL_DISK] },
+  { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 30, 20), ignore: [RELEASED_FULL_DISK] },
   bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 12),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 20),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
