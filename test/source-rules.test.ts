@@ -65,6 +65,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/topics/service",
   "services/topics/policy",
   "services/payloads",
+  "services/values",
   "services/schemas",
   "services/cluster",
   "services/search",

@@ -19,7 +19,8 @@ import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
-import { compileFilter, compileQuickTest, type FilterTerms, STEP_BYTES } from "./record-filter.ts";
+import { STEP_BYTES } from "./byte-search.ts";
+import { compileFilter, compileQuickTest, type FilterTerms } from "./record-filter.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { runInline } from "../../../src/lib/async/work-queue.ts";
-import { compileFilter, type FilterTerms, STEP_BYTES } from "../../../src/services/search/record-filter.ts";
+import { STEP_BYTES } from "../../../src/services/search/byte-search.ts";
+import { compileFilter, type FilterTerms } from "../../../src/services/search/record-filter.ts";
 
 function matches(terms: Partial<FilterTerms>, body: string | null = null): boolean | null {
   const record = { key: Buffer.from("Key-1"), headers: [{ name: "trace", value: Buffer.from("a=b") }] };

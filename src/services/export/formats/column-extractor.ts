@@ -1,12 +1,12 @@
 /** Takes the values of typed columns from JSON bodies, and counts those that do not fit. */
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isShallowJson } from "../../../lib/json-text.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import { type ColumnValue, type Converter, converterOf } from "./column-values.ts";
+import { type ColumnValue, type Converter, converterOf } from "../../values/column-values.ts";
+import { commonValue } from "../../values/common-values.ts";
+import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
+import { jsonOf } from "../../values/json-body.ts";
 import type { FileRecord } from "./columns.ts";
-import { commonValue } from "./common-values.ts";
-import { FieldFinder, type FieldRange } from "./field-finder.ts";
 
 export interface FileColumn extends TypedColumn {
   /** The field id in Parquet and Iceberg. */
@@ -19,23 +19,6 @@ interface Slot {
   readonly convert: Converter;
   values: (ColumnValue | null)[];
   misfitCount: number;
-}
-
-const NOT_FINITE = /NaN|-?Infinity/;
-/** The closing quote is optional, or a body that ends inside a string would be scanned again from each of its escaped quotes. */
-const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"?|NaN|-?Infinity/g;
-
-/**
- * Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. Python writes a bare
- * `NaN`, which becomes `notFinite` here so that the other fields can be read.
- */
-export function jsonOf(body: Uint8Array, notFinite: string = '"$&"'): string | null {
-  const decoded = decodeUtf8(body);
-  const text = decoded?.startsWith("\ufeff") ? decoded.slice(1) : decoded;
-  if (text === null || isShallowJson(text)) return text;
-  if (!NOT_FINITE.test(text)) return null;
-  const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : token.replace(NOT_FINITE, notFinite)));
-  return isShallowJson(quoted) ? quoted : null;
 }
 
 export class ColumnExtractor {

@@ -8,10 +8,10 @@ import {
   type TypedColumn,
 } from "../../../lib/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
-import { jsonOf } from "./column-extractor.ts";
+import { digitsOf, holdsExactly, parseEpoch, unquote } from "../../values/column-values.ts";
+import { jsonOf } from "../../values/json-body.ts";
+import { visitFields } from "../../values/json-fields.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
-import { digitsOf, holdsExactly, parseEpoch, unquote } from "./column-values.ts";
-import { visitFields } from "./json-fields.ts";
 
 /** A deeper object becomes one JSON column. */
 const DEPTH_MAX = 3;

@@ -10,7 +10,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isPortableJson } from "../../../lib/json-text.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
-import type { ColumnValue } from "./column-values.ts";
+import type { ColumnValue } from "../../values/column-values.ts";
 
 /** The columns that hold what was appended. A file that has them all is an export. */
 export const RECORD_COLUMNS = ["key", "key_binary", "headers", "value", "value_binary"] as const;

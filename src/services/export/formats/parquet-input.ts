@@ -3,7 +3,7 @@
 import { type FileMetaData, parquetMetadata, parquetReadObjects, parquetSchema, type SchemaElement } from "hyparquet";
 import { deserializeTCompactProtocol } from "hyparquet/src/thrift.js";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import type { ColumnValue } from "./column-values.ts";
+import type { ColumnValue } from "../../values/column-values.ts";
 import type { FileRecord } from "./columns.ts";
 
 export interface ColumnStatistics {

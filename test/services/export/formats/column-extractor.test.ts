@@ -2,9 +2,10 @@
 
 import { expect, test } from "bun:test";
 import { COLUMN_KINDS, parseColumnType } from "../../../../src/lib/typed-column.ts";
-import { ColumnExtractor, jsonOf } from "../../../../src/services/export/formats/column-extractor.ts";
-import { converterOf } from "../../../../src/services/export/formats/column-values.ts";
-import { visitFields } from "../../../../src/services/export/formats/json-fields.ts";
+import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
+import { converterOf } from "../../../../src/services/values/column-values.ts";
+import { jsonOf } from "../../../../src/services/values/json-body.ts";
+import { visitFields } from "../../../../src/services/values/json-fields.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const BODY_COUNT = 10_000;

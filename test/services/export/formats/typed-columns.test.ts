@@ -4,9 +4,9 @@ import type { ColumnType } from "../../../../src/lib/typed-column.ts";
 import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
 import { formatColumns, readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { proposeColumns } from "../../../../src/services/export/formats/column-proposal.ts";
-import { converterOf } from "../../../../src/services/export/formats/column-values.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { readRecords, readStatistics } from "../../../../src/services/export/formats/parquet-input.ts";
+import { converterOf } from "../../../../src/services/values/column-values.ts";
 
 const NOON = BigInt(Date.UTC(2030, 0, 31, 12)) * 1000n;
 const SECONDS = NOON / 1_000_000n;

@@ -1,7 +1,7 @@
 /**
  * Converts the usual forms of values where they stand in a body, which is several times faster than `converterOf`. The results are the same.
  */
-import type { ColumnType } from "../../../lib/typed-column.ts";
+import type { ColumnType } from "../../lib/typed-column.ts";
 import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
 
 const [QUOTE, MINUS, ZERO, UPPER_Z, LOWER_F, LOWER_T] = [0x22, 0x2d, 0x30, 0x5a, 0x66, 0x74];

@@ -2,7 +2,7 @@
  * Finds given fields in a JSON object and validates it, in one pass that allocates nothing. It runs for every exported record, where
  * `JSON.parse` and `visitFields` together would take several times as long.
  */
-import { DEPTH_MAX } from "../../../lib/json-text.ts";
+import { DEPTH_MAX } from "../../lib/json-text.ts";
 
 const [TAB, LINE_FEED, RETURN, SPACE] = [0x09, 0x0a, 0x0d, 0x20];
 const [QUOTE, PLUS, COMMA, MINUS, DOT, ZERO, NINE, COLON] = [0x22, 0x2b, 0x2c, 0x2d, 0x2e, 0x30, 0x39, 0x3a];

@@ -1,0 +1,20 @@
+/** Reads a body as JSON, including what common programs write in its place. */
+import { decodeUtf8 } from "../../lib/bytes.ts";
+import { isShallowJson } from "../../lib/json-text.ts";
+
+const NOT_FINITE = /NaN|-?Infinity/;
+/** The closing quote is optional, or a body that ends inside a string would be scanned again from each of its escaped quotes. */
+const STRING_OR_NOT_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"?|NaN|-?Infinity/g;
+
+/**
+ * Returns the text of a body, or null if it is not JSON. Windows programs often start it with a byte order mark. Python writes a bare
+ * `NaN`, which becomes `notFinite` here so that the other fields can be read.
+ */
+export function jsonOf(body: Uint8Array, notFinite: string = '"$&"'): string | null {
+  const decoded = decodeUtf8(body);
+  const text = decoded?.startsWith("\ufeff") ? decoded.slice(1) : decoded;
+  if (text === null || isShallowJson(text)) return text;
+  if (!NOT_FINITE.test(text)) return null;
+  const quoted = text.replace(STRING_OR_NOT_FINITE, (token) => (token[0] === '"' ? token : token.replace(NOT_FINITE, notFinite)));
+  return isShallowJson(quoted) ? quoted : null;
+}
