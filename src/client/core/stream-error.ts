@@ -1,4 +1,5 @@
 /** The client's only error class. It covers server rejections, network failures and invalid arguments. */
+import { brandErrorClass } from "./error-brand.ts";
 
 /** Stable error codes. The server's codes are explained in `docs/reference/errors.md`. */
 export type StreamErrorCode =
@@ -97,6 +98,10 @@ export interface StreamErrorOptions {
  * ```
  */
 export class StreamError extends Error {
+  static {
+    brandErrorClass(StreamError, "StreamError");
+  }
+
   override readonly name = "StreamError";
   readonly code: StreamErrorCode;
   /** The HTTP status, or null if there was no response. */

@@ -1,8 +1,10 @@
 /** One job of a queue, as its sender or an operator sees it. */
+
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../lib/json-text.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { type JobEnd, type JobOutcome, type JobState, parseRef } from "../../wire/jobs.ts";
+import { brandErrorClass } from "../core/error-brand.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -39,6 +41,10 @@ export interface JobStatus<Value = unknown> {
 
 /** A job ended without a result, which it may also do after a success. If it is `dead`, the message is its last error. */
 export class JobError extends Error {
+  static {
+    brandErrorClass(JobError, "JobError");
+  }
+
   override readonly name = "JobError";
   readonly reason: "dead" | "removed";
   /** How a `removed` job ended, if the queue knows. After `succeeded`, its work is done, so do not send it again. */

@@ -3,6 +3,7 @@
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import { JOB_HEADERS } from "../../wire/jobs.ts";
 import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
+import { brandErrorClass } from "../core/error-brand.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { PicoRecord } from "../pico/records.ts";
 
@@ -105,11 +106,19 @@ export class DeadLetter<Value = unknown> extends QueueRecord<Value> {
 
 /** Thrown by a handler to make the message a dead letter at once, because no retry can succeed. */
 export class PermanentError extends Error {
+  static {
+    brandErrorClass(PermanentError, "PermanentError");
+  }
+
   override readonly name = "PermanentError";
 }
 
 /** Thrown by a handler to choose the delay of the retry, in place of the queue's backoff. The attempt still counts. */
 export class RetryLaterError extends Error {
+  static {
+    brandErrorClass(RetryLaterError, "RetryLaterError");
+  }
+
   override readonly name = "RetryLaterError";
 
   constructor(
@@ -122,6 +131,10 @@ export class RetryLaterError extends Error {
 
 /** Thrown by a handler to run the job again after `delayMs`, which is at most 30 days. The attempt does not count, and is not a failure. */
 export class SnoozeError extends Error {
+  static {
+    brandErrorClass(SnoozeError, "SnoozeError");
+  }
+
   override readonly name = "SnoozeError";
   readonly delayMs: number;
 
@@ -137,5 +150,9 @@ export class SnoozeError extends Error {
 
 /** Passed to a worker's `onError` for what is not a failed attempt, such as a job that was cancelled or a result that cannot be stored. */
 export class JobWarning extends Error {
+  static {
+    brandErrorClass(JobWarning, "JobWarning");
+  }
+
   override readonly name = "JobWarning";
 }
