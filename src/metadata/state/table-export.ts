@@ -45,6 +45,10 @@ export const Backfill = struct({
 });
 export type Backfill = ValueOf<typeof Backfill>;
 
+export function isRunning(backfill: Backfill | undefined): backfill is Backfill {
+  return backfill !== undefined && backfill.remainingRecords !== 0;
+}
+
 /** Returns what the name of a data file has if the file was begun after the backfill. */
 export function backfillMark(backfill: Backfill | undefined): string {
   return backfill === undefined ? "" : `-b${backfill.id}`;

@@ -46,8 +46,13 @@ export interface FileService {
   /** Turns the export on, unless it already has this format. A table counts as Parquet too. Throws `conflict` if it has another. */
   enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
-  /** Replaces the typed columns. Throws `conflict` if that would change the type of one without a backfill of the table. */
+  /**
+   * Replaces the typed columns. Throws `conflict` if that would change the type of one without a backfill of the table. A running backfill
+   * starts again if a column is new or gets another field, because the rows that it has done lack those values.
+   */
   setColumns(name: string, columns: readonly TypedColumn[], isBackfill?: boolean): Promise<void>;
+  /** Runs `change`, which may set the formats of keys and bodies. If it does, a running backfill starts again. */
+  changeFormats(name: string, change: () => Promise<unknown>): Promise<void>;
   /** Uses this node's view as it is. */
   columnsOf(name: string): readonly TypedColumn[];
   /** Returns the names of the streams and topics that have a table, in order. */

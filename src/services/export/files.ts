@@ -15,7 +15,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
-import type { StoredColumn } from "../../metadata/state/table-export.ts";
+import { isRunning, type StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
@@ -93,7 +93,7 @@ export class Files implements FileService {
 
   async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
     await requireCurrentView(this.deps.metadata);
-    if (isBackfill) return void (await this.#propose(name, (scopeId) => ({ type: "start_backfill", scopeId, columns })));
+    if (isBackfill) return this.#startBackfill(name, columns);
     const current = this.columnsOf(name);
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
@@ -101,7 +101,21 @@ export class Files implements FileService {
       const remedy = "add one with another name, or rewrite a table's rows with --backfill";
       throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; ${remedy}`);
     }
+    const hasNewValues = columns.some((column) => !current.some((known) => known.name === column.name && known.path === column.path));
+    if (hasNewValues && isRunning(this.#tableOf(name)?.backfill)) return this.#startBackfill(name, columns);
     await this.#propose(name, (scopeId) => ({ type: "set_columns", scopeId, columns }));
+  }
+
+  async changeFormats(name: string, change: () => Promise<unknown>): Promise<void> {
+    await requireCurrentView(this.deps.metadata);
+    const before = this.#tableOf(name);
+    await change();
+    if (!isRunning(before?.backfill) || Bun.deepEquals(this.#tableOf(name)?.framedParts, before.framedParts)) return;
+    await this.#startBackfill(name, this.columnsOf(name));
+  }
+
+  async #startBackfill(name: string, columns: readonly TypedColumn[]): Promise<void> {
+    await this.#propose(name, (scopeId) => ({ type: "start_backfill", scopeId, columns }));
   }
 
   columnsOf(name: string): readonly TypedColumn[] {

@@ -17,7 +17,7 @@ import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
-import type { Backfill } from "../../metadata/state/table-export.ts";
+import { isRunning } from "../../metadata/state/table-export.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
 import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
@@ -343,10 +343,6 @@ export class TableCommitter {
     if (!outcome.applied && outcome.code === "proposer_dead") throw new PicoError("unavailable", "this node has been replaced");
     return outcome.applied;
   }
-}
-
-function isRunning(backfill: Backfill | undefined): backfill is Backfill {
-  return backfill !== undefined && backfill.remainingRecords !== 0;
 }
 
 function newWatch(tableId: number): Watch {

@@ -1,7 +1,7 @@
 /** Backfills, and tables of records with a schema, on a manual clock. */
 import { expect, test } from "bun:test";
 import { settled } from "../../support/manual-clock.ts";
-import { avroRecord, framed } from "../schemas/fake-registry.ts";
+import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
 import { startTableStage } from "./table-stage.ts";
 
 type Stage = Awaited<ReturnType<typeof startTableStage>>;
@@ -32,7 +32,11 @@ async function startWithPrices(): Promise<Stage> {
   return stage;
 }
 
-const useRegistry = (stage: Stage) => settled(stage.core.topics.setOptions("/s", { options: { valueFormat: "registry" }, retention: {} }));
+function useRegistry({ core }: Stage): Promise<void> {
+  return settled(
+    core.files.changeFormats("/s", () => core.topics.setOptions("/s", { options: { valueFormat: "registry" }, retention: {} })),
+  );
+}
 
 test("a backfill changes a type and adds a column on every day, and counts the misfits again", async () => {
   using stage = await startWithPrices();
@@ -86,12 +90,102 @@ test("a file that was begun before the backfill, and arrives after its end, is f
   expect(await stage.status()).toMatchObject({ misfits: { price: 2 } });
 });
 
-test("a column that followed a renamed field keeps its earlier values", async () => {
-  using stage = await startWithPrices();
-  await stage.setColumns("price=cost:long");
-  await stage.setColumns("price=cost:long,item:string", true);
+test.each([
+  ["another field", ["amount=gross:long"], [12n, 25n, 7n]],
+  ["another field and back", ["amount=gross:long", "amount=net:long"], [10n, 20n, null]],
+  ["a field that does not fit", ["amount=note:long"], [null, null, null]],
+  ["two columns that swap their fields", ["amount=gross:long,other=net:long", "amount=net:long,other=gross:long"], [10n, 20n, null]],
+  ["a drop", ["other=net:long", "amount=gross:long"], [12n, 25n, 7n]],
+] as const)("after %s, a backfill gives each row the value of today's column", async (_change, lists, expected) => {
+  using stage = await startTableStage();
+  const bodies = [{ net: 10, gross: 12 }, { net: 20, gross: 25, note: "none" }, { gross: 7 }];
+  for (const [at, body] of bodies.entries()) {
+    await stage.setColumns(["amount=net:long", ...lists][at] ?? lists.at(-1) ?? "");
+    await stage.append(body);
+    await stage.flush();
+  }
+  await stage.clock.advance(135_000);
+  expect(await stage.files(SEQ)).toHaveLength(1);
+  await stage.setColumns(lists.at(-1) ?? "", true);
   await finish(stage);
-  expect(await column(stage, "price")).toEqual([10n, null, null]);
+  expect(await column(stage, "amount")).toEqual([...expected]);
+  expect((await stage.status())?.misfits?.amount).toBe(lists[0].includes("note") ? 1 : 0);
+});
+
+/** The backfill has rewritten the second row, and fails at the first, which is of the day before. */
+async function startHalfFilled(stage: Stage, body: object): Promise<void> {
+  await stage.append(body);
+  await stage.flush();
+  await stage.clock.advance(121_000);
+  await stage.append(body);
+  await stage.flush();
+  stage.store.fault = { keys: /2030-01-01.*merged/, when: "before" };
+  await stage.setColumns("amount=net:long", true);
+  await stage.clock.advance(3000);
+  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 1, remainingRecords: 1 } });
+}
+
+test.each([
+  ["amount=gross:long", "amount"],
+  ["amount=net:long,gross:long", "gross"],
+])("a running backfill starts again if the columns become %s", async (columns, name) => {
+  using stage = await startTableStage();
+  await startHalfFilled(stage, { net: 10, gross: 12 });
+  await expect(stage.setColumns("amount=net:string")).rejects.toThrow("cannot change");
+  await stage.setColumns(columns);
+  stage.store.fault = null;
+  await finish(stage);
+  expect(await column(stage, name)).toEqual([12n, 12n]);
+});
+
+test("a running backfill starts again if the value format changes, but not if it stays or a column is dropped", async () => {
+  using stage = await startTableStage();
+  await startHalfFilled(stage, framed(stage.registry.add(avroRecord("R", { net: "long" })), 10));
+  await useRegistry(stage);
+  await stage.clock.advance(15_000);
+  expect(await column(stage, "amount")).toEqual([null, 10n]);
+  await useRegistry(stage);
+  await settled(stage.core.files.setColumns("/s", []));
+  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 1 } });
+});
+
+test("a backfill commits as an overwrite, and a merge as a replace", async () => {
+  using stage = await startWithPrices();
+  await stage.clock.advance(135_000);
+  await stage.setColumns("price:double", true);
+  await finish(stage);
+  const { directory, pointer } = stage.table();
+  const summaries = (await directory.readVersion(pointer.version)).snapshots.map(({ summary }) => summary);
+  const [merge, backfill] = summaries.filter(({ operation }) => operation !== "append");
+  expect(merge).toMatchObject({ operation: "replace", "deleted-data-files": "3", "added-data-files": "1" });
+  expect(backfill).toMatchObject({
+    operation: "overwrite",
+    "added-data-files": "1",
+    "deleted-data-files": "1",
+    "total-data-files": "1",
+    "added-records": "3",
+    "deleted-records": "3",
+    "total-records": "3",
+    "removed-files-size": merge?.["total-files-size"],
+    "total-files-size": backfill?.["added-files-size"],
+  });
+});
+
+test("a backfill decodes each row again, and keeps its JSON only if that fails", async () => {
+  using stage = await startTableStage();
+  const ids = [stage.registry.add(avroRecord("R", { user: "long" })), stage.registry.add(avroRecord("R", { cents: "long" }))];
+  await useRegistry(stage);
+  await stage.append(...ids.map((id) => framed(id, 500)));
+  await stage.flush();
+  // The first id now has the right schema, and the second has none.
+  const repaired = new FakeRegistry();
+  repaired.add(avroRecord("R", { cents: "long" }));
+  stage.registry.get = (path) => repaired.get(path);
+  await stage.restart();
+  await stage.setColumns("cents:long", true);
+  await finish(stage);
+  expect(await column(stage, VALUE)).toEqual(['{"cents":500}', '{"cents":500}']);
+  expect(await column(stage, "cents")).toEqual([500n, 500n]);
 });
 
 test("while the registry is down the export waits, and a record that cannot be decoded keeps its bytes", async () => {

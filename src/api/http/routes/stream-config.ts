@@ -175,7 +175,9 @@ async function changeTypeAndFiles({ context }: ConfigCall, name: string, change:
     throw new PicoError("conflict", `a backfill rewrites the files of a table, and ${name} has none turned on; set files to iceberg`);
   }
   const formats = byName(FORMAT_SETTINGS, (setting) => options[setting.name]);
-  if (isBackfill || files.format) await context.topics.setOptions(name, { options: formats, retention: {} });
+  if (Object.keys(formats).length > 0) {
+    await context.files.changeFormats(name, () => context.topics.setOptions(name, { options: formats, retention: {} }));
+  }
   if (columns !== null || isBackfill) await context.files.setColumns(name, columns ?? context.files.columnsOf(name), isBackfill);
   if (contentType !== null) await context.topics.setContentType(name, contentType);
   if (Object.keys(files).length > 0) await context.files.configure(name, files);

@@ -96,7 +96,7 @@ export class TopicAdmin {
   async configureTable(name: string, { options, columns, files: change }: TableChange): Promise<void> {
     const { topics, files } = this.context;
     if (columns !== undefined) await this.#run(files.setColumns(name, columns), { conflict: "INVALID_CONFIG" });
-    await this.#run(topics.setOptions(name, { options, retention: {} }));
+    await this.#run(files.changeFormats(name, () => topics.setOptions(name, { options, retention: {} })));
     if (Object.keys(change).length > 0) await this.#run(files.configure(name, change));
   }
 

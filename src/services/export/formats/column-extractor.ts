@@ -40,16 +40,16 @@ export class ColumnExtractor {
     return this.#slots.flatMap(({ column, misfitCount: count }) => (count === 0 ? [] : [{ columnId: column.id, count }]));
   }
 
-  /** Returns the values of each column. A value that a row has already is kept. */
-  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody" | "typedValues">[]): (ColumnValue | null)[][] {
+  /** Returns the values of each column. */
+  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody">[]): (ColumnValue | null)[][] {
     if (this.#slots.length === 0) return [];
     for (const slot of this.#slots) slot.values = [];
-    for (const { body, payload, decodedBody = body, typedValues } of records) {
+    for (const { body, payload, decodedBody = body } of records) {
       const hasBody = body !== null && payload === undefined;
       const text = hasBody && decodedBody !== null ? this.#findFields(decodedBody) : null;
       for (const slot of this.#slots) {
         const isPresent = text !== null && hasValue(text, slot.field);
-        const value = typedValues?.(slot.column.id) ?? (isPresent ? valueIn(text, slot) : null);
+        const value = isPresent ? valueIn(text, slot) : null;
         if (value === null && (isPresent || (hasBody && text === null))) slot.misfitCount += 1;
         slot.values.push(value);
       }

@@ -100,13 +100,16 @@ class LocalBuilder implements FileBuilder {
     return { chunks };
   }
 
-  /** A row of a table keeps the JSON that it has, because the registry may have lost its schema since. */
+  /**
+   * A row of a table is decoded again, because its JSON may come from an earlier release or a wrong schema. It keeps that JSON if this
+   * fails, because the registry may have lost the schema since.
+   */
   #decode(record: { -readonly [Field in keyof FileRecord]: FileRecord[Field] }): FileRecord {
     if (this.decoder === null) return record;
-    const key = record.decodedKey ? null : this.decoder.decode(record, "key");
-    const body = record.decodedBody ? null : this.decoder.decode(record, "body");
-    if (key !== null) record.decodedKey = key.json ?? null;
-    if (body !== null) record.decodedBody = body.json ?? null;
+    const key = this.decoder.decode(record, "key");
+    const body = this.decoder.decode(record, "body");
+    if (key !== null) record.decodedKey = key.json ?? record.decodedKey ?? null;
+    if (body !== null) record.decodedBody = body.json ?? record.decodedBody ?? null;
     return record;
   }
 

@@ -1,6 +1,8 @@
 /**
- * One step of a backfill: rewrites some of the files that are older than it, with the same rows and their typed columns filled. A commit
- * then swaps them. The names of the table's files say what is left, so any node can continue after a crash.
+ * One step of a backfill: rewrites some of the files that are older than it, with the same records, from whose bodies it takes every
+ * typed value again. A commit then swaps them.
+ *
+ * The names of the table's files say what is left, so any node can continue after a crash.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";

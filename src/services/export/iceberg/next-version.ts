@@ -116,7 +116,7 @@ class VersionWriter {
       schemas: base?.schemas ?? [],
       lastKey: "added" in content ? content.lastKey : null,
       unmergedDays,
-      filled: "outputs" in content && snapshot?.summary.operation === "replace" ? content.filled : undefined,
+      filled: "outputs" in content && snapshot?.summary.operation === "overwrite" ? content.filled : undefined,
     };
   }
 
@@ -136,7 +136,7 @@ class VersionWriter {
         list.push(...(await this.#writeManifest(entries.map((entry) => movedEntry(directory, entry)))));
       } else list.push(manifest);
     }
-    return this.#writeSnapshot(parent, list, { ...summaryOf(parent, [], []), operation: "replace" });
+    return this.#writeSnapshot(parent, list, summaryOf("replace", parent, [], []));
   }
 
   async #readLiveManifests(snapshot: Snapshot | undefined): Promise<ManifestFile[]> {
@@ -162,7 +162,8 @@ class VersionWriter {
     // In a manifest of their own, which the next snapshot drops. The files are deleted when this snapshot expires.
     list.push(...(await this.#writeManifest(deleted)));
     const deletedFiles = deleted.map(({ file }) => file);
-    return this.#writeSnapshot(parent, list, summaryOf(parent, added, deletedFiles));
+    const operation = deleted.length === 0 ? "append" : "filled" in content ? "overwrite" : "replace";
+    return this.#writeSnapshot(parent, list, summaryOf(operation, parent, added, deletedFiles));
   }
 
   async #writeSnapshot(parent: Snapshot | undefined, list: readonly ManifestFile[], summary: Snapshot["summary"]): Promise<Snapshot> {

@@ -89,9 +89,17 @@ export function decodeTableMetadata(bytes: Uint8Array, what: string): TableVersi
   return { uuid: file["table-uuid"], root, updatedAtMs: file["last-updated-ms"], snapshots, schemas, lastKey, unmergedDays, filled };
 }
 
+/** A `replace` promises that no row has changed, so a reader of changes may skip it. An `overwrite` does not. */
+export type Operation = "append" | "replace" | "overwrite";
+
 /** Engines take the size of a table from these totals. */
-export function summaryOf(parent: Snapshot | undefined, added: readonly DataFile[], deleted: readonly DataFile[]): Snapshot["summary"] {
-  const summary: Record<string, string> = { operation: deleted.length > 0 ? "replace" : "append" };
+export function summaryOf(
+  operation: Operation,
+  parent: Snapshot | undefined,
+  added: readonly DataFile[],
+  deleted: readonly DataFile[],
+): Snapshot["summary"] {
+  const summary: Record<string, string> = { operation };
   const count = (name: string, verb: string, measure: (file: DataFile) => number): void => {
     const sumOf = (files: readonly DataFile[]): number => files.reduce((sum, file) => sum + measure(file), 0);
     summary[`added-${name}`] = String(sumOf(added));
