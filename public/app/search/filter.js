@@ -1,9 +1,11 @@
 /** What to search for, and its form. */
-import { element, field } from "../dom.js";
+import { element, field, setText } from "../dom.js";
 import { timeParameter } from "../streams-api.js";
 
 /** Tells a condition from a text. The node parses it. */
 const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
+/** A condition that lacks its first dot. It is searched as text, because logs have such text. */
+const BARE_CONDITION = /^[\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=]/u;
 
 /** It belongs to a page, and so outlasts a change of tab. */
 export class RecordFilter {
@@ -32,9 +34,16 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
   const verbatim = { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   const text = (name, label, placeholder) => field(label, input(name, { ...verbatim, placeholder }));
   const time = (name, label) => field(label, input(name, { type: "datetime-local", max: "9999-12-30T00:00" }));
+  const hint = element("p", { class: "filter-hint", "aria-live": "polite" });
+  const showHint = () => {
+    const typed = filter.values.text.trim();
+    hint.hidden = !BARE_CONDITION.test(typed);
+    setText(hint, hint.hidden ? "" : `This looks for the text. To compare a field, start with a dot: .${typed}`);
+  };
   const apply = (event) => {
     event.preventDefault();
     Object.assign(filter.values, Object.fromEntries(new FormData(form)));
+    showHint();
     onChange();
   };
   const oninput = (event) => {
@@ -49,6 +58,8 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
     isLive ? [] : [time("since", "Since"), time("until", "Until")],
     element("button", { type: "submit", class: "primary" }, isLive ? "Apply" : "Search"),
     isLive ? [] : element("button", { type: "submit", onclick: () => form.reset() }, "Show all"),
+    hint,
   );
+  showHint();
   return form;
 }

@@ -6,6 +6,7 @@ import { type PicoRecord, readJsonRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { runInline } from "../../lib/async/work-queue.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { suggestCondition } from "../../services/search/condition-parser.ts";
 import { compileFilter } from "../../services/search/record-filter.ts";
 import { readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
@@ -48,26 +49,34 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
       path = withQuery(path, { [flag.slice(2)]: isTime ? parseTime(given, self.clock.nowMs()) : given.text });
   }
   let page = { next: "" as string | null, skipped: 0, records: [] as { readonly segment?: number }[] };
+  let hasMatch = false;
   while (page.next !== null) {
     const { body } = await transport.request({ method: "GET", path: withQuery(path, { cursor: page.next }), isRepeatable: true });
     page = JSON.parse(utf8Decoder.decode(body));
     const records = page.records.map((item) =>
       item.segment === undefined || part !== null ? readJsonRecord(item) : new TopicRecord(item.segment, readJsonRecord(item)),
     );
+    hasMatch ||= records.length > 0;
     await saver?.save({ records });
     await printPage(self, { records }, format);
   }
   if (page.skipped > 0) self.errors.write(`pico: skipped ${page.skipped} of the records, as undecodable or too large for --where\n`);
+  if (!hasMatch) hintAtCondition(call);
   return 0;
+}
+
+function hintAtCondition({ values, self }: CommandCall): void {
+  const condition = suggestCondition(values.list("--text")[0]?.text ?? "");
+  if (condition !== null) self.errors.write(`pico: no record matched the text; to compare a field, use --where '${condition}'\n`);
 }
 
 function compileLocalFilter({ values, self }: CommandCall): (record: PicoRecord) => boolean {
   const given = (flag: string): string[] => values.list(flag).map(({ text }) => text);
   const filter = compileFilter({ key: given("--key")[0], text: given("--text")[0], header: given("--header"), where: given("--where") });
   return (record) => {
-    const isMatch = runInline(filter({ key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") }));
-    if (isMatch === null || (!isMatch && record.decoded?.error !== undefined))
+    const result = runInline(filter({ key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") }));
+    if (result === "too_large" || (result !== "match" && record.decoded?.error !== undefined))
       self.errors.write(`pico: skipped record ${record.seq}, as undecodable or too large for --where\n`);
-    return isMatch === true;
+    return result === "match";
   };
 }

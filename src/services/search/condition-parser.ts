@@ -34,3 +34,9 @@ export function parseCondition(term: string): Condition {
   const steps = Array.from(path.matchAll(PATH_STEP), ([, name, quoted, index]) => name ?? (quoted ? unquote(quoted) : Number(index)));
   return { steps, operator, value: unquote(operand), isQuoted: operand.startsWith('"') };
 }
+
+/** Returns the condition that a text such as `id = 7` was probably meant to be, or null if it does not look like one. */
+export function suggestCondition(text: string): string | null {
+  const term = text.trim().replace(/^\$?\.?(?=[\p{L}_@])/u, ".");
+  return CONDITION.test(term) ? term : null;
+}

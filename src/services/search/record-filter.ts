@@ -13,6 +13,8 @@ const TERMS_MAX = 16;
 const TERM_CHARACTERS_MAX = 1024;
 /** Parsing cannot pause, so a larger body would hold up other requests. */
 const PARSED_BYTES_MAX = MIB;
+const ID_FRAME_BYTES = 5;
+const GUID_FRAME_BYTES = 17;
 const lenientDecoder = new TextDecoder();
 
 /** A record must match all of them. */
@@ -25,8 +27,16 @@ export interface FilterTerms {
   readonly where: readonly string[];
 }
 
-/** Takes a record whose key and body are already decoded. Returns null if the body is too large to tell. */
-export type RecordFilter = (record: EncodedRecord) => Steps<boolean | null>;
+/**
+ * Why a body could not be searched. `framed` means that it starts with a schema registry's frame and was not decoded, which also hides
+ * its numbers and names from a search for text. The others concern only conditions.
+ */
+export type UnreadableReason = "too_large" | "not_json" | "framed";
+/** A record that fails on its key or headers is a mismatch, whatever its body. */
+export type FilterResult = "match" | "mismatch" | UnreadableReason;
+
+/** Takes a record whose key and body are already decoded. */
+export type RecordFilter = (record: EncodedRecord) => Steps<FilterResult>;
 
 /** Throws `bad_request`. */
 export function compileFilter({ key, text = "", header, where }: FilterTerms): RecordFilter {
@@ -43,33 +53,65 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
   const conditions = where.map(parseCondition).map(compileCondition);
   const isExact = where.some(needsAllDigits);
   return function* (record) {
-    if (keys !== null && !keys.some((accepts) => accepts(record.key))) return false;
-    if (!headers.every(({ name, accepts }) => record.headers.some((each) => each.name === name && accepts(each.value)))) return false;
-    if (text !== "" && !(yield* containsText(record))) return false;
-    if (conditions.length === 0) return true;
-    if (record.body === null) return false;
-    if (record.body.length > PARSED_BYTES_MAX) return null;
-    const value = parseJson(lenientDecoder.decode(record.body), isExact);
+    const { body } = record;
+    if (keys !== null && !keys.some((accepts) => accepts(record.key))) return "mismatch";
+    if (!headers.every(({ name, accepts }) => record.headers.some((each) => each.name === name && accepts(each.value)))) return "mismatch";
+    const isFramed = body !== null && startsWithFrame(body, 0, body.length);
+    if (text !== "" && !(yield* containsText(record))) return isFramed ? "framed" : "mismatch";
+    if (conditions.length === 0) return "match";
+    if (body === null || body.length === 0) return "mismatch";
+    if (isFramed) return "framed";
+    if (body.length > PARSED_BYTES_MAX) return "too_large";
+    const value = parseJson(lenientDecoder.decode(body), isExact);
+    if (value === undefined) return "not_json";
     for (const holds of conditions) {
-      if (record.body.length > STEP_BYTES) yield;
-      if (!holds(value)) return false;
+      if (body.length > STEP_BYTES) yield;
+      if (!holds(value)) return "mismatch";
     }
-    return true;
+    return "match";
   };
 }
 
-/** Returns a test that rules out most stored records before they are decoded. Conditions are tested on the body alone. */
-export function compileQuickTest({ key, text, header, where }: FilterTerms): (cursor: RecordCursor) => boolean {
-  const occursIn = compilePieceSearch(text || key || header[0]?.split("=").at(-1) || "");
-  const hasPiece = ({ batch: { bytes }, extrasStart, metaEnd, bodyStart, bodyLength }: RecordCursor): boolean =>
-    occursIn(bytes, extrasStart, metaEnd) || (Boolean(text) && occursIn(bytes, bodyStart, bodyStart + bodyLength));
+/**
+ * Returns a test that rules out most stored records without copying them. It gives the result that the filter would give, or null to
+ * leave the record to the filter, as it does with every match. It is not for records that have to be decoded.
+ */
+export function compileQuickTest({ key, text = "", header, where }: FilterTerms): (cursor: RecordCursor) => FilterResult | null {
+  const mayHaveKeyOrHeader = compilePieceSearch(key || header[0]?.split("=").at(-1) || "");
+  const mayHaveText = compilePieceSearch(text);
   const conditions = where.map(parseCondition).map(compileCondition);
   const isExact = where.some(needsAllDigits);
-  const meetsConditions = (cursor: RecordCursor): boolean => {
-    const value = parseJson(lenientDecoder.decode(cursor.body() ?? undefined), isExact);
-    return conditions.every((holds) => holds(value));
+  // A piece does not prove that the record has the key, header or text, without which it is a mismatch.
+  const hasKeyOrHeader = key !== undefined || header.length > 0;
+  const framed = hasKeyOrHeader ? null : "framed";
+  const notJson = hasKeyOrHeader || text !== "" ? null : "not_json";
+  return (cursor) => {
+    if (cursor.sizeBytes > STEP_BYTES) return null;
+    const { batch, extrasStart, metaEnd, bodyStart, bodyLength } = cursor;
+    const { bytes } = batch;
+    const bodyEnd = bodyStart + bodyLength;
+    if (hasKeyOrHeader && !mayHaveKeyOrHeader(bytes, extrasStart, metaEnd)) return "mismatch";
+    if (text !== "" && !mayHaveText(bytes, extrasStart, metaEnd) && !mayHaveText(bytes, bodyStart, bodyEnd)) {
+      return startsWithFrame(bytes, bodyStart, bodyEnd) ? framed : "mismatch";
+    }
+    if (conditions.length === 0) return null;
+    if (bodyLength <= 0) return "mismatch";
+    if (startsWithFrame(bytes, bodyStart, bodyEnd)) return framed;
+    const value = parseJson(lenientDecoder.decode(bytes.subarray(bodyStart, bodyEnd)), isExact);
+    if (value === undefined) return notJson;
+    return conditions.every((holds) => holds(value)) ? null : "mismatch";
   };
-  return (cursor) => cursor.sizeBytes > STEP_BYTES || (hasPiece(cursor) && (conditions.length === 0 || meetsConditions(cursor)));
+}
+
+/** Returns the path of each condition as a column would have it, such as `event.@type`. An index is a step too: `items.0.sku`. */
+export function pathsOf({ where }: Pick<FilterTerms, "where">): string[] {
+  return where.map(parseCondition).map(({ steps }) => steps.join("."));
+}
+
+/** A frame is a zero byte and a positive 32-bit id, or a one and a GUID. */
+function startsWithFrame(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start < ID_FRAME_BYTES) return false;
+  return bytes[start] === 0 ? (bytes[start + 1] ?? 0) < 0x80 : bytes[start] === 1 && end - start >= GUID_FRAME_BYTES;
 }
 
 function equalTo(text: string): (bytes: Uint8Array | null) => boolean {

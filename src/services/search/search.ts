@@ -145,7 +145,8 @@ export class Search {
     const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
     const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
-    const [filter, mayMatch] = [compileFilter(terms), compileQuickTest(terms)];
+    const filter = compileFilter(terms);
+    const quickTest = compileQuickTest(terms);
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
     let stepBytes = 0;
     for (const slice of page.slices) {
@@ -159,15 +160,15 @@ export class Search {
           stepBytes = 0;
           yield;
         }
-        if (decoder === null && !mayMatch(cursor)) continue;
+        if (decoder === null && quickTest(cursor) !== null) continue;
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
         const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];
-        const isMatch = yield* filter({ key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body });
-        if (isMatch) {
+        const result = yield* filter({ key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body });
+        if (result === "match") {
           scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
           scan.matchBytes += cursor.sizeBytes;
-        } else if (isMatch === null || (body?.problem ?? key?.problem) !== undefined) scan.skipped += 1;
+        } else if (result === "too_large" || (body?.problem ?? key?.problem) !== undefined) scan.skipped += 1;
         stepBytes += body?.json?.length ?? 0;
       } while (cursor.offset + 1 < slice.to && cursor.next());
     }

@@ -61,8 +61,13 @@ describeInBrowser("a topic on three nodes", () => {
         expect(await dashboard.hasRun(page)).toBe(false);
         await page.getByLabel(label).fill("");
       }
+      const hint = page.getByText("start with a dot: .order.n >= 2700");
+      await page.getByLabel("Filter").fill("order.n >= 2700");
+      await press(page, "Search");
+      await hint.waitFor();
       await page.getByLabel("Filter").fill(".order.n >= 2700");
       await press(page, "Search");
+      await hint.waitFor({ state: "hidden" });
       await page.getByText(/^Paused: 200 matching in .* of 3,001 records/).waitFor();
       await photograph(page, "search");
       // Holds the request, so that there is time to stop it.

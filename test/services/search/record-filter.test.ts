@@ -1,9 +1,13 @@
 import { expect, test } from "bun:test";
 import { runInline } from "../../../src/lib/async/work-queue.ts";
 import { STEP_BYTES } from "../../../src/services/search/byte-search.ts";
-import { compileFilter, type FilterTerms } from "../../../src/services/search/record-filter.ts";
+import { compileFilter, type FilterResult, type FilterTerms } from "../../../src/services/search/record-filter.ts";
 
-function matches(terms: Partial<FilterTerms>, body: string | null = null): boolean | null {
+function matches(terms: Partial<FilterTerms>, body: string | null = null): boolean {
+  return resultOf(terms, body) === "match";
+}
+
+function resultOf(terms: Partial<FilterTerms>, body: string | null): FilterResult {
   const record = { key: Buffer.from("Key-1"), headers: [{ name: "trace", value: Buffer.from("a=b") }] };
   return runInline(compileFilter({ header: [], where: [], ...terms })({ ...record, body: body === null ? null : Buffer.from(body) }));
 }
@@ -38,7 +42,13 @@ test.each([
 test("other text is no condition, and a body that is not JSON matches none", () => {
   for (const term of [".com", "a = b", "", '.a = "b']) expect(() => matches({ where: [term] })).toThrow("invalid condition");
   const bodies = ["{", null, "[".repeat(50_000) + "]".repeat(50_000), " ".repeat(2 ** 21)];
-  expect(bodies.map((body) => matches({ where: [".a != 1"] }, body))).toEqual([false, false, false, null]);
+  expect(bodies.map((body) => resultOf({ where: [".a != 1"] }, body))).toEqual(["not_json", "mismatch", "mismatch", "too_large"]);
+});
+
+test("a body with a schema registry's frame is unreadable, unless it has the text or another key", () => {
+  const body = "\0\0\0\0\x07\x06tea";
+  const searches = [{ where: [".item = tea"] }, { text: "item" }, { text: "tea" }, { key: "other", where: [".item = tea"] }];
+  expect(searches.map((terms) => resultOf(terms, body))).toEqual(["framed", "framed", "match", "mismatch"]);
 });
 
 test("a key and a header must be equal", () => {

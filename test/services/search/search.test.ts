@@ -102,6 +102,15 @@ test("refuses what it cannot do", async () => {
   expect((await pico("read /empty --key a --group g")).errors).toContain("--group");
 });
 
+test("a text that looks like a condition gets a hint if nothing has it", async () => {
+  await succeed("create /hinted");
+  await client()
+    .stream("/hinted")
+    .append([{ body: '{"id":4242}' }, { body: "level=error" }]);
+  for (const text of ["id=4242", ".id=4242"]) expect((await succeed(`read /hinted --text ${text}`)).errors).toContain("--where '.id=4242'");
+  for (const text of ["level=error", "absent"]) expect((await succeed(`read /hinted --text ${text}`)).errors).toBe("");
+});
+
 test("a token needs view, and pays for what is searched", async () => {
   await using node = await startKafkaNode({ auth: AUTH });
   await ok(ROOT, `${node.http.pico}/mine`, { method: "PUT", body: "x".repeat(500_000) });
