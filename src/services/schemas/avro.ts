@@ -23,7 +23,7 @@ const PRIMITIVES: Readonly<Record<string, ValueDecoder>> = {
   boolean: { shape: "boolean", write: (input, output) => output.ascii(choose(BOOLEANS, input.byte(), "a boolean")) },
   int: INTEGER,
   long: INTEGER,
-  float: { shape: "double", write: (input, output) => output.float(input.fixed(4).getFloat32(0, true)) },
+  float: { shape: "double", write: (input, output) => output.float(input.float()) },
   double: { shape: "double", write: (input, output) => output.float(input.fixed(8).getFloat64(0, true)) },
   bytes: binary({}, readBytes),
   string: STRING,

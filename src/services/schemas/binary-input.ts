@@ -1,4 +1,5 @@
 /** Reads the numbers that Avro and Protobuf are made of, and never past the end. */
+import { shortestFloat } from "../../lib/shortest-float.ts";
 
 /** A record does not match its schema, or is beyond a limit. */
 export class Undecodable extends Error {}
@@ -59,6 +60,11 @@ export class BinaryInput {
     const value = this.varint();
     if (typeof value === "bigint") return (value >> 1n) ^ -(value & 1n);
     return (value & 1) === 0 ? value / 2 : -(value + 1) / 2;
+  }
+
+  /** Has 32 bits, and is returned with the digits that its writer gave it. */
+  float(): number {
+    return shortestFloat(this.fixed(4).getFloat32(0, true));
   }
 
   /** Returns a view that has the next bytes at its start, until the next call. */

@@ -20,6 +20,7 @@ interface FieldsDecoder {
 const DECIMAL_NAME = ".confluent.type.Decimal";
 /** The messages that stand for their only field. */
 const WRAPPER_NAME = /^\.google\.protobuf\.(?:Struct|(?:Double|Float|U?Int(?:32|64)|Bool|String|Bytes|List)Value)$/;
+const MAP_KEY_TYPE = /^(?:string|bool|(?:[su]?int|s?fixed)(?:32|64))$/;
 const WELL_KNOWN: Readonly<Record<string, FieldsDecoder>> = {
   ".google.protobuf.Timestamp": {
     shape: "timestamp",
@@ -46,7 +47,7 @@ export function compileProtobuf({ text, references }: SchemaSource): CompiledSch
   const files = [file, ...references.map((reference) => parse(reference.text))];
   addBuiltInTypes(
     root,
-    files.flatMap(({ imports = [] }) => imports),
+    files.flatMap(({ imports = [], weakImports = [] }) => [...imports, ...weakImports]),
   );
   // Extensions of unknown messages declare options, which do not affect records.
   root.deferred = [];
@@ -113,9 +114,8 @@ class ProtobufTypes {
     const { id, resolvedType } = field;
     const isMessage = resolvedType instanceof protobuf.Type;
     if (field instanceof protobuf.MapField) return map(id, field.keyType, this.#value(field));
-    // A registry that was given a compiled schema may spell a map out as a list of entries.
-    const { 1: key, 2: entryValue } = isMessage && resolvedType.getOption("map_entry") ? resolvedType.fieldsById : {};
-    if (key !== undefined && entryValue !== undefined) return map(id, key.type, this.#value(entryValue));
+    const entry = mapEntryOf(field);
+    if (entry !== null) return map(id, entry.key.type, this.#value(entry.value));
     const value = this.#value(field);
     if (field.repeated) return repeated(id, value, "[", "]");
     const isNullable = isMessage || Boolean(field.hasPresence);
@@ -132,6 +132,21 @@ class ProtobufTypes {
     if (resolvedType === null) return scalar(type);
     return resolvedType instanceof protobuf.Type ? this.message(resolvedType) : enumeration(resolvedType);
   }
+}
+
+/**
+ * A registry that was given a compiled schema spells a map out as a list of entries. Karapace also drops the option `map_entry`, which
+ * leaves only the form that the compiler gives them: `unit_prices` is a list of the nested `UnitPricesEntry`, with a key and a value.
+ */
+function mapEntryOf({ name, parent, repeated, resolvedType: entry }: protobuf.Field): Record<"key" | "value", protobuf.Field> | null {
+  if (!repeated || !(entry instanceof protobuf.Type)) return null;
+  const { 1: key, 2: value } = entry.fieldsById;
+  if (key === undefined || value === undefined) return null;
+  const entryName = `${name.replace(/(?:^_*|_+)(.?)/g, (_, letter: string) => letter.toUpperCase())}Entry`;
+  const hasNames = entry.parent === parent && entry.name === entryName && key.name === "key" && value.name === "value";
+  const isPair = entry.fieldsArray.length === 2 && entry.fieldsArray.every((field) => !field.repeated && !field.map);
+  const isMap = entry.getOption("map_entry") ?? (hasNames && isPair && MAP_KEY_TYPE.test(key.type));
+  return isMap ? { key, value } : null;
 }
 
 /** Of the fields of a `oneof`, only the last in the message counts. */

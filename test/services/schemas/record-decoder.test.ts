@@ -20,11 +20,14 @@ async function decode(body: Uint8Array, headers: EncodedRecord["headers"] = []):
   return [Buffer.from(decoded.json).toString(), columns.join()];
 }
 
+const float = (value: number) => [...new Uint8Array(Float32Array.of(value).buffer)];
 const logical = (type: string, logicalType: string, more = {}) => ({ type, logicalType, ...more });
 const AVRO_CASES: [type: unknown, values: Parameters<typeof framed>[1][], json: string, column: string][] = [
   ["long", [-(2n ** 63n)], "-9223372036854775808", "long"],
   ["long", [2n ** 53n + 1n], "9007199254740993", "long"],
   ["float", [[0, 0, 0xc0, 0x7f]], '"NaN"', "double"],
+  ["float", [float(19.99)], "19.99", "double"],
+  ["float", [float(3e38)], "3e+38", "double"],
   ["string", ['"é\\\n'], '"\\"é\\\\\\n"', "string"],
   [["string", "null"], [1], "null", "string"],
   [["null", "long", "string"], [1, 7], "7", "string"],
@@ -131,6 +134,50 @@ describe("Protobuf", () => {
     ],
   ])("%s", async (schema, bytes, json) => {
     expect((await decode(framed(registry.add(schema), 0, bytes)))[0]).toBe(json);
+  });
+
+  async function decodeProto3(schema: string, ...fields: number[][]): Promise<string | undefined> {
+    const [json] = await decode(framed(registry.add(`syntax = "proto3"; ${schema}`), 0, ...fields));
+    return json;
+  }
+
+  test("a float has the digits that its writer gave it, also in a list or a wrapper", async () => {
+    const schema = `import "google/protobuf/wrappers.proto";
+      message M { float a = 1; repeated float b = 2; google.protobuf.FloatValue c = 3; }`;
+    const price = [13, ...float(19.99)];
+    expect(await decodeProto3(schema, price, nested(2, float(0.1), float(-0)), nested(3, price))).toBe(
+      '{"a":19.99,"b":[0.1,-0.0],"c":19.99}',
+    );
+  });
+
+  test.each([
+    ["repeated .M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; int32 value = 2; }", '{"k":5}'],
+    ["repeated Pair unit_counts = 1; message Pair { string key = 1; int32 value = 2; }", '[{"key":"k","value":5}]'],
+    ["repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string name = 1; int32 value = 2; }", '[{"name":"k","value":5}]'],
+    ["repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { bytes key = 1; int32 value = 2; }", '[{"key":"aw==","value":5}]'],
+    [
+      "repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; repeated int32 value = 2; }",
+      '[{"key":"k","value":[5]}]',
+    ],
+    ["UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; int32 value = 2; }", '{"key":"k","value":5}'],
+  ])("without the option map_entry, only the compiler's form is a map: %s", async (body, json) => {
+    expect(await decodeProto3(`message M { ${body} }`, nested(1, nested(1, [0x6b]), number(2, 5n)))).toBe(`{"unit_counts":${json}}`);
+  });
+
+  test.each([
+    ["google/protobuf/type", "google.protobuf.Enum", '"source_context":null'],
+    ["google/protobuf/type", "google.protobuf.Type", '"oneofs":[]'],
+    ["google/protobuf/type", "google.protobuf.Field", '"kind":"TYPE_UNKNOWN"'],
+    ["google/protobuf/api", "google.protobuf.Method", '"request_type_url":""'],
+    ["google/protobuf/source_context", "google.protobuf.SourceContext", '"file_name":""'],
+    ["google/protobuf/descriptor", "google.protobuf.DescriptorProto.ReservedRange", '"start":null'],
+    ["google/protobuf/descriptor", "google.protobuf.FileDescriptorProto", '"message_type":[]'],
+    ["google/protobuf/compiler/plugin", "google.protobuf.compiler.CodeGeneratorRequest", '"file_to_generate":[]'],
+    ["google/protobuf/field_mask", "google.protobuf.FieldMask", '"paths":[]'],
+    ["google/type/phone_number", "google.type.PhoneNumber.ShortCode", '"region_code":""'],
+    ["confluent/meta", "confluent.Meta", '"params":{}'],
+  ])("%s.proto has %s, with the names of its fields as written", async (file, type, member) => {
+    expect(await decodeProto3(`import "${file}.proto"; message M { ${type} a = 1; }`, nested(1))).toContain(member);
   });
 });
 

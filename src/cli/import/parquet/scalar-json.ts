@@ -2,6 +2,7 @@
 import type { SchemaElement, TimeUnit } from "hyparquet";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isJson, toJsonLine } from "../../../lib/json-text.ts";
+import { shortestFloat } from "../../../lib/shortest-float.ts";
 import type { PhysicalValue } from "./column-cursor.ts";
 
 /** A value does not match its column's type. The message completes "the column has". */
@@ -53,13 +54,13 @@ export function scalarFormat(element: SchemaElement): ScalarFormat {
           .toHex()
           .replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-")}"`;
     case "FLOAT16":
-      return (value) => formatFloat(viewOf(value).getFloat16(0, true), Math.f16round);
+      return (value) => formatFloat(shortestFloat(viewOf(value).getFloat16(0, true), Math.f16round));
     case "INTERVAL":
       return formatInterval;
   }
   if (type === "INT96") return formatInt96;
-  if (type === "FLOAT") return (value) => formatFloat(Number(value), Math.fround);
-  if (type === "DOUBLE") return (value) => (Number.isFinite(value) ? String(value) : `"${value}"`);
+  if (type === "FLOAT") return (value) => formatFloat(shortestFloat(Number(value)));
+  if (type === "DOUBLE") return (value) => formatFloat(Number(value));
   return (value) => (value instanceof Uint8Array ? `"${value.toBase64()}"` : String(value));
 }
 
@@ -69,13 +70,8 @@ function formatJson(value: PhysicalValue): string {
   return toJsonLine(text);
 }
 
-/** Uses the fewest digits that identify the value at its precision: 0.1, not 0.10000000149011612. */
-function formatFloat(value: number, round: (value: number) => number): string {
-  if (!Number.isFinite(value)) return `"${value}"`;
-  for (let digits = 1; ; digits++) {
-    const short = Number(value.toPrecision(digits));
-    if (round(short) === value) return String(short);
-  }
+function formatFloat(value: number): string {
+  return Number.isFinite(value) ? String(value) : `"${value}"`;
 }
 
 function formatDecimal(value: PhysicalValue, scale: number): string {

@@ -9,6 +9,7 @@ import functools
 import json
 import pathlib
 import random
+import struct
 import subprocess
 import sys
 import time
@@ -43,21 +44,30 @@ def pico(*words):
     subprocess.run([*program, *words, "--endpoint", url], check=True, stdout=subprocess.DEVNULL)
 
 
+def as_written(number):
+    """The libraries widen a float of 32 bits. No random double fits into one, except for 0 and 1."""
+    narrow = lambda value: struct.unpack("f", struct.pack("f", value))[0]
+    candidates = (float(decimal.Context(digits, decimal.ROUND_HALF_UP).create_decimal(number)) for digits in range(1, 10))
+    return next((short for short in candidates if narrow(short) == number), number)
+
+
 def is_same_json(found, expected):
+    if isinstance(expected, float):
+        return float(found) == as_written(expected)
     if isinstance(expected, dict):
         return found.keys() == expected.keys() and all(is_same_json(found[key], expected[key]) for key in expected)
     if isinstance(expected, list):
         return len(found) == len(expected) and all(map(is_same_json, found, expected))
     if isinstance(expected, (dt.date, dt.time)):
         return type(expected).fromisoformat(found) == expected
-    return {bytes: base64.b64decode, float: float, uuid.UUID: uuid.UUID}.get(type(expected), lambda same: same)(found) == expected
+    return {bytes: base64.b64decode, uuid.UUID: uuid.UUID}.get(type(expected), lambda same: same)(found) == expected
 
 
 def is_same_cell(found, expected):
     """Only the values that have no column type may be text."""
     if isinstance(expected, (dict, list)):
         return is_same_json(json.loads(found, parse_float=decimal.Decimal), expected)
-    return is_same_json(found, expected) if isinstance(expected, (bytes, uuid.UUID, dt.time)) else found == expected
+    return is_same_json(found, expected) if isinstance(expected, (bytes, float, uuid.UUID, dt.time)) else found == expected
 
 
 def compare(topic, bodies, records):
