@@ -297,7 +297,9 @@ export class NodeCore {
     const store = withSpaceChecks(fileStore, context.space);
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store });
-    this.schemas = new Schemas({ ...shared, schemaRegistry: context.schemaRegistry });
+    const nameOf = (scopeId: number): string | null =>
+      (metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId))?.name ?? null;
+    this.schemas = new Schemas({ ...shared, nameOf, schemaRegistry: context.schemaRegistry });
     const writing = { ...shared, schemas: this.schemas, store, openBuilder, largeFile: new Semaphore(1), isOwn, onFatal };
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
     this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });

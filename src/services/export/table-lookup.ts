@@ -4,7 +4,8 @@ import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { type Backfill, type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { framedPartsOf, type RecordPart } from "../schemas/record-decoder.ts";
+import { framedPartsOf } from "../schemas/record-decoder.ts";
+import type { RecordPart } from "../schemas/schema.ts";
 import { TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
 import { tableDirectory } from "./iceberg/table-paths.ts";
 

@@ -14,9 +14,17 @@ import { compileAvro } from "./avro.ts";
 import { BinaryInput, Undecodable } from "./binary-input.ts";
 import { JsonOutput } from "./json-output.ts";
 import { compileJsonSchema } from "./json-schema.ts";
-import { type CompiledSchema, FIELDS_MAX, type LookUpSchemas, lengthOf, type SchemaId, type SchemaSource, type Shape } from "./schema.ts";
+import {
+  type CompiledSchema,
+  FIELDS_MAX,
+  type LookUpSchemas,
+  lengthOf,
+  type RecordPart,
+  type SchemaId,
+  type SchemaSource,
+  type Shape,
+} from "./schema.ts";
 
-export type RecordPart = "key" | "body";
 export type EncodedRecord = Pick<StoredRecord, "key" | "headers" | "body">;
 
 export type Decoded =
@@ -40,9 +48,14 @@ export function framedPartsOf(settings: Partial<StoredSections>): readonly Recor
   return (["key", "body"] as const).filter((part) => optionOf(settings, part === "key" ? "keyFormat" : "valueFormat") === "registry");
 }
 
+/** The schemas of a stream's keys, or of its bodies. */
+class PartSchemas {
+  readonly loaded = new Map<SchemaId, { readonly select: CompiledSchema; readonly spareBytes: number }>();
+  readonly requested = new Set<SchemaId | null>([null]);
+}
+
 export class RecordDecoder {
-  readonly #schemas = new Map<SchemaId, { readonly select: CompiledSchema; readonly spareBytes: number }>();
-  readonly #requested = new Set<SchemaId | null>([null]);
+  readonly #schemas: Readonly<Record<RecordPart, PartSchemas>> = { key: new PartSchemas(), body: new PartSchemas() };
   readonly #output = new JsonOutput();
 
   constructor(
@@ -52,24 +65,27 @@ export class RecordDecoder {
 
   /** Whether the record has a schema that no `load` has asked for. */
   isNew(record: EncodedRecord): boolean {
-    return this.parts.some((part) => !this.#requested.has(idOf(record, part)));
+    return this.parts.some((part) => !this.#schemas[part].requested.has(idOf(record, part)));
   }
 
   /** Rejects like `lookUp`. */
-  async load(records: Iterable<EncodedRecord>): Promise<void> {
+  async load(records: readonly EncodedRecord[]): Promise<void> {
+    for (const part of this.parts) await this.#loadPart(records, part);
+  }
+
+  async #loadPart(records: readonly EncodedRecord[], part: RecordPart): Promise<void> {
+    const { loaded, requested } = this.#schemas[part];
     const ids = new Set<SchemaId>();
     for (const record of records) {
-      for (const part of this.parts) {
-        const id = idOf(record, part);
-        if (id !== null && !this.#schemas.has(id)) ids.add(id);
-      }
+      const id = idOf(record, part);
+      if (id !== null && !loaded.has(id)) ids.add(id);
     }
     if (ids.size === 0) return;
-    for (const id of ids) this.#requested.add(id);
-    for (const [id, source] of await this.lookUp([...ids])) {
+    for (const id of ids) requested.add(id);
+    for (const [id, source] of await this.lookUp([...ids], part)) {
       const compiled = compiledSchemas.get(source) ?? compile(source).catch(rejectRecords);
       compiledSchemas.set(source, compiled);
-      this.#schemas.set(id, { select: await compiled, spareBytes: KIB + OUTPUT_PER_SCHEMA_CHARACTER * lengthOf(source) });
+      loaded.set(id, { select: await compiled, spareBytes: KIB + OUTPUT_PER_SCHEMA_CHARACTER * lengthOf(source) });
     }
   }
 
@@ -81,7 +97,7 @@ export class RecordDecoder {
     const frame = headerFrameOf(record, part) ?? input;
     const id = readId(frame);
     if (id === null) return null;
-    const schema = this.#schemas.get(id);
+    const schema = this.#schemas[part].loaded.get(id);
     if (schema === undefined) return { problem: `the ${part} has the schema ${id}, which was not found in the registry` };
     try {
       if (bytes.length > INPUT_BYTES_MAX) throw new Undecodable(`it has more than ${INPUT_BYTES_MAX} bytes`);

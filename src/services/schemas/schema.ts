@@ -3,6 +3,8 @@ import type { ColumnType } from "../../lib/typed-column.ts";
 import type { BinaryInput } from "./binary-input.ts";
 import type { JsonOutput } from "./json-output.ts";
 
+export type RecordPart = "key" | "body";
+
 /** A number, or the GUID that newer serializers can put in a header. */
 export type SchemaId = number | string;
 
@@ -18,8 +20,8 @@ export interface SchemaSource {
 /** An id that the registry does not have is absent. */
 export type SchemaSources = ReadonlyMap<SchemaId, SchemaSource>;
 
-/** Rejects if the registry cannot say whether it has one of the ids. */
-export type LookUpSchemas = (ids: readonly SchemaId[]) => Promise<SchemaSources>;
+/** Rejects if the registry cannot say whether it has one of the ids. One id can stand for different schemas in keys and in bodies. */
+export type LookUpSchemas = (ids: readonly SchemaId[], part: RecordPart) => Promise<SchemaSources>;
 
 /** A column's type, null if the schema does not determine one, or an object. Its fields are listed on demand, because types can be recursive. */
 export type Shape = ColumnType | null | (() => Fields);

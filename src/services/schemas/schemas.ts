@@ -2,6 +2,8 @@
  * A node's cache of the schema registry. A schema never changes, so it is fetched once. That the registry lacks one is believed only
  * after retries, because a replica may lag, and is checked again for later records, because the id may have been assigned since.
  *
+ * An id means something only together with a subject, because each context of a registry has its own ids. So the cache is keyed by both.
+ *
  * Any writer can append records with made-up ids. Only the registry can tell them from real ones, so every new id is looked up. But each
  * stream has few lookups at a time, and one that finds nothing lasts as long as its retries, which bounds the rate of requests.
  */
@@ -13,7 +15,7 @@ import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { fetchSchema } from "./registry.ts";
-import { type LookUpSchemas, lengthOf, type SchemaId, type SchemaSource } from "./schema.ts";
+import { type LookUpSchemas, lengthOf, type RecordPart, type SchemaId, type SchemaSource } from "./schema.ts";
 
 const CACHED_SCHEMAS_MAX = 2000;
 const CACHED_CHARACTERS_MAX = 8 * MIB;
@@ -27,7 +29,16 @@ export interface SchemasDeps {
   readonly clock: Clock;
   /** Absent if the node has none. */
   readonly schemaRegistry?: RegistryConnection | undefined;
+  /** Returns the name of a stream or topic, or null if it no longer exists. */
+  readonly nameOf: (scopeId: number) => string | null;
   readonly stopping: AbortSignal;
+}
+
+interface Query {
+  readonly id: SchemaId;
+  readonly subject: string;
+  /** Both, for the maps. */
+  readonly key: string;
 }
 
 /** What one stream or topic may ask of the registry. */
@@ -39,25 +50,38 @@ interface Allowance {
 }
 
 export class Schemas {
-  readonly #cache = new LruMap<SchemaId, SchemaSource>(Number.POSITIVE_INFINITY);
+  /** By the hash of the source, so that the topics that share a schema hold and compile it once. */
+  readonly #sources = new LruMap<string, SchemaSource>(Number.POSITIVE_INFINITY);
   #cachedCharacters = 0;
-  readonly #unknownIds = new LruMap<SchemaId, true>(REMEMBERED_MAX);
+  /** By a query's key. */
+  readonly #hashes = new LruMap<string, string>(REMEMBERED_MAX);
+  readonly #unknownKeys = new LruMap<string, true>(REMEMBERED_MAX);
   readonly #allowances = new LruMap<number, Allowance>(REMEMBERED_MAX);
-  readonly #lookups = new Map<SchemaId, Promise<SchemaSource | null>>();
+  readonly #lookups = new Map<string, Promise<SchemaSource | null>>();
   readonly #requests = new Semaphore(CONCURRENT_REQUESTS_MAX);
 
   constructor(private readonly deps: SchemasDeps) {}
 
   /** For the records of one stream or topic. It rejects with `unavailable` while the registry is down, and `conflict` if there is none. */
   lookUpFor(scopeId: number): LookUpSchemas {
-    return async (ids) => {
+    const name = this.deps.nameOf(scopeId);
+    return async (ids, part) => {
+      if (name === null) throw unavailable("the stream was deleted while its records were decoded");
+      const subject = subjectOf(name, part);
       const found = new Map<SchemaId, SchemaSource>();
       await mapConcurrently(ids, CONCURRENT_LOOKUPS_MAX, async (id) => {
-        const source = this.#cache.get(id) ?? (await (this.#lookups.get(id) ?? this.#lookUp(id, this.#allowanceOf(scopeId))));
+        const key = `${id} ${subject}`;
+        const source =
+          this.#cached(key) ?? (await (this.#lookups.get(key) ?? this.#lookUp({ id, subject, key }, this.#allowanceOf(scopeId))));
         if (source !== null) found.set(id, source);
       });
       return found;
     };
+  }
+
+  #cached(key: string): SchemaSource | undefined {
+    const hash = this.#hashes.get(key);
+    return hash === undefined ? undefined : this.#sources.get(hash);
   }
 
   #allowanceOf(scopeId: number): Allowance {
@@ -70,16 +94,17 @@ export class Schemas {
     return renewed;
   }
 
-  async #lookUp(id: SchemaId, allowance: Allowance): Promise<SchemaSource | null> {
-    const isNew = this.#unknownIds.get(id) === undefined;
+  async #lookUp(query: Query, allowance: Allowance): Promise<SchemaSource | null> {
+    const { key } = query;
+    const isNew = this.#unknownKeys.get(key) === undefined;
     if (!isNew && allowance.rechecks <= 0) return null;
-    const lookup = this.#withPermit(allowance.lookups, () => this.#fetch(id, isNew ? RETRY_DELAYS_MS : []));
-    this.#lookups.set(id, lookup);
-    const source = await lookup.finally(() => this.#lookups.delete(id));
-    if (source === null && !isNew) allowance.rechecks -= 1;
-    if (source === null) this.#unknownIds.set(id, true);
-    else this.#remember(id, source);
-    return source;
+    const lookup = this.#withPermit(allowance.lookups, () => this.#fetch(query, isNew ? RETRY_DELAYS_MS : []));
+    this.#lookups.set(key, lookup);
+    const source = await lookup.finally(() => this.#lookups.delete(key));
+    if (source !== null) return this.#remember(key, source);
+    if (!isNew) allowance.rechecks -= 1;
+    this.#unknownKeys.set(key, true);
+    return null;
   }
 
   async #withPermit<Result>(permits: Semaphore, run: () => Promise<Result>): Promise<Result> {
@@ -87,25 +112,35 @@ export class Schemas {
     return run().finally(() => permits.release());
   }
 
-  async #fetch(id: SchemaId, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<SchemaSource | null> {
+  async #fetch(query: Query, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<SchemaSource | null> {
     const { clock, schemaRegistry, stopping } = this.deps;
     if (schemaRegistry === undefined) {
       throw new PicoError("conflict", "the records need a schema registry, and this node has none; start it with --schema-registry URL");
     }
-    const source = await this.#withPermit(this.#requests, () => fetchSchema(schemaRegistry, id));
+    const source = await this.#withPermit(this.#requests, () => fetchSchema(schemaRegistry, query.id, query.subject));
     if (source !== null || delayMs === undefined) return source;
     await sleep(clock, delayMs, stopping);
-    return this.#fetch(id, laterDelaysMs);
+    return this.#fetch(query, laterDelaysMs);
   }
 
-  #remember(id: SchemaId, source: SchemaSource): void {
-    this.#unknownIds.delete(id);
-    this.#cache.set(id, source);
-    this.#cachedCharacters += lengthOf(source);
-    while (this.#cache.size > CACHED_SCHEMAS_MAX || this.#cachedCharacters > CACHED_CHARACTERS_MAX) {
-      const oldest = this.#cache.oldestKey ?? id;
-      this.#cachedCharacters -= lengthOf(this.#cache.get(oldest) ?? source);
-      this.#cache.delete(oldest);
+  /** Returns the equal source that is cached already, if there is one. */
+  #remember(key: string, fetched: SchemaSource): SchemaSource {
+    const hash = Bun.CryptoHasher.hash("sha256", JSON.stringify(fetched), "base64");
+    const source = this.#sources.get(hash) ?? fetched;
+    if (source === fetched) this.#cachedCharacters += lengthOf(source);
+    this.#unknownKeys.delete(key);
+    this.#hashes.set(key, hash);
+    this.#sources.set(hash, source);
+    while (this.#sources.size > CACHED_SCHEMAS_MAX || this.#cachedCharacters > CACHED_CHARACTERS_MAX) {
+      const oldest = this.#sources.oldestKey ?? hash;
+      this.#cachedCharacters -= lengthOf(this.#sources.get(oldest) ?? source);
+      this.#sources.delete(oldest);
     }
+    return source;
   }
+}
+
+/** Returns the subject that Confluent's serializers use by default: `shop.orders-value` for the bodies of `/shop/orders`. */
+function subjectOf(name: string, part: RecordPart): string {
+  return `${name.slice(1).replaceAll("/", ".")}-${part === "key" ? "key" : "value"}`;
 }

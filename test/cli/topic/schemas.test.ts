@@ -39,7 +39,7 @@ test.each([1, 2])("with %d partitions, every kind of read decodes", async (parti
     const id = registry.add({ type: "string" });
     registry.fault = 503;
     await topic.append([{ key: framed(keyId, 7), body: framed(id, live) }]);
-    await eventually("a lookup", async () => registry.requests.includes(`/schemas/ids/${id}`));
+    await eventually("a lookup", async () => registry.requests.includes(`/schemas/ids/${id}?subject=read-${partitions}-value`));
     expect((await fetch(`${url()}${name}?seq=0&decode=true&live=${live}`)).status).toBe(503);
     registry.fault = null;
     expect((await next).value?.json()).toBe(live);
@@ -58,6 +58,7 @@ test("auto takes the types from all schemas, and a backfill changes one", async 
   const { output } = await succeed("topic set /orders --value-format registry --files iceberg --columns auto");
   expect(output).toContain("columns=id:long,price:decimal(6,2),day:date\n");
   await succeed("topic flush /orders");
+  expect(registry.requests).toContain(`/schemas/ids/${firstId}?subject=orders-value`);
   expect((await succeed("topic set /orders --columns _id:long")).errors).toContain("the column id takes _id instead of id");
   expect((await succeed("topic set /orders --columns id:long")).output).toContain("columns=id:long,");
   expect((await pico("topic set /orders --columns id:boolean")).errors).toContain("--backfill");

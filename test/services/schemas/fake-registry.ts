@@ -45,7 +45,8 @@ export class FakeRegistry implements RegistryConnection {
         const id = versions === undefined ? this.#lastId : this.add(schema, { schemaType: "AVRO", ...rest, subject });
         return Response.json({ ...rest, schema, id, guid: guidOf(id), subject, version: 1 });
       }
-      const { status, text } = await this.get(new URL(url).pathname);
+      const { pathname, search } = new URL(url);
+      const { status, text } = await this.get(pathname + search);
       return new Response(text, { status });
     };
     return Bun.serve({ hostname: "127.0.0.1", port: 0, fetch });

@@ -7,7 +7,12 @@ import { SeededRandom } from "../../support/seeded-random.ts";
 import { avroRecord, FakeRegistry, framed, guidOf, varint } from "./fake-registry.ts";
 
 const registry = new FakeRegistry();
-const schemas = new Schemas({ clock: new ManualClock(), schemaRegistry: registry, stopping: new AbortController().signal });
+const schemas = new Schemas({
+  clock: new ManualClock(),
+  schemaRegistry: registry,
+  nameOf: () => "/orders",
+  stopping: new AbortController().signal,
+});
 const decoder = new RecordDecoder(["body"], schemas.lookUpFor(1));
 
 /** Returns the JSON or the problem, and the columns that the schema suggests. */

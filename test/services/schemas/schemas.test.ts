@@ -6,14 +6,14 @@ import { FakeRegistry, guidOf } from "./fake-registry.ts";
 
 function start() {
   const [clock, registry] = [new ManualClock(), new FakeRegistry()];
-  const schemas = new Schemas({ clock, schemaRegistry: registry, stopping: new AbortController().signal });
-  const lookUp = schemas.lookUpFor(1);
+  const schemas = new Schemas({ clock, schemaRegistry: registry, nameOf: () => "/orders", stopping: new AbortController().signal });
+  const lookUp = (ids: readonly SchemaId[]) => schemas.lookUpFor(1)(ids, "body");
   const find = async (...ids: SchemaId[]): Promise<SchemaId[]> => {
     const found = lookUp(ids);
     while (Bun.peek.status(found) === "pending") await clock.advance(500);
     return [...(await found).keys()];
   };
-  return { clock, registry, lookUp, find };
+  return { clock, registry, schemas, lookUp, find };
 }
 
 test("concurrent and later lookups share one request, and work while the registry is down", async () => {
@@ -21,7 +21,7 @@ test("concurrent and later lookups share one request, and work while the registr
   registry.add({ type: "int" });
   await Promise.all([lookUp([1]), lookUp([1])]);
   registry.fault = "down";
-  expect([await find(1), registry.requests]).toEqual([[1], ["/schemas/ids/1"]]);
+  expect([await find(1), registry.requests]).toEqual([[1], ["/schemas/ids/1?subject=orders-value"]]);
 });
 
 test.each([
@@ -49,17 +49,26 @@ test("made-up ids are looked up at a bounded rate, and hide no real one", async 
   const madeUp = Array.from({ length: 500 }, (_, at) => 1_000_000 + at);
   const reads = Promise.all(madeUp.map((id) => lookUp([id])));
   await clock.advance(10_000);
-  expect(registry.requests.length).toBeLessThanOrEqual(600);
+  // An attempt that finds nothing asks with the subject, and then without it.
+  const requestsPerAttempt = 2;
+  expect(registry.requests.length).toBeLessThanOrEqual(requestsPerAttempt * 600);
   const real = guidOf(registry.add({ type: "int" }));
   expect(await find(...madeUp, real)).toEqual([real]);
   await reads;
   for (let round = 0; round < 5; round++) expect(await find(...madeUp)).toEqual([]);
-  expect(registry.requests.length).toBeLessThanOrEqual(3 * madeUp.length + 200);
+  expect(registry.requests.length).toBeLessThanOrEqual(requestsPerAttempt * (3 * madeUp.length + 200));
 });
 
 test("the cache drops its oldest schemas when it is full", async () => {
   const { registry, find } = start();
-  for (let count = 0; count < 3; count++) await find(registry.add(" ".repeat(3_000_000)));
+  for (let count = 0; count < 3; count++) await find(registry.add(String(count).repeat(3_000_000)));
   await find(1, 3);
-  expect(registry.requests.slice(3)).toEqual(["/schemas/ids/1"]);
+  expect(registry.requests.slice(3)).toEqual(["/schemas/ids/1?subject=orders-value"]);
+});
+
+test("the subjects that have one schema share its place in the cache", async () => {
+  const { registry, schemas } = start();
+  const id = registry.add(" ".repeat(5_000_000));
+  for (const part of ["key", "body", "key", "body"] as const) await schemas.lookUpFor(1)([id], part);
+  expect(registry.requests).toEqual(["/schemas/ids/1?subject=orders-key", "/schemas/ids/1?subject=orders-value"]);
 });

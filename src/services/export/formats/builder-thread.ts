@@ -2,7 +2,7 @@
 
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { LookUpSchemas, SchemaId, SchemaSources } from "../../schemas/schema.ts";
+import type { LookUpSchemas, RecordPart, SchemaId, SchemaSources } from "../../schemas/schema.ts";
 import type { AddedPage, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
 
 const IDLE_MS = 10_000;
@@ -22,6 +22,7 @@ export type BuilderResponse = { readonly fileId: number } & ({ readonly value: u
 export interface SchemasRequest {
   readonly fileId: number;
   readonly schemaIds: readonly SchemaId[];
+  readonly part: RecordPart;
 }
 
 export interface SchemasReply {
@@ -101,9 +102,9 @@ export class BuilderThread {
     return worker;
   }
 
-  async #lookUp({ fileId, schemaIds }: SchemasRequest): Promise<void> {
+  async #lookUp({ fileId, schemaIds, part }: SchemasRequest): Promise<void> {
     try {
-      const sources = await this.#lookUps.get(fileId)?.(schemaIds);
+      const sources = await this.#lookUps.get(fileId)?.(schemaIds, part);
       if (sources !== undefined) this.#worker?.postMessage({ fileId, sources } satisfies SchemasReply);
     } catch (error) {
       this.#calls.get(fileId)?.reject(error);

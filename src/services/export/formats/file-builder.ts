@@ -7,8 +7,8 @@ import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts"
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import { RecordDecoder, type RecordPart } from "../../schemas/record-decoder.ts";
-import type { LookUpSchemas } from "../../schemas/schema.ts";
+import { RecordDecoder } from "../../schemas/record-decoder.ts";
+import type { LookUpSchemas, RecordPart } from "../../schemas/schema.ts";
 import type { FilePayload, FileRecord } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
 import { loadEncoder, loadParquet } from "./load-encoder.ts";

@@ -30,7 +30,7 @@ function pause(): Promise<void> {
 
 async function run({ fileId, call }: BuilderRequest): Promise<Pick<AddedPage, "chunks"> | FileEnd | null> {
   if (call.method === "open") {
-    builders.set(fileId, await openLocalBuilder(call.options, (schemaIds) => lookUp({ fileId, schemaIds }), pause));
+    builders.set(fileId, await openLocalBuilder(call.options, (schemaIds, part) => lookUp({ fileId, schemaIds, part }), pause));
     return null;
   }
   const builder = builders.get(fileId);
