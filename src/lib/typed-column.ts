@@ -11,6 +11,9 @@ export const TYPED_COLUMNS_MAX = 100;
 export const DECIMAL_PRECISION_MAX = 38;
 /** What `decimal` alone stands for. */
 export const DEFAULT_DECIMAL = "decimal(38,9)";
+const LONG_DIGITS = 19;
+/** A double holds every number of this many digits. */
+const DOUBLE_DIGITS = 15;
 
 export interface TypedColumn {
   readonly name: string;
@@ -27,6 +30,36 @@ export function kindOf(type: ColumnType): ColumnKind {
 export function decimalType(precision: number, scale: number): ColumnType | null {
   const isValid = Number.isInteger(precision) && Number.isInteger(scale) && scale >= 0 && precision >= Math.max(1, scale);
   return isValid && precision <= DECIMAL_PRECISION_MAX ? `decimal(${precision},${scale})` : null;
+}
+
+/**
+ * Returns the column for a schema's decimal, whose digits may be unknown or too many, like Kafka Connect's default of 64. Then it gets
+ * all that a column can have, with at least those of a `long` before the point.
+ */
+export function nearestDecimalType(precision: number, scale: number): ColumnType {
+  const keptScale = Math.min(Math.max(0, scale), DECIMAL_PRECISION_MAX - LONG_DIGITS);
+  return decimalType(precision, scale) ?? decimalType(DECIMAL_PRECISION_MAX, keptScale) ?? DEFAULT_DECIMAL;
+}
+
+export function isNumberType(type: ColumnType): boolean {
+  return type === "long" || type === "double" || kindOf(type) === "decimal";
+}
+
+/**
+ * Returns the narrowest type for the values of all these types, or null if they are not all numbers or there is none. As in Avro, a
+ * `long` widens to a `double`. A decimal may give up digits before its point, down to those of a `long`.
+ */
+export function commonNumberType(types: readonly ColumnType[]): ColumnType | null {
+  if (types.length === 0 || !types.every(isNumberType)) return null;
+  const digits = types.map(decimalDigitsOf);
+  if (types.includes("double")) return digits.every(({ precision }) => precision <= DOUBLE_DIGITS) ? "double" : null;
+  const scale = Math.max(...digits.map((each) => each.scale));
+  const decimalWhole = Math.max(...digits.map((each) => each.precision - each.scale));
+  const hasLong = types.includes("long");
+  if (hasLong && scale === 0 && decimalWhole < LONG_DIGITS) return "long";
+  const whole = hasLong ? Math.max(decimalWhole, LONG_DIGITS) : decimalWhole;
+  const precision = Math.min(whole + scale, DECIMAL_PRECISION_MAX);
+  return precision - scale >= Math.min(whole, LONG_DIGITS) ? decimalType(precision, scale) : null;
 }
 
 /** Both are 0 unless the text is a decimal type. */

@@ -27,7 +27,8 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     "--files turns the continuous export on or off, or changes its format. Files that are already written stay.",
     "--columns adds typed columns to Parquet files and tables, from fields of the JSON bodies. The types are string, long, double, " +
       "decimal, decimal(12,2), boolean, timestamp, timestamp_ntz, date and json. NAME=FIELD:TYPE chooses a column's name, and auto " +
-      "proposes columns from the latest records. With --backfill, a column can change its type, and is filled for all rows of the table.",
+      "proposes columns from the latest records. With --backfill, a column can change its type, and is filled for all rows of the table; " +
+      "auto then also widens the columns that their numbers have outgrown.",
     "--content-type gives a type to a stream that has application/octet-stream, as those of Kafka clients do. It cannot be undone. " +
       "Durable Streams writers must then send the new type.",
     'The other flags apply to topics created with --segments. The value "default" resets --files-interval, or a --split or --merge flag.',
@@ -72,7 +73,7 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     const topic = openTopic(connection, name);
     // The sample is read with the new format.
     if (columnChange?.added === "auto" && changes.valueFormat) await topic.updateSettings({ valueFormat: changes.valueFormat });
-    const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self) };
+    const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self, changes) };
     const settings = await topic.updateSettings({ ...changes, ...columns });
     if (columnChange !== null && (settings.files ?? "jsonl") === "jsonl" && settings.columns !== undefined) {
       self.errors.write("pico: typed columns take effect with --files iceberg or --files parquet\n");

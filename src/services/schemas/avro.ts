@@ -5,7 +5,7 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isJson } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
-import { DEFAULT_DECIMAL, decimalType } from "../../lib/typed-column.ts";
+import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { memberPrefix } from "./json-output.ts";
 import { type CompiledSchema, type SchemaSource, unionShape, type ValueDecoder } from "./schema.ts";
@@ -178,7 +178,7 @@ function binary({ logicalType, precision, scale = 0 }: Definition, read: (input:
   if (logicalType !== "decimal" || typeof scale !== "number" || !Number.isInteger(scale)) {
     return { shape: "string", write: (input, output) => output.base64(read(input)) };
   }
-  return { shape: decimalType(Number(precision), scale) ?? "string", write: (input, output) => output.decimal(read(input), scale) };
+  return { shape: nearestDecimalType(Number(precision), scale), write: (input, output) => output.decimal(read(input), scale) };
 }
 
 function time(digits: number): ValueDecoder {

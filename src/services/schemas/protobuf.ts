@@ -4,7 +4,7 @@
  */
 import protobuf from "protobufjs";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { DEFAULT_DECIMAL, decimalType } from "../../lib/typed-column.ts";
+import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix } from "./json-output.ts";
 import { addBuiltInTypes } from "./protobuf-imports.ts";
@@ -159,7 +159,7 @@ function isSet({ id, partOf }: protobuf.Field, fields: MessageFields): boolean {
 function decimalShapeOf({ parsedOptions }: protobuf.Field): Shape {
   const parameters = (parsedOptions ?? []).flatMap((option) => option["(confluent.field_meta)"]?.params ?? []);
   const numberOf = (name: string): number => Number(parameters.find(({ key }) => String(key).endsWith(name))?.value);
-  return decimalType(numberOf("precision"), numberOf("scale")) ?? DEFAULT_DECIMAL;
+  return nearestDecimalType(numberOf("precision"), numberOf("scale"));
 }
 
 function scalar(type: string): WireDecoder {

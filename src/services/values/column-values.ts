@@ -64,6 +64,11 @@ export function holdsExactly(type: ColumnType, json: string): boolean {
   return type !== "double" || hasSameDigits(text, String(INTEGER.test(text) ? BigInt(value) : value));
 }
 
+/** Whether the value is an empty cell, which stands for null unless a column holds text. */
+export function isBlank(json: string): boolean {
+  return /^" *"$/.test(json);
+}
+
 function hasSameDigits(left: string, right: string): boolean {
   return digitsOf(left)?.digits === digitsOf(right)?.digits;
 }

@@ -2,7 +2,7 @@
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import { type ColumnValue, type Converter, converterOf } from "../../values/column-values.ts";
+import { type ColumnValue, type Converter, converterOf, isBlank } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
 import { jsonOf } from "../../values/json-body.ts";
@@ -35,7 +35,7 @@ export class ColumnExtractor {
     }));
   }
 
-  /** For all records so far. A body that is not a JSON object fits no column. An absent or null field is no misfit. */
+  /** For all records so far. A body that is not a JSON object fits no column. An absent, null or blank field is no misfit. */
   get misfits(): Misfits[] {
     return this.#slots.flatMap(({ column, misfitCount: count }) => (count === 0 ? [] : [{ columnId: column.id, count }]));
   }
@@ -50,7 +50,8 @@ export class ColumnExtractor {
       for (const slot of this.#slots) {
         const isPresent = text !== null && hasValue(text, slot.field);
         const value = isPresent ? valueIn(text, slot) : null;
-        if (value === null && (isPresent || (hasBody && text === null))) slot.misfitCount += 1;
+        if (value === null && (isPresent ? !isBlank(text.slice(slot.field.start, slot.field.end)) : hasBody && text === null))
+          slot.misfitCount += 1;
         slot.values.push(value);
       }
     }

@@ -27,6 +27,7 @@ export function formatColumns(columns: readonly TypedColumn[]): string {
 
 /** Null stands for no columns. Throws `bad_request`. */
 export function readColumns(given: unknown): TypedColumn[] {
+  if (given === "auto") throw invalid("only pico topic set --columns auto chooses columns; run it, or list them as in page:string");
   const items = typeof given === "string" ? given.split(SEPARATOR).map(parseColumn) : (given ?? []);
   if (!Array.isArray(items)) throw invalid('columns must be a list such as [{"name":"page","type":"string"}], or null for none');
   if (items.length > TYPED_COLUMNS_MAX) throw invalid(`${items.length} columns are too many; use at most ${TYPED_COLUMNS_MAX}`);

@@ -1,6 +1,7 @@
 /** Proposes typed columns from a sample of bodies. A field gets the most specific type that changes none of its values. */
 import {
   type ColumnType,
+  commonNumberType,
   DECIMAL_PRECISION_MAX,
   DEFAULT_DECIMAL,
   decimalType,
@@ -8,7 +9,7 @@ import {
   type TypedColumn,
 } from "../../../lib/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
-import { digitsOf, holdsExactly, parseEpoch, unquote } from "../../values/column-values.ts";
+import { digitsOf, holdsExactly, isBlank, parseEpoch, unquote } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
 import { visitFields } from "../../values/json-fields.ts";
 import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
@@ -17,6 +18,9 @@ import { defaultColumnName, PATH_BYTES_MAX } from "./column-list.ts";
 const DEPTH_MAX = 3;
 /** So does an object with more fields than this, which are then probably data, such as ids. */
 const NESTED_FIELDS_MAX = 30;
+/** Debezium's change events have these fields, at the top or where Kafka Connect puts a value beside its schema. */
+const ENVELOPE_FIELDS = ["before", "after", "op"];
+const ENVELOPE_PREFIXES = ["", "payload."];
 const NAME_LENGTH_MAX = 120;
 /** A number is taken for a time only if its name says so too, and has no other unit, because ids and durations are in the same range. */
 const TIME_NAME = /(?:^|[^a-z])(?:at|ts|time|timestamp|datetime|date|epoch|created|updated)(?:[^a-z]?(?:(ms|us|ns)|s|millis|utc))?$/;
@@ -35,37 +39,66 @@ export interface ColumnProposal {
   readonly objectCount: number;
   /** Only the new ones. */
   readonly columns: readonly TypedColumn[];
-  /** The fields that were left out because there are too many. */
-  readonly omittedCount: number;
+  readonly omitted: OmittedFields;
+}
+
+/** The paths of the fields that have no column, by the reason. */
+export interface OmittedFields {
+  readonly overLimit: readonly string[];
+  readonly onlyNull: readonly string[];
+  readonly invalidPath: readonly string[];
+}
+
+/** A path with its values other than null. */
+type Field = [path: string, values: string[]];
+
+/** Returns the texts of the bodies that are JSON objects. */
+export function objectsOf(bodies: readonly Uint8Array[]): string[] {
+  return bodies.flatMap((body) => jsonOf(body, NOT_FINITE) ?? []).filter((text) => text.trimStart().startsWith("{"));
+}
+
+/** Whether a value of `objectsOf` is NaN or infinite, which a decoded body has as a string. No column holds it. */
+export function isNotFinite(json: string): boolean {
+  return json === NOT_FINITE || /^"(?:NaN|-?Infinity)"$/.test(json);
+}
+
+/** Returns the most digits that any of the values has after its point. */
+export function scaleOf(values: readonly string[]): number {
+  const numbers = values.flatMap((json) => digitsOf(unquote(json)) ?? []);
+  return numbers.reduce((most, { digits, point }) => Math.max(most, digits.length - point), 0);
 }
 
 /**
- * Leaves out the fields of the `existing` columns. If there are too many fields, it takes the most frequent. `schemaFields` are those of
- * the bodies' schemas, oldest first.
+ * Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas, oldest first.
  */
 export function proposeColumns(
   bodies: readonly Uint8Array[],
   existing: readonly TypedColumn[],
   schemaFields: readonly DeclaredField[] = [],
 ): ColumnProposal {
-  const texts = bodies.flatMap((body) => jsonOf(body, NOT_FINITE) ?? []).filter((text) => text.trimStart().startsWith("{"));
+  const texts = objectsOf(bodies);
   const declared = Map.groupBy(schemaFields, ({ path }) => path);
-  const all = [...declared.keys().map((path): [string, string[]] => [path, []]), ...fieldsOf(texts, "", 1, declared)];
+  const all = [...declared.keys().map((path): Field => [path, []]), ...fieldsOf(texts, "", 1, declared)];
   // A path is there twice if some bodies have `{"a":{"b":1}}` and others `{"a.b":1}`.
-  const fields = [...Map.groupBy(all, ([path]) => path)]
-    .map(([path, found]): [string, string[]] => [path, found.flatMap(([, values]) => values)])
-    .filter(([path, values]) => values.length > 0 || declared.has(path))
-    .filter(([path]) => isUsable(path) && existing.every((column) => column.path !== path));
-  const frequent = new Set(
-    fields.toSorted((left, right) => right[1].length - left[1].length).slice(0, TYPED_COLUMNS_MAX - existing.length),
-  );
+  const newFields = [...Map.groupBy(all, ([path]) => path)]
+    .map(([path, found]): Field => [path, found.flatMap(([, values]) => values)])
+    .filter(([path]) => existing.every((column) => column.path !== path));
+  const {
+    fields = [],
+    onlyNull = [],
+    invalidPath = [],
+  } = Object.groupBy(newFields, ([path, values]) => {
+    if (!isUsable(path)) return "invalidPath";
+    return values.length > 0 || declared.has(path) ? "fields" : "onlyNull";
+  });
+  const paths = new Set(all.map(([path]) => path));
+  const chosen = new Set(byImportance(fields, paths).slice(0, TYPED_COLUMNS_MAX - existing.length));
   const names = new Set(existing.map(({ name }) => name.toLowerCase()));
   // The name `id` belongs to the field `id`, even one that gets no column, rather than to `ID` or `_id`.
-  const paths = new Set(all.map(([path]) => path));
   const owners = new Map([...paths].map((path) => [path.toLowerCase(), paths.has(path.toLowerCase()) ? path.toLowerCase() : path]));
   const isTaken = (name: string, path: string): boolean => names.has(name) || (owners.get(name) ?? path) !== path;
   const columns = fields
-    .filter((field) => frequent.has(field))
+    .filter((field) => chosen.has(field))
     .map(([path, values]) => {
       const stem = [...defaultColumnName(path)].slice(0, NAME_LENGTH_MAX).join("");
       let name = stem;
@@ -73,11 +106,36 @@ export function proposeColumns(
       names.add(name.toLowerCase());
       return { name, type: declaredTypeOf(declared.get(path) ?? [], values) ?? typeOf(path, values), path };
     });
-  return { objectCount: texts.length, columns, omittedCount: fields.length - columns.length };
+  // An object that is null in the sample is not missing if its own fields are known.
+  const knownPaths = [...declared.keys(), ...existing.map(({ path }) => path)];
+  const omitted = {
+    overLimit: fields.filter((field) => !chosen.has(field)).map(([path]) => path),
+    onlyNull: onlyNull.map(([path]) => path).filter((path) => !knownPaths.some((known) => known.startsWith(`${path}.`))),
+    invalidPath: invalidPath.map(([path]) => path),
+  };
+  return { objectCount: texts.length, columns, omitted };
 }
 
-/** Returns each path with its values other than null, in the order of their first appearance. */
-function fieldsOf(objects: readonly string[], prefix: string, depth: number, declared: Declared): [string, string[]][] {
+/**
+ * Sorts the most frequent fields first. But in a change event, the operation and the new row come before all others, and the old row
+ * comes last, because a sample's mix of inserts and deletes says nothing about their worth.
+ */
+function byImportance(fields: readonly Field[], paths: ReadonlySet<string>): Field[] {
+  const prefix = ENVELOPE_PREFIXES.find((each) => isEnvelope(each, [...paths]));
+  const rankOf = (path: string): number => {
+    if (prefix === undefined || path === `${prefix}op`) return 0;
+    if (path.startsWith(`${prefix}after.`)) return 1;
+    return path.startsWith(`${prefix}before.`) ? 3 : 2;
+  };
+  return fields.toSorted((left, right) => rankOf(left[0]) - rankOf(right[0]) || right[1].length - left[1].length);
+}
+
+function isEnvelope(prefix: string, paths: readonly string[]): boolean {
+  return ENVELOPE_FIELDS.every((name) => paths.some((path) => `${path}.`.startsWith(`${prefix}${name}.`)));
+}
+
+/** Returns the fields in the order of their first appearance. */
+function fieldsOf(objects: readonly string[], prefix: string, depth: number, declared: Declared): Field[] {
   const fields = new Map<string, string[]>();
   for (const text of objects) {
     visitFields(text, (name, start, end) => {
@@ -87,11 +145,15 @@ function fieldsOf(objects: readonly string[], prefix: string, depth: number, dec
       return false;
     });
   }
-  return [...fields].flatMap(([path, values]): [string, string[]][] => {
+  // A row of a change event can have any number of fields.
+  const fieldsMax = isEnvelope(prefix, [...fields.keys()]) ? Number.POSITIVE_INFINITY : NESTED_FIELDS_MAX;
+  return [...fields].flatMap(([path, values]): Field[] => {
     const isObject = depth < DEPTH_MAX && !declared.has(path) && values.every((json) => json[0] === "{");
     const nested = isObject ? fieldsOf(values, `${path}.`, depth + 1, declared) : [];
     const filledCount = nested.filter(([, found]) => found.length > 0).length;
-    const isFlattened = (filledCount > 0 && filledCount <= NESTED_FIELDS_MAX) || nested.some(([inner]) => declared.has(inner));
+    const nestedPaths = nested.map(([inner]) => inner);
+    const hasKnownFields = nestedPaths.some((inner) => declared.has(inner)) || isEnvelope(`${path}.`, nestedPaths);
+    const isFlattened = hasKnownFields || (filledCount > 0 && filledCount <= fieldsMax);
     return isFlattened ? nested : [[path, values]];
   });
 }
@@ -100,19 +162,22 @@ function isUsable(path: string): boolean {
   return isText(path, PATH_BYTES_MAX) && !/^\$\.|\[\d+\]/.test(path);
 }
 
-/** Returns the latest type that holds the sample. A schema's double may be NaN or infinite, which the body has as a string. */
+/** Returns the type that the versions of a number have in common, or else the latest type, if it holds the sample. */
 function declaredTypeOf(versions: readonly DeclaredField[], values: readonly string[]): ColumnType | undefined {
   const holds = (type: ColumnType, json: string): boolean =>
-    holdsExactly(type, json) || (type === "double" && /^"(?:NaN|-?Infinity)"$/.test(json));
-  return [...new Set(versions.map(({ type }) => type).reverse())].find((type) => values.every((json) => holds(type, json)));
+    holdsExactly(type, json) || isBlank(json) || (type === "double" && isNotFinite(json));
+  const types = [...new Set(versions.map(({ type }) => type).reverse())];
+  const common = commonNumberType(types);
+  return (common === null ? types : [common, ...types]).find((type) => values.every((json) => holds(type, json)));
 }
 
 function typeOf(path: string, sample: readonly string[]): ColumnType {
-  const values = sample.filter((json) => json !== NOT_FINITE);
-  if (values.length === 0) return "double";
+  const values = sample.filter((json) => json !== NOT_FINITE && !isBlank(json));
+  const hasNotFinite = sample.includes(NOT_FINITE);
+  if (values.length === 0) return hasNotFinite ? "double" : "string";
   if (values.some((json) => json[0] === "{" || json[0] === "[")) return "json";
-  if (values.every((json) => json === "true" || json === "false")) return "boolean";
-  const candidates = [...timeTypesOf(path, values), ...numberTypesOf(values, values.length < sample.length)];
+  if (values.every((json) => holdsExactly("boolean", json))) return "boolean";
+  const candidates = [...timeTypesOf(path, values), ...numberTypesOf(values, hasNotFinite)];
   return candidates.find((type) => values.every((json) => holdsExactly(type, json))) ?? "string";
 }
 
@@ -127,10 +192,8 @@ function timeTypesOf(path: string, values: readonly string[]): ColumnType[] {
 }
 
 function numberTypesOf(values: readonly string[], hasNotFinite: boolean): ColumnType[] {
-  const numbers = values.flatMap((json) => digitsOf(json) ?? []);
-  if (numbers.length < values.length) return [];
+  if (values.some((json) => digitsOf(json) === null)) return [];
   // An integer beyond 64 bits is an id, and becomes a string.
   if (!hasNotFinite && values.every((json) => /^-?\d+$/.test(json))) return ["long"];
-  const scale = numbers.reduce((most, { digits, point }) => Math.max(most, digits.length - point), 0);
-  return ["double", "long", DEFAULT_DECIMAL, decimalType(DECIMAL_PRECISION_MAX, scale) ?? "string"];
+  return ["double", "long", DEFAULT_DECIMAL, decimalType(DECIMAL_PRECISION_MAX, scaleOf(values)) ?? "string"];
 }

@@ -35,7 +35,10 @@ function expectedOf(body: Uint8Array): unknown[] {
   const isObject = text !== null && visitFields(text, (path, start, end) => Boolean(fields.set(path, text.slice(start, end))));
   const jsons = COLUMNS.map(({ path }) => fields.get(path) ?? "null");
   const values = COLUMNS.map(({ id, type }) => (jsons[id] === "null" ? null : converterOf(type)(jsons[id] ?? "")));
-  return [values, COLUMNS.flatMap(({ id }) => (!isObject || (jsons[id] !== "null" && values[id] === null) ? [id] : []))];
+  return [
+    values,
+    COLUMNS.flatMap(({ id }) => (!isObject || (!/^(?:null|" *")$/.test(jsons[id] ?? "") && values[id] === null) ? [id] : [])),
+  ];
 }
 
 function check(text: string): void {

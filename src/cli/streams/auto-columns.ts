@@ -1,0 +1,121 @@
+/** `--columns auto`: chooses columns from the latest records, and says what it has not taken and which columns no longer suit. */
+import { PicoError } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
+import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../lib/typed-column.ts";
+import { formatColumns } from "../../services/export/formats/column-list.ts";
+import { type DeclaredField, type OmittedFields, proposeColumns } from "../../services/export/formats/column-proposal.ts";
+import { type Finding, reviewColumns } from "../../services/export/formats/column-review.ts";
+import type { ClientSettings } from "../connection/client-flags.ts";
+import { openPicoTopic } from "../connection/open-stream.ts";
+import { shownPart } from "../output/record-lines.ts";
+
+const SAMPLE_RECORDS = 1000;
+const SAMPLE_BYTES = 16 * MIB;
+/** More fields than this are data, such as ids. */
+const NAMED_FIELDS_MAX = 1000;
+const EXAMPLE_CHARACTERS_MAX = 40;
+
+const OMISSIONS: readonly { readonly kind: keyof OmittedFields; readonly reason: string; readonly remedy: string }[] = [
+  { kind: "overLimit", reason: `the limit is ${TYPED_COLUMNS_MAX} columns`, remedy: "--drop-columns makes room" },
+  { kind: "onlyNull", reason: "the sample has only null there", remedy: "--columns FIELD:TYPE adds one" },
+  { kind: "invalidPath", reason: "a column cannot have such a path", remedy: "the bodies keep them" },
+];
+
+export interface AutoRequest {
+  /** Their fields get no new column. */
+  readonly current: readonly TypedColumn[];
+  /** Those of them that the command does not drop. */
+  readonly kept: readonly TypedColumn[];
+  /** Only a table can change the type of a column, and only with a backfill. */
+  readonly isTable: boolean;
+  readonly isBackfill: boolean;
+}
+
+interface Sample {
+  readonly bodies: readonly Uint8Array[];
+  readonly fields: readonly DeclaredField[];
+  /** What to do if no body is a JSON object. */
+  readonly remedy: string;
+  /** Whether it ends before the newest record. */
+  readonly isCut: boolean;
+}
+
+/** Returns the new and the widened columns, and the lines to show. Throws `settings`. */
+export async function chooseColumns(
+  connection: ClientSettings,
+  name: string,
+  { current, kept, isTable, isBackfill }: AutoRequest,
+): Promise<{ readonly columns: readonly TypedColumn[]; readonly notes: readonly string[] }> {
+  const fail = (problem: string) => new PicoError("settings", `--columns auto ${problem}`, { flag: "--columns" });
+  if (connection.protocol !== "pico") throw fail("reads records with the Pico protocol; use --protocol pico");
+  const { bodies, fields, remedy } = await readLatest(connection, name);
+  const { objectCount, columns: added, omitted } = proposeColumns(bodies, current, fields);
+  if (objectCount === 0) throw fail(`found no JSON object among the latest records of ${name}; ${remedy}`);
+  const source = objectCount === 1 ? "the latest JSON object" : `the latest ${objectCount} JSON objects`;
+  const notes = [`from ${source}, chose ${added.length === 0 ? "no new column" : formatColumns(added)}`, ...describeOmitted(omitted)];
+  const all = [...kept, ...added];
+  const widened: TypedColumn[] = [];
+  for (const finding of reviewColumns(bodies, all, fields)) {
+    const column = widened.find((other) => other.name === finding.column.name) ?? finding.column;
+    if (finding.kind === "narrow" && isTable && isBackfill) {
+      widened.push({ ...column, type: finding.type });
+      notes.push(`widened the column ${column.name} from ${column.type} to ${finding.type}`);
+    } else {
+      const better = { ...column, name: isTable ? column.name : unusedName(column.name, all), type: finding.type };
+      const flags = `--columns '${formatColumns([better])}'${isTable ? " --backfill" : ""}`;
+      notes.push(`the column ${column.name} (${column.type}) ${describeProblem(finding)}; pass ${flags}`);
+    }
+  }
+  return { columns: [...widened, ...added], notes };
+}
+
+/** Reads fewer records if they are large, because the newest show best what has changed. */
+async function readLatest(connection: ClientSettings, name: string): Promise<Sample> {
+  const sample = await readSample(connection, name, SAMPLE_RECORDS, SAMPLE_BYTES);
+  return sample.isCut ? readSample(connection, name, sample.bodies.length, 2 * SAMPLE_BYTES) : sample;
+}
+
+async function readSample(connection: ClientSettings, name: string, last: number, bytesMax: number): Promise<Sample> {
+  const bodies: Uint8Array[] = [];
+  const fields: DeclaredField[] = [];
+  let sizeBytes = 0;
+  let remedy = "append some, or list the columns";
+  for await (const record of openPicoTopic(connection, name, null).records({ from: { last }, live: "off", decode: "fields" })) {
+    const body = shownPart(record, "body");
+    if (body === null || record.payload !== null) continue;
+    if (sizeBytes >= bytesMax) return { bodies, fields, remedy, isCut: true };
+    fields.push(...(record.decoded?.fields ?? []));
+    if (body[0] === 0) remedy = record.decoded?.error ?? "if they are Avro or Protobuf with a schema id, add --value-format registry";
+    sizeBytes += body.length;
+    if (bodies.push(body) >= SAMPLE_RECORDS) break;
+  }
+  return { bodies, fields, remedy, isCut: false };
+}
+
+function describeOmitted(omitted: OmittedFields): string[] {
+  return OMISSIONS.flatMap(({ kind, reason, remedy }) => {
+    const paths = omitted[kind];
+    if (paths.length === 0) return [];
+    const rest = paths.length > NAMED_FIELDS_MAX ? ` and ${paths.length - NAMED_FIELDS_MAX} more` : "";
+    const names = paths.slice(0, NAMED_FIELDS_MAX).join(", ") + rest;
+    return [`left out ${countOf(paths, "field")}, because ${reason}: ${names}; ${remedy}`];
+  });
+}
+
+function describeProblem(finding: Finding): string {
+  if (finding.kind === "narrow") return "is too narrow now";
+  if (finding.kind === "numbersAsText") return "has only numbers, which sort as text";
+  return `does not hold ${countOf(finding.values, "value")}, such as ${boundedText(finding.values[0] ?? "", EXAMPLE_CHARACTERS_MAX)}`;
+}
+
+function unusedName(stem: string, columns: readonly TypedColumn[]): string {
+  const names = new Set(columns.map(({ name }) => name.toLowerCase()));
+  let number = 2;
+  while (names.has(`${stem}_${number}`.toLowerCase())) number += 1;
+  return `${stem}_${number}`;
+}
+
+function countOf({ length }: readonly unknown[], noun: string): string {
+  return `${length} ${noun}${length === 1 ? "" : "s"}`;
+}
