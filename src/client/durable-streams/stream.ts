@@ -1,6 +1,8 @@
 /** A stream over Durable Streams: bytes, or JSON values, at opaque offsets. */
+
 import { concatBytes } from "../../lib/bytes.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
+import { checkCreateOptions, checkMembers } from "../core/create-options.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";
@@ -120,7 +122,10 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    */
   async create(options: DurableCreateOptions = {}): Promise<CreateResult<string>> {
     assertWholeStream(this.#path, "create");
+    const body = initialBody(options);
+    checkCreateOptions("durable", options);
     const { fork } = options;
+    if (fork !== undefined) checkMembers("fork", fork, ["from", "offset", "subOffset"]);
     const contentType = options.contentType ?? this.#contentType ?? (fork === undefined ? "application/octet-stream" : undefined);
     const response = await this.#transport.request({
       method: "PUT",
@@ -132,7 +137,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
         [NAMES.forkOffset]: fork?.offset,
         [NAMES.forkSubOffset]: fork?.subOffset?.toString(),
       },
-      body: initialBody(options),
+      body,
       isRepeatable: true,
       signal: options.signal,
     });

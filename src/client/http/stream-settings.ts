@@ -3,7 +3,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
 import { byName, isNumberType, parseText } from "../../wire/setting.ts";
-import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues, OPTION_SETTINGS } from "../../wire/stream-settings.ts";
+import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import type { FilesCreateOptions } from "../core/files.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
@@ -15,12 +15,8 @@ import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
 type CreateSettings = Partial<HeaderValues> & FilesCreateOptions;
 
-/** Returns the headers of a create. Throws `bad_request` for an invalid value, or a setting that has no header. */
+/** Returns the headers of a create. Throws `bad_request` for an invalid value. */
 export function settingHeaders(names: ProtocolHeaders, options: CreateSettings): Record<string, string | undefined> {
-  for (const { name, header, default: fallback } of OPTION_SETTINGS) {
-    if (header !== undefined || (Reflect.get(options, name) ?? fallback) === fallback) continue;
-    throw new StreamError("bad_request", `create does not take ${name}; pass it to updateSettings afterwards`);
-  }
   const entries = HEADER_SETTINGS.map((setting) => [
     settingHeader(names, setting),
     checkSetting(setting.name, Reflect.get(options, setting.name)),

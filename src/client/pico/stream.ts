@@ -3,6 +3,7 @@
 import type { NewRecord } from "../../engine/records/record.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
+import { checkCreateOptions, checkCreatingAppend } from "../core/create-options.ts";
 import type { FilesStatus } from "../core/files.ts";
 import { initialBody } from "../core/input.ts";
 import { onlySignal } from "../core/option-names.ts";
@@ -132,6 +133,8 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
    */
   async create(options: CreateOptions = {}): Promise<PicoCreateResult> {
     assertWholeStream(this.#path, "create");
+    const body = initialBody(options);
+    checkCreateOptions("stream", options);
     const response = await this.#transport.request({
       method: "PUT",
       path: this.#path,
@@ -139,7 +142,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
         "content-type": options.contentType ?? "application/octet-stream",
         ...createHeaders(NAMES, options),
       },
-      body: initialBody(options),
+      body,
       isRepeatable: true,
       signal: options.signal,
     });
@@ -370,6 +373,7 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     isRepeatable: boolean,
     typeIfNew?: string,
   ): Promise<PicoAppendResult> {
+    if (options.create === true) checkCreatingAppend(options, typeIfNew);
     const request = this.#appendRequest(bodies, options);
     const creating = options.create === true ? { [NAMES.create]: "true", [NAMES.contentType]: typeIfNew } : {};
     const response = await this.#transport.request({ ...request, headers: { ...request.headers, ...creating }, isRepeatable });

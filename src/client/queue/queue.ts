@@ -3,6 +3,7 @@
 import { type JobState, LISTED_STATES } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { checkQueueSettings } from "../core/create-options.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -74,13 +75,15 @@ export class PicoQueue<Value = unknown> {
    *
    * Errors: `conflict` if one of them differs; `bad_request` for an invalid setting.
    */
-  create({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+  async create({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+    checkQueueSettings("create", settings);
     this.#senders.get(this.name)?.forgetSource();
     return this.#transport.repeat(() => this.#routes.create(settings, signal), signal);
   }
 
   /** Like `create`, but changes the settings named if the queue exists with others. */
-  ensure({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+  async ensure({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
+    checkQueueSettings("ensure", settings);
     this.#senders.get(this.name)?.forgetSource();
     return this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal);
   }
@@ -90,7 +93,8 @@ export class PicoQueue<Value = unknown> {
    *
    * Errors: `conflict` for `source`, `start` and `ordered`, which are fixed.
    */
-  updateSettings(changes: QueueSettingsInput, { signal }: CallOptions = {}): Promise<QueueStatus> {
+  async updateSettings(changes: QueueSettingsInput, { signal }: CallOptions = {}): Promise<QueueStatus> {
+    checkQueueSettings("updateSettings", changes);
     return this.#transport.repeat(() => this.#routes.update(changes, signal), signal);
   }
 

@@ -2,6 +2,7 @@
 
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ProtocolHeaders } from "../../wire/header-names.ts";
+import { checkCreateOptions, checkMembers } from "../core/create-options.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
@@ -73,7 +74,9 @@ export class TopicHandle {
    */
   async create(options: TopicCreateOptions): Promise<TopicCreateResult> {
     rejectDataInOptions(options, ["body", "records"], "a topic starts empty, so append after the create");
+    checkCreateOptions("topic", options);
     const { partitions, segments, signal } = options;
+    if (typeof segments === "object") checkMembers("segments", segments, ["min", "max"]);
     if ((partitions === undefined) === (segments === undefined)) {
       throw new StreamError("bad_request", "a topic needs either partitions or segments, such as { segments: { min: 1, max: 64 } }");
     }

@@ -261,7 +261,7 @@ describe("output", () => {
   test.each([1, 4])("of a duplicate is the original's, also after restarts and the window, with %d partitions", async (partitions) => {
     await using cluster = new PayloadCluster();
     let { queue, client } = await start(cluster);
-    if (partitions > 1) await client.stream("/jobs").create({ partitions });
+    if (partitions > 1) await client.topic("/jobs").create({ partitions });
     await queue.create({ deduplicationMs: 60_000 });
     const send = () => queue.send("a", { id: "a", key: "k", output: true });
     const [original, early] = [await send(), await send()];
