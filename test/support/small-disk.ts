@@ -1,4 +1,4 @@
-import { closeSync, openSync, rmSync, writeSync } from "node:fs";
+import { closeSync, openSync, rmSync, statSync, writeSync } from "node:fs";
 import { mkdtemp, rm, rmdir } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -54,8 +54,8 @@ export async function requireSmallDisk(sizeKib: number, fileSystem?: FileSystem)
   return disk;
 }
 
-/** Uses up all free space on the disk, as another program would. `free` releases it. */
-export function fillDisk(disk: SmallDisk): { free(): void } {
+/** Uses up all free space on the disk, as another program would. `bytes` is how much that was, and `free` releases it. */
+export function fillDisk(disk: SmallDisk): { readonly bytes: number; free(): void } {
   const path = join(disk.path, "filler");
   const file = openSync(path, "a");
   for (let size = 1024 * 1024; size >= 1; size = Math.floor(size / 16)) {
@@ -66,5 +66,5 @@ export function fillDisk(disk: SmallDisk): { free(): void } {
     }
   }
   closeSync(file);
-  return { free: () => rmSync(path) };
+  return { bytes: statSync(path).size, free: () => rmSync(path) };
 }

@@ -8,6 +8,9 @@ import { fillDisk } from "../../../support/small-disk.ts";
 import { diskTest } from "./disk-test.ts";
 import { RECORD_BYTES, SmallNode } from "./small-node.ts";
 
+/** A full disk accepts appends again only once this much is available. */
+const SLACK_BYTES = 4 * MIB;
+
 const test = await diskTest("tmpfs");
 const ext4Test = await diskTest("ext4");
 
@@ -40,9 +43,12 @@ ext4Test("streams of 1.5 MiB fill the disk, another program takes the rest, and 
   await using small = await SmallNode.create(200, "ext4");
   await small.node.start();
   await small.fill(3);
-  fillDisk(small.disk);
+  const filler = fillDisk(small.disk);
   await small.deleteEvery(4);
-  await small.expectSpaceFor(small.appendedBytes / 8);
+  const deletedBytes = small.appendedBytes - small.keptBytes;
+  // During a merge a part of the reserve is free, so the other program gets anything from 4 to 28 MiB. The node first makes up for that.
+  const leftBytes = deletedBytes - filler.bytes - SLACK_BYTES;
+  await small.expectSpaceFor(Math.min(deletedBytes / 2, Math.max(leftBytes, 4 * RECORD_BYTES)));
   await small.verify();
 });
 

@@ -43,6 +43,11 @@ export class SmallNode {
     return this.#recordCount * RECORD_BYTES;
   }
 
+  /** The size of the acknowledged records in the streams that have not been deleted. */
+  get keptBytes(): number {
+    return [...this.streams.values()].reduce((sum, hashes) => sum + hashes.size * RECORD_BYTES, 0);
+  }
+
   /** Throws unless the request succeeds. */
   async call<Result>(method: HttpRequest["method"], path: string, body?: object, headers: Record<string, string> = {}): Promise<Result> {
     const response = await this.node.send({ method, path, headers, ...(body !== undefined && { body: JSON.stringify(body) }) });
