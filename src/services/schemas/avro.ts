@@ -7,10 +7,16 @@ import { isJson } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
-import { memberPrefix } from "./json-output.ts";
+import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { type CompiledSchema, type SchemaSource, unionShape, type ValueDecoder } from "./schema.ts";
+import { type TypeName, typeNameOf } from "./type-names.ts";
 
 type Definition = Readonly<Record<string, unknown>>;
+
+interface AvroDecoder extends ValueDecoder {
+  /** Present in a union. It reads nothing, and returns null if the next value is null, or is a record, which names itself. */
+  readonly peekBranch?: (input: BinaryInput) => TypeName | null;
+}
 
 const BOOLEANS = ["false", "true"];
 const NULL: ValueDecoder = { shape: null, write: (_, output) => output.ascii("null") };
@@ -71,8 +77,8 @@ export function compileAvro({ text, references }: SchemaSource): CompiledSchema 
 class AvroTypes {
   readonly #byFullName = new Map(Object.entries(PRIMITIVES));
 
-  compile(schema: unknown, namespace: string): ValueDecoder {
-    if (Array.isArray(schema)) return union(schema.map((branch) => this.compile(branch, namespace)));
+  compile(schema: unknown, namespace: string): AvroDecoder {
+    if (Array.isArray(schema)) return union(schema.map((branch) => this.#compileBranch(branch, namespace)));
     if (!isObject(schema)) {
       const known = this.#byFullName.get(`${namespace}.${schema}`) ?? this.#byFullName.get(String(schema));
       if (known === undefined) throw new Error(`the type ${JSON.stringify(schema)} is not defined`);
@@ -86,23 +92,30 @@ class AvroTypes {
     return LOGICAL_TYPES[`${type} ${schema.logicalType ?? schema["connect.name"]}`] ?? this.compile(type, namespace);
   }
 
+  /** A branch without a name is called by its type, such as `long` or `array`. */
+  #compileBranch(schema: unknown, namespace: string): Branch {
+    const value = this.compile(schema, namespace);
+    return { value, name: value.typeNames?.[0] ?? String(isObject(schema) ? schema.type : schema) };
+  }
+
   #compileNamed(schema: Definition, enclosing: string): ValueDecoder {
     const [name, namespace] = [String(schema.name), schema.namespace ?? enclosing];
     const fullName = name.includes(".") || namespace === "" ? name : `${namespace}.${name}`;
     const define = (decoder: ValueDecoder): ValueDecoder => {
-      this.#byFullName.set(fullName, decoder);
-      return decoder;
+      const named = { ...decoder, typeNames: [fullName] };
+      this.#byFullName.set(fullName, named);
+      return named;
     };
     if (fullName === VARIABLE_DECIMAL_NAME) return define(VARIABLE_DECIMAL);
     if (schema.type === "enum") return define(enumeration(listIn(schema, "symbols")));
     if (schema.type === "fixed") return define(fixed(schema));
     // Defined before its fields, which may refer to it.
     const fields: Field[] = [];
-    const decoder = define(record(fields));
+    const decoder = define(record(typeNameOf(fullName), fields));
     for (const field of listIn(schema, "fields")) {
       if (!isObject(field) || typeof field.name !== "string") throw new Error(`a field of ${fullName} has no name`);
       const value = this.compile(field.type, fullName.replace(/\.?[^.]*$/, ""));
-      fields.push({ name: field.name, prefix: memberPrefix(field.name, fields.length), value });
+      fields.push({ name: field.name, prefix: memberPrefix(field.name, fields.length), branchPrefix: typePrefix(field.name), value });
     }
     return decoder;
   }
@@ -111,17 +124,36 @@ class AvroTypes {
 interface Field {
   readonly name: string;
   readonly prefix: Uint8Array;
+  readonly branchPrefix: Uint8Array;
+  readonly value: AvroDecoder;
+}
+
+interface Branch {
+  readonly name: string;
   readonly value: ValueDecoder;
 }
 
-function record(fields: readonly Field[]): ValueDecoder {
+function record(typeName: TypeName, fields: readonly Field[]): ValueDecoder {
+  function writeWithTypes(input: BinaryInput, output: JsonOutput): void {
+    output.typeMember(typeName);
+    for (const field of fields) {
+      const branch = field.value.peekBranch?.(input) ?? null;
+      if (branch !== null) output.typeMember(branch, field.branchPrefix);
+      if (field === fields[0]) output.ascii(",");
+      output.raw(field.prefix);
+      field.value.write(input, output);
+    }
+  }
   return {
-    shape: () => fields.map(({ name, value }) => [name, value.shape]),
+    shape: () => fields.map(({ name, value }) => [name, value.shape, value.typeNames]),
     write(input, output) {
       output.open("{");
-      for (const { prefix, value } of fields) {
-        output.raw(prefix);
-        value.write(input, output);
+      if (output.naming !== null) writeWithTypes(input, output);
+      else {
+        for (const { prefix, value } of fields) {
+          output.raw(prefix);
+          value.write(input, output);
+        }
       }
       output.close("}");
     },
@@ -129,10 +161,20 @@ function record(fields: readonly Field[]): ValueDecoder {
 }
 
 /** The value stands alone, without the name of its branch that Avro's own JSON encoding has. */
-function union(branches: readonly ValueDecoder[]): ValueDecoder {
+function union(branches: readonly Branch[]): AvroDecoder {
+  const values = branches.map(({ value }) => value);
+  const filled = branches.filter(({ value }) => value !== NULL);
+  const names = branches.map(({ name, value }) => (value === NULL || typeof value.shape === "function" ? null : typeNameOf(name)));
   return {
-    shape: unionShape(branches.filter((branch) => branch !== NULL).map(({ shape }) => shape)),
-    write: (input, output) => choose(branches, Number(input.zigzag()), "a union").write(input, output),
+    shape: unionShape(filled.map(({ value }) => value.shape)),
+    typeNames: filled.map(({ name }) => name),
+    write: (input, output) => choose(values, Number(input.zigzag()), "a union").write(input, output),
+    peekBranch(input) {
+      const start = input.at;
+      const index = Number(input.zigzag());
+      input.at = start;
+      return names[index] ?? null;
+    },
   };
 }
 

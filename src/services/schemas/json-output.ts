@@ -4,6 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { DEPTH_MAX } from "../../lib/json-text.ts";
 import { KIB } from "../../lib/limits.ts";
 import { type BinaryInput, type Integer, Undecodable } from "./binary-input.ts";
+import { TYPE_STEP, type TypeName, type TypeNaming } from "./type-names.ts";
 
 const BUFFER_BYTES = 32 * KIB;
 const [SPACE, QUOTE, ZERO, BACKSLASH] = [0x20, 0x22, 0x30, 0x5c];
@@ -20,7 +21,18 @@ export function memberPrefix(name: string, position: number): Uint8Array {
   return utf8Encoder.encode(`${position === 0 ? "" : ","}${JSON.stringify(name)}:`);
 }
 
+/** Returns what precedes the type of the field `name`, after another member. */
+export function typePrefix(name: string): Uint8Array {
+  return memberPrefix(`${name}.${TYPE_STEP}`, 1);
+}
+
+const OWN_TYPE_PREFIX = memberPrefix(TYPE_STEP, 0);
+
 export class JsonOutput {
+  /** Null unless the document is to have the names of its types. */
+  naming: TypeNaming | null = null;
+  /** Whether the input may have text that the document does not show, because it is in base64 or in an unknown field. */
+  hidesText = false;
   #buffer = new Uint8Array(0);
   #start = 0;
   #at = 0;
@@ -30,7 +42,9 @@ export class JsonOutput {
   #lastDay = { days: 0, text: "1970-01-01" };
 
   /** Starts a document, and discards an unfinished one. Writing more than `bytesMax` throws `Undecodable`. */
-  begin(bytesMax: number): void {
+  begin(bytesMax: number, naming: TypeNaming | null): void {
+    this.naming = naming;
+    this.hidesText = false;
     this.#at = this.#start;
     this.#bytesMax = bytesMax;
     this.#depth = 0;
@@ -81,6 +95,12 @@ export class JsonOutput {
     this.#at += json.length;
   }
 
+  /** Writes a member with the name of a type. Without a prefix, it is the first member of an object, and names that object's type. */
+  typeMember(name: TypeName, prefix: Uint8Array = OWN_TYPE_PREFIX): void {
+    this.raw(prefix);
+    this.raw(name[this.naming ?? "full"]);
+  }
+
   /** Copies the next `length` bytes of the input as a string. */
   string(input: BinaryInput, length: Integer): void {
     const start = input.skip(length);
@@ -111,6 +131,7 @@ export class JsonOutput {
   }
 
   base64(bytes: Uint8Array): void {
+    this.hidesText ||= bytes.length > 0;
     this.ascii(`"${bytes.toBase64()}"`);
   }
 

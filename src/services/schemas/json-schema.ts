@@ -4,6 +4,7 @@ import { isPortableJson, toJsonLine } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { Undecodable } from "./binary-input.ts";
 import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";
+import { TYPE_STEP, typeNameOf } from "./type-names.ts";
 
 const TYPE_SHAPES = new Map<unknown, Shape>([
   ["string", "string"],
@@ -40,15 +41,29 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
   }
 
   const root: unknown = JSON.parse(text);
+  const title = titleOf(root);
+  const typeName = title === null ? null : typeNameOf(title);
   const decoder: ValueDecoder = {
     shape: shapeOf(root, root),
+    typeNames: title === null ? [] : [title],
     write(input, output) {
       const json = decodeUtf8(input.rest());
       if (json === null || !isPortableJson(json)) throw new Undecodable("it is not valid JSON");
-      output.raw(utf8Encoder.encode(toJsonLine(json)));
+      const line = toJsonLine(json);
+      if (output.naming === null || typeName === null || !line.startsWith("{")) return output.raw(utf8Encoder.encode(line));
+      const members = line.slice(1).trimStart();
+      output.ascii("{");
+      output.typeMember(typeName);
+      output.raw(utf8Encoder.encode(members === "}" ? members : `,${members}`));
     },
   };
   return () => decoder;
+}
+
+/** Serializers take the title for the name of the record. A schema that declares the field `@type` names its records itself. */
+function titleOf(schema: unknown): string | null {
+  const title = memberOf(schema, "title");
+  return typeof title === "string" && memberOf(memberOf(schema, "properties"), TYPE_STEP) === undefined ? title : null;
 }
 
 function memberOf(value: unknown, name: string): unknown {

@@ -32,6 +32,12 @@ export class MessageFields {
     }
   }
 
+  /** Whether it has a field that is not among these, as it does if the writer's class is newer than the registered schema. */
+  hasOtherThan(known: Readonly<Record<number, unknown>>): boolean {
+    for (const number of this.#found.keys()) if (known[number] === undefined) return true;
+    return false;
+  }
+
   /** Returns where the field occurs last, or -1 if it is absent. */
   positionOf(number: number): number {
     return this.#found.get(number)?.at(-1) ?? -1;

@@ -3,13 +3,14 @@
  * limit on the output could apply. Import this file on first use.
  */
 import protobuf from "protobufjs";
-import { utf8Encoder } from "../../lib/bytes.ts";
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
-import { type JsonOutput, memberPrefix } from "./json-output.ts";
+import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { addBuiltInTypes } from "./protobuf-imports.ts";
 import { LENGTH, MessageFields, SCALARS, signed, VARINT, type WireDecoder } from "./protobuf-wire.ts";
 import type { CompiledSchema, SchemaSource, Shape } from "./schema.ts";
+import { type TypeName, typeNameOf } from "./type-names.ts";
 
 /** Writes a message, or one of its fields. */
 interface FieldsDecoder {
@@ -52,12 +53,22 @@ export function compileProtobuf({ text, references }: SchemaSource): CompiledSch
   // Extensions of unknown messages declare options, which do not affect records.
   root.deferred = [];
   root.resolveAll();
-  const types = new ProtobufTypes();
+  const types = new ProtobufTypes(outermostOf(messages));
   return (frame) => types.message(selectMessage(messages, frame));
 }
 
 function messagesIn({ nestedArray }: protobuf.NamespaceBase): protobuf.Type[] {
   return nestedArray.filter((nested) => nested instanceof protobuf.Type);
+}
+
+/** Returns the messages that are part of no other. Each is there to be a record. */
+function outermostOf(messages: readonly protobuf.Type[]): protobuf.Type[] {
+  const partsOf = (type: protobuf.Type): unknown[] => [
+    ...type.fieldsArray.map(({ resolvedType }) => resolvedType),
+    ...messagesIn(type).flatMap(partsOf),
+  ];
+  const parts = new Set(messages.flatMap((message) => partsOf(message).filter((part) => part !== message)));
+  return messages.filter((message) => !parts.has(message));
 }
 
 /** The frame has a list of indexes that leads to a message of the file. An empty list stands for the first. */
@@ -72,16 +83,20 @@ function selectMessage(messages: readonly protobuf.Type[], frame: BinaryInput): 
 class ProtobufTypes {
   readonly #messages = new Map<protobuf.Type, WireDecoder>();
 
+  constructor(private readonly outermost: readonly protobuf.Type[]) {}
+
   message(type: protobuf.Type): WireDecoder {
     const known = this.#messages.get(type);
     if (known !== undefined) return known;
     const { shape, write } = WELL_KNOWN[type.fullName] ?? this.#body(type);
-    const decoder: WireDecoder = { wireType: LENGTH, shape, write: (input, output) => write(new MessageFields(input), output) };
+    const typeNames = (this.outermost.includes(type) ? this.outermost : [type]).map(nameOf);
+    const decoder: WireDecoder = { wireType: LENGTH, shape, typeNames, write: (input, output) => write(new MessageFields(input), output) };
     this.#messages.set(type, decoder);
     return decoder;
   }
 
-  #body({ fullName, fieldsArray }: protobuf.Type): FieldsDecoder {
+  #body(type: protobuf.Type): FieldsDecoder {
+    const { fullName, fieldsArray, fieldsById } = type;
     const [first] = fieldsArray;
     if (first !== undefined && WRAPPER_NAME.test(fullName)) return this.#field(first);
     const compile = () => fieldsArray.map((field, at) => ({ field, prefix: memberPrefix(field.name, at), ...this.#field(field) }));
@@ -96,10 +111,16 @@ class ProtobufTypes {
       };
       return { shape: "json", write };
     }
+    const writeTypes = typesWriter(type);
     return {
-      shape: () => members().map(({ field, shape }) => [field.name, shape]),
+      shape: () => [
+        ...members().map(({ field, shape }) => [field.name, shape] as const),
+        ...oneofsOf(type).map(({ name, oneof }) => [name, null, oneof] as const),
+      ],
       write(fields, output) {
+        output.hidesText ||= fields.hasOtherThan(fieldsById);
         output.open("{");
+        if (output.naming !== null) writeTypes(fields, output);
         for (const { prefix, write } of members()) {
           output.raw(prefix);
           write(fields, output);
@@ -132,6 +153,35 @@ class ProtobufTypes {
     if (resolvedType === null) return scalar(type);
     return resolvedType instanceof protobuf.Type ? this.message(resolvedType) : enumeration(resolvedType);
   }
+}
+
+function nameOf({ fullName }: protobuf.Type): string {
+  return fullName.slice(1);
+}
+
+/** Leaves out those that the parser makes for `optional` fields. */
+function oneofsOf({ oneofsArray }: protobuf.Type): protobuf.OneOf[] {
+  return oneofsArray.filter(({ isProto3Optional }) => !isProto3Optional);
+}
+
+/** Writes the members that precede a message's fields. A `oneof` has the name of its field that is set, because two can have one type. */
+function typesWriter(type: protobuf.Type): FieldsDecoder["write"] {
+  const typeName = typeNameOf(nameOf(type));
+  const isAny = type.fullName === ".google.protobuf.Any";
+  const choices = oneofsOf(type).flatMap(({ name, fieldsArray }) =>
+    fieldsArray.map((field) => ({ field, prefix: typePrefix(name), name: typeNameOf(field.name) })),
+  );
+  return (fields, output) => {
+    output.typeMember((isAny ? packedTypeOf(fields) : null) ?? typeName);
+    for (const { field, prefix, name } of choices) if (isSet(field, fields)) output.typeMember(name, prefix);
+    if (type.fieldsArray.length > 0) output.ascii(",");
+  };
+}
+
+/** The URL in an `Any` ends with the name of the message that it holds. */
+function packedTypeOf(fields: MessageFields): TypeName | null {
+  const name = decodeUtf8(fields.last(1, LENGTH).rest())?.split("/").at(-1);
+  return name ? typeNameOf(name) : null;
 }
 
 /**

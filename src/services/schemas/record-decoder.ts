@@ -24,13 +24,21 @@ import {
   type SchemaSource,
   type Shape,
 } from "./schema.ts";
+import { TYPE_STEP, type TypeNaming } from "./type-names.ts";
 
 export type EncodedRecord = Pick<StoredRecord, "key" | "headers" | "body">;
 
-export type Decoded =
-  /** `json` is UTF-8 on one line. */
-  | { readonly json: Uint8Array; readonly shape: Shape; readonly problem?: undefined }
-  | { readonly json?: undefined; readonly problem: string };
+interface DecodedValue {
+  /** UTF-8 on one line. */
+  readonly json: Uint8Array;
+  readonly shape: Shape;
+  readonly typeNames: readonly string[] | undefined;
+  /** Whether the stored bytes may have text that the JSON does not show. */
+  readonly hidesText: boolean;
+  readonly problem?: undefined;
+}
+
+export type Decoded = DecodedValue | { readonly json?: undefined; readonly hidesText?: undefined; readonly problem: string };
 
 const HEADER_NAMES: Readonly<Record<RecordPart, string>> = { key: "__key_schema_id", body: "__value_schema_id" };
 const INPUT_BYTES_MAX = 4 * MIB;
@@ -39,6 +47,7 @@ const OUTPUT_BYTES_MAX = 16 * MIB;
 const OUTPUT_PER_INPUT_BYTE = 256;
 const OUTPUT_PER_SCHEMA_CHARACTER = 4;
 const FIELD_DEPTH_MAX = 3;
+const LISTED_NAMES_MAX = 20;
 
 /** A compiled schema lives as long as the cache holds its source. */
 const compiledSchemas = new WeakMap<SchemaSource, Promise<CompiledSchema>>();
@@ -89,8 +98,11 @@ export class RecordDecoder {
     }
   }
 
-  /** The record must have been loaded. Returns null if the part is null, has no frame, or is not one to decode. Never throws. */
-  decode(record: EncodedRecord, part: RecordPart): Decoded | null {
+  /**
+   * The record must have been loaded. Returns null if the part is null, has no frame, or is not one to decode. Never throws. With a
+   * `naming`, the JSON also has the names of its types.
+   */
+  decode(record: EncodedRecord, part: RecordPart, naming: TypeNaming | null = null): Decoded | null {
     const bytes = record[part];
     if (bytes === null || !this.parts.includes(part)) return null;
     const input = new BinaryInput(bytes);
@@ -101,11 +113,11 @@ export class RecordDecoder {
     if (schema === undefined) return { problem: `the ${part} has the schema ${id}, which was not found in the registry` };
     try {
       if (bytes.length > INPUT_BYTES_MAX) throw new Undecodable(`it has more than ${INPUT_BYTES_MAX} bytes`);
-      const { shape, write } = schema.select(frame);
-      this.#output.begin(Math.min(OUTPUT_BYTES_MAX, OUTPUT_PER_INPUT_BYTE * bytes.length + schema.spareBytes));
+      const { shape, typeNames, write } = schema.select(frame);
+      this.#output.begin(Math.min(OUTPUT_BYTES_MAX, OUTPUT_PER_INPUT_BYTE * bytes.length + schema.spareBytes), naming);
       write(input, this.#output);
       if (input.at < input.end) throw new Undecodable("more bytes follow its last field");
-      return { json: this.#output.end(), shape };
+      return { json: this.#output.end(), shape, typeNames, hidesText: this.#output.hidesText };
     } catch (error) {
       // Any error counts, because a schema is input too, and can for example exhaust the stack.
       return { problem: boundedText(`the ${part} cannot be decoded with the schema ${id}: ${messageOf(error)}`, PROBLEM_CHARACTERS_MAX) };
@@ -155,4 +167,24 @@ export function fieldsOf(root: Shape): { readonly path: string; readonly type: C
   };
   visit(root, []);
   return fields;
+}
+
+/** Lists the paths at which `@type` tells records apart, with the names that it can have: the top, and each field with several types. */
+export function typesOf({ shape: root, typeNames = [] }: DecodedValue): { readonly path: string; readonly names: readonly string[] }[] {
+  const types: ReturnType<typeof typesOf> = [];
+  const add = (path: readonly string[], names: readonly string[]): void => {
+    types.push({ path: [...path, TYPE_STEP].join("."), names: names.slice(0, LISTED_NAMES_MAX) });
+  };
+  let visitCount = 0;
+  const visit = (shape: Shape, path: readonly string[]): void => {
+    if (typeof shape !== "function" || path.length >= FIELD_DEPTH_MAX) return;
+    for (const [name, field, names = []] of shape()) {
+      if (++visitCount > FIELDS_MAX) return;
+      if (names.length > 1) add([...path, name], names);
+      visit(field, [...path, name]);
+    }
+  };
+  if (typeNames.length > 0) add([], typeNames);
+  visit(root, []);
+  return types;
 }

@@ -25,13 +25,15 @@ export type LookUpSchemas = (ids: readonly SchemaId[], part: RecordPart) => Prom
 
 /** A column's type, null if the schema does not determine one, or an object. Its fields are listed on demand, because types can be recursive. */
 export type Shape = ColumnType | null | (() => Fields);
-type Fields = readonly (readonly [name: string, shape: Shape])[];
+type Fields = readonly (readonly [name: string, shape: Shape, typeNames?: readonly string[] | undefined])[];
 
 /** Further fields of a schema are not proposed as columns. */
 export const FIELDS_MAX = 1000;
 
 export interface ValueDecoder {
   readonly shape: Shape;
+  /** The full names of the types among which the schema lets the value choose, or of its only type. */
+  readonly typeNames?: readonly string[];
   /** Reads one value and writes it as JSON. Throws `Undecodable`. */
   write(input: BinaryInput, output: JsonOutput): void;
 }
