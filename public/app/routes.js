@@ -5,6 +5,7 @@
  *   #/streams?prefix=/a/&search=b&cursor=…  list of streams; `flat=1` shows no folders, and `sort=-size` sorts any list
  *   #/streams/orders/1?view=live&from=100   one stream or topic; each part of its name is percent-encoded
  *   #/streams/orders?segment=3              one segment or partition of a topic
+ *   #/streams/orders?text=lyon&since=…      a search; it also takes `key`, `header` and `until`
  *   #/queues?prefix=a&cursor=…              list of work queues
  *   #/queues/emails                         one queue; its whole name is percent-encoded
  *   #/groups?prefix=a&cursor=…              list of consumer groups
@@ -15,6 +16,7 @@
  */
 
 const STREAM_VIEWS = ["records", "live", "append", "consumers", "details"];
+const FILTER_PARAMETERS = ["text", "key", "header", "since", "until"];
 
 /** Encodes a stream name as a request path. Throws for `.` and `..` segments, which a browser would resolve to another name. */
 export function encodeName(name) {
@@ -87,7 +89,10 @@ export function parseRoute(hash) {
   if (name === null || hasDotSegment(name)) return { page: "unknown", path };
   const view = parameters.get("view");
   const [segment, from] = [parseOffset(parameters.get("segment")), parseOffset(parameters.get("from"))];
-  return { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from };
+  const route = { page: "stream", name, segment, view: STREAM_VIEWS.includes(view) ? view : null, from };
+  if (!FILTER_PARAMETERS.some((parameter) => parameters.has(parameter))) return route;
+  const filter = Object.fromEntries(FILTER_PARAMETERS.map((parameter) => [parameter, parameters.get(parameter) ?? ""]));
+  return { ...route, filter };
 }
 
 /** Parses an offset entered by the user. Returns null if it is invalid. */

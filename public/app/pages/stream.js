@@ -43,10 +43,12 @@ export function showStream(root, route, { feed, signal, navigate, onTopic }) {
   const filter = new RecordFilter();
   let viewAbort = null;
   let shown = null;
-  const update = ({ view, from }) => {
-    const wanted = { view: links.some((link) => link.view === view) ? view : "records", from };
+  const update = (next) => {
+    const wanted = { view: links.some((link) => link.view === next.view) ? next.view : "records", from: next.from };
+    const isFilterNew = filter.follow(next);
     markTabs(parts.tabs, links, wanted.view);
-    if (wanted.view !== shown?.view || wanted.from !== shown.from) showView(wanted);
+    if (isFilterNew || wanted.view !== shown?.view || wanted.from !== shown.from) showView(wanted);
+    if (wanted.view === "records" || wanted.view === "live") filter.showInAddress();
   };
   const showView = (wanted) => {
     const { view, from } = wanted;

@@ -3,7 +3,7 @@ import { RequestError, sendForJson } from "../requests.js";
 import { encodeName, encodeQuery } from "../routes.js";
 import { timeParameter, WRITE_TIMEOUT_MS } from "../streams-api.js";
 
-/** Returns the next part of a search as `{ records, searched, total, skipped, next }`. Waits while the token is over a limit. */
+/** Returns the next part of a search as `{ records, searched, total, skipped, omissions, next }`. Waits while the token is over a limit. */
 export async function searchPage(name, parameters, signal) {
   const path = `/pico/_sys/search${encodeName(name)}${encodeQuery(parameters)}`;
   while (true) {
@@ -16,8 +16,8 @@ export async function searchPage(name, parameters, signal) {
   }
 }
 
-/** Returns those of `records` that match, by searching the time that they span. */
-export async function keepMatches(records, { name, segment, terms, signal }) {
+/** Returns those of `records` that match, by searching the time that they span. `onOmission` hears of those that could not be read. */
+export async function keepMatches(records, { name, segment, terms, signal, onOmission }) {
   if (records.length === 0) return records;
   const positionOf = (record) => `${record.segment ?? segment ?? 0}:${record.seq}`;
   const times = records.map(({ timestamp }) => timestamp).sort((left, right) => left - right);
@@ -26,6 +26,8 @@ export async function keepMatches(records, { name, segment, terms, signal }) {
   for (let cursor = ""; cursor !== null; ) {
     const page = await searchPage(name, { ...terms, ...range, segment, cursor }, signal);
     for (const record of page.records) mismatches.delete(positionOf(record));
+    // The records of a live tail are all before any open transaction.
+    for (const omission of page.omissions ?? []) if (omission.reason !== "open_transaction") onOmission(omission);
     cursor = page.next;
   }
   return records.filter((record) => !mismatches.has(positionOf(record)));

@@ -1,5 +1,6 @@
 /** What to search for, and its form. */
 import { element, field, setText } from "../dom.js";
+import { parseRoute, streamHref } from "../routes.js";
 import { timeParameter } from "../streams-api.js";
 
 /** Tells a condition from a text. The node parses it. */
@@ -7,7 +8,7 @@ const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
 /** A condition that lacks its first dot. It is searched as text, because logs have such text. */
 const BARE_CONDITION = /^[\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=]/u;
 
-/** It belongs to a page, and so outlasts a change of tab. */
+/** It belongs to a page, and so outlasts a change of tab. It is also in the address, to outlast a reload and to be shared. */
 export class RecordFilter {
   values = { text: "", key: "", header: "", since: "", until: "" };
 
@@ -23,9 +24,39 @@ export class RecordFilter {
     return since + until === "" ? null : { since, until };
   }
 
-  clear() {
-    this.values = new RecordFilter().values;
+  get isEmpty() {
+    return (this.terms ?? this.range) === null;
   }
+
+  /** Takes the filter of a route, if that has one. Returns whether anything changed. */
+  follow({ filter, from }) {
+    // The link of a match shows it among its neighbours.
+    if (filter === undefined && from === null) return false;
+    const before = JSON.stringify(this.#parameters);
+    const { text = "", key = "", header = "", since = "", until = "" } = filter ?? {};
+    this.values = { text, key, header, since: toLocalTime(since), until: toLocalTime(until) };
+    return JSON.stringify(this.#parameters) !== before;
+  }
+
+  /** Adds no entry to the browser's history. */
+  showInAddress() {
+    const { name, segment, view, from } = parseRoute(location.hash);
+    const href = streamHref(name, { segment, view, from: this.isEmpty ? from : null, ...this.#parameters });
+    if (href !== location.hash) history.replaceState(history.state, "", href);
+  }
+
+  /** The times are in UTC, so that a link means the same in every time zone. */
+  get #parameters() {
+    return { ...this.values, ...this.range };
+  }
+}
+
+/** Returns a time as a `datetime-local` input takes it, or an empty string if it is none. */
+function toLocalTime(text) {
+  const time = new Date(text);
+  if (!(time.getUTCFullYear() >= 1970 && time.getUTCFullYear() < 9999)) return "";
+  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000);
+  return local.toISOString().slice(0, "2030-01-31T12:00".length);
 }
 
 /** Calls `onChange` when the form is submitted or emptied. Typing starts nothing, because a search may read the whole stream. */
@@ -43,11 +74,12 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
   const apply = (event) => {
     event.preventDefault();
     Object.assign(filter.values, Object.fromEntries(new FormData(form)));
+    filter.showInAddress();
     showHint();
     onChange();
   };
   const oninput = (event) => {
-    if ((filter.terms ?? filter.range) !== null && [...new FormData(form).values()].join("") === "") apply(event);
+    if (!filter.isEmpty && [...new FormData(form).values()].join("") === "") apply(event);
   };
   const form = element(
     "form",

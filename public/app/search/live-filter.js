@@ -10,7 +10,12 @@ const PAUSE_MS = 250;
 /** Returns `{ nodes, add(records) }`. A change of the filter also applies to the rows in `list`. */
 export function makeLiveFilter({ name, segment, filter, signal }, list, onMatches) {
   const problem = element("p", { class: "form-problem", role: "alert" });
-  const keep = async (records) => (filter.terms === null ? records : keepMatches(records, { name, segment, terms: filter.terms, signal }));
+  // The count in a message concerns only the last few records.
+  const onOmission = ({ message }) => setText(problem, `Some records were not searched${message.slice(message.indexOf(":"))}`);
+  const keep = async (records) => {
+    const { terms } = filter;
+    return terms === null ? records : keepMatches(records, { name, segment, terms, signal, onOmission });
+  };
   let waiting = [];
   let turn = Promise.resolve();
   const enqueue = (task) => {

@@ -21,12 +21,10 @@ export function withSearch(showRecords) {
       abort = new AbortController();
       const view = element("div", { class: "view" });
       body.replaceChildren(view);
-      const showView = (filter.terms ?? filter.range) === null ? showRecords : showMatches;
+      const showView = filter.isEmpty ? showRecords : showMatches;
       void showView(view, { ...context, signal: abort.signal });
     };
     signal.addEventListener("abort", () => abort.abort(), { once: true });
-    // The link of a match shows it among its neighbours.
-    if (typeof context.from === "number") filter.clear();
     container.append(element("div", {}, makeFilterForm(filter, { onChange: show }), body));
     show();
   };
@@ -43,6 +41,7 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   const list = element("div", { class: "records" });
   const bar = element("progress", { "aria-label": "Progress" });
   const status = element("p", { class: "list-status search-status", role: "status" });
+  const notes = element("ul", { class: "search-omissions", "aria-label": "What was not searched" });
   const problem = element("p", { class: "form-problem", role: "alert" });
   const toggle = element("button", { type: "button", onclick: () => (running === null ? run() : running.abort()) });
   const modes = choiceRow("Show bodies as", BODY_MODES, mode, (chosen) => {
@@ -51,13 +50,15 @@ async function showMatches(container, { name, segment, stream, filter, signal })
   });
   const headings = recordHeadings({ elastic: "segment:offset", partitioned: "partition:offset" }[head.topicKind]);
   const panel = element("div", { class: "panel table-panel", "data-topic": head.topicKind !== null }, headings, list);
-  container.append(element("div", { class: "view-bar" }, bar, toggle, status, modes), problem, panel);
+  container.append(element("div", { class: "view-bar" }, bar, toggle, status, modes), notes, problem, panel);
 
   const showProgress = () => {
-    const { searched, total, skipped, next } = page;
+    const { searched, total, skipped, omissions = [], next } = page;
     const state = next === null ? "Done" : running === null ? "Paused" : "Searching";
     const scope = `${next === null ? "" : `${formatCount(searched)} of `}${formatNumberOf(total, "record")}`;
-    const note = skipped === 0 ? "" : `; ${formatCount(skipped)} skipped as undecodable or too large`;
+    const note = skipped === 0 ? "" : `; ${formatCount(skipped)} could not be read`;
+    notes.replaceChildren(...omissions.map(({ message }) => element("li", {}, message.replace(/^s/, "S"))));
+    notes.hidden = omissions.length === 0;
     setText(status, next === "" ? state : `${state}: ${formatCount(list.children.length)} matching in ${scope}${note}`);
     setText(toggle, running === null ? "Continue" : "Stop");
     bar.value = next === null ? 1 : searched / Math.max(1, total);

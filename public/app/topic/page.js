@@ -83,9 +83,11 @@ export function showTopic(root, route, { feed, signal, navigate, head, onReplace
   let viewAbort = new AbortController();
   let shown = null;
   const update = (wanted) => {
-    const key = wanted.view ?? "layout";
+    const key = wanted.view ?? (wanted.filter === undefined ? "layout" : "records");
+    const isFilterNew = filter.follow(wanted);
     markTabs(tabs, links, key);
-    if (key === shown) return;
+    if (key === "records" || key === "live") filter.showInAddress();
+    if (key === shown && !isFilterNew) return;
     shown = key;
     viewAbort.abort();
     viewAbort = new AbortController();

@@ -7,6 +7,14 @@ import { TopicRecord } from "../../client/pico/topic-page.ts";
 import { runInline } from "../../lib/async/work-queue.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { suggestCondition } from "../../services/search/condition-parser.ts";
+import {
+  addOmissions,
+  compileOmissionTest,
+  explainOmission,
+  listOmissions,
+  type Omission,
+  type OmissionCounts,
+} from "../../services/search/omissions.ts";
 import { compileFilter } from "../../services/search/record-filter.ts";
 import { readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
@@ -28,6 +36,14 @@ export const FILTER_FLAGS: readonly FlagDefinition[] = [
   defineCallFlag("--until", "TIME", "only records before this time, given as for --since", null),
 ];
 
+interface SearchPage {
+  readonly next: string | null;
+  readonly skipped: number;
+  /** A node of 0.4.0 does not send it. */
+  readonly omissions?: readonly Omission[];
+  readonly records: readonly { readonly segment?: number }[];
+}
+
 /** `filters` are those of `FILTER_FLAGS` that are given. Resolves with the exit code. */
 export async function printMatches(call: CommandCall, filters: readonly string[]): Promise<number> {
   const { operands, values, self } = call;
@@ -36,7 +52,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
   values.assertAtMostOne(["--until", ...unsearchable.slice(0, 1)]);
   const settings = await readClientSettings(values, self);
   if (settings.protocol === "ds") throw unsupported(`${filters[0]}: Durable Streams cannot search; use --protocol pico`);
-  if (unsearchable.length > 0) return printRecords(call, "start", compileLocalFilter(call));
+  if (unsearchable.length > 0) return filterLocally(call);
   const format = readRecordFormat(values, settings.protocol);
   const notice = new OutageNotice(self, readRetryMs(values));
   const saver = openPayloadSaver(call, settings, notice);
@@ -48,7 +64,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
     for (const given of values.list(flag))
       path = withQuery(path, { [flag.slice(2)]: isTime ? parseTime(given, self.clock.nowMs()) : given.text });
   }
-  let page = { next: "" as string | null, skipped: 0, records: [] as { readonly segment?: number }[] };
+  let page: SearchPage = { next: "", skipped: 0, records: [] };
   let hasMatch = false;
   while (page.next !== null) {
     const { body } = await transport.request({ method: "GET", path: withQuery(path, { cursor: page.next }), isRepeatable: true });
@@ -60,9 +76,16 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
     await saver?.save({ records });
     await printPage(self, { records }, format);
   }
-  if (page.skipped > 0) self.errors.write(`pico: skipped ${page.skipped} of the records, as undecodable or too large for --where\n`);
+  for (const note of notesOf(page)) self.errors.write(`pico: ${note}\n`);
   if (!hasMatch) hintAtCondition(call);
   return 0;
+}
+
+function notesOf({ skipped, omissions = [] }: SearchPage): string[] {
+  const explained = omissions.reduce((sum, { reason, count }) => (reason === "open_transaction" ? sum : sum + count), 0);
+  const notes = omissions.map(({ message }) => message);
+  if (skipped > explained) notes.push(`skipped ${skipped - explained} of the records, as undecodable or too large for --where`);
+  return notes;
 }
 
 function hintAtCondition({ values, self }: CommandCall): void {
@@ -70,13 +93,25 @@ function hintAtCondition({ values, self }: CommandCall): void {
   if (condition !== null) self.errors.write(`pico: no record matched the text; to compare a field, use --where '${condition}'\n`);
 }
 
-function compileLocalFilter({ values, self }: CommandCall): (record: PicoRecord) => boolean {
+/** A read that follows the tail may never end, so the first record that is skipped for each reason is reported at once. */
+async function filterLocally(call: CommandCall): Promise<number> {
+  const { values, self } = call;
   const given = (flag: string): string[] => values.list(flag).map(({ text }) => text);
-  const filter = compileFilter({ key: given("--key")[0], text: given("--text")[0], header: given("--header"), where: given("--where") });
-  return (record) => {
-    const result = runInline(filter({ key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") }));
-    if (result === "too_large" || (result !== "match" && record.decoded?.error !== undefined))
-      self.errors.write(`pico: skipped record ${record.seq}, as undecodable or too large for --where\n`);
-    return result === "match";
+  const terms = { key: given("--key")[0], text: given("--text")[0], header: given("--header"), where: given("--where") };
+  const filter = compileFilter(terms);
+  const omissionOf = compileOmissionTest(terms);
+  const counts: OmissionCounts = {};
+  const accepts = (record: PicoRecord): boolean => {
+    const shown = { key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") };
+    const result = runInline(filter(shown));
+    const hasDecodingProblem = record.decoded?.error !== undefined;
+    const reason = omissionOf({ ...shown, isPayload: record.payload !== null, hasDecodingProblem }, result);
+    if (reason === null) return result === "match";
+    if (counts[reason] === undefined) self.errors.write(`pico: skipped record ${record.seq}: ${explainOmission(reason)}\n`);
+    addOmissions(counts, reason);
+    return false;
   };
+  const exitCode = await printRecords(call, "start", accepts);
+  for (const { count, message } of listOmissions(counts)) if (count > 1) self.errors.write(`pico: ${message}\n`);
+  return exitCode;
 }

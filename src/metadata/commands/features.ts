@@ -56,6 +56,7 @@ const FEATURES = {
   viewPermission: { version: 10, label: "tokens that may only view" },
   mixedGroups: { version: 11, label: "groups that mix Kafka's protocols or share a pattern's matches" },
   version11: { version: 11, label: "the features of command version 11" },
+  searchOmissions: { version: 11, label: "the reasons for what a search has skipped" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
 } as const satisfies Record<string, { version: number; label: string }>;

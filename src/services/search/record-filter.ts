@@ -76,7 +76,12 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
  * Returns a test that rules out most stored records without copying them. It gives the result that the filter would give, or null to
  * leave the record to the filter, as it does with every match. It is not for records that have to be decoded.
  */
-export function compileQuickTest({ key, text = "", header, where }: FilterTerms): (cursor: RecordCursor) => FilterResult | null {
+export function compileQuickTest({
+  key,
+  text = "",
+  header,
+  where,
+}: FilterTerms): (cursor: RecordCursor) => Exclude<FilterResult, "match"> | null {
   const mayHaveKeyOrHeader = compilePieceSearch(key || header[0]?.split("=").at(-1) || "");
   const mayHaveText = compilePieceSearch(text);
   const conditions = where.map(parseCondition).map(compileCondition);
@@ -109,7 +114,7 @@ export function pathsOf({ where }: Pick<FilterTerms, "where">): string[] {
 }
 
 /** A frame is a zero byte and a positive 32-bit id, or a one and a GUID. */
-function startsWithFrame(bytes: Uint8Array, start: number, end: number): boolean {
+export function startsWithFrame(bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start < ID_FRAME_BYTES) return false;
   return bytes[start] === 0 ? (bytes[start + 1] ?? 0) < 0x80 : bytes[start] === 1 && end - start >= GUID_FRAME_BYTES;
 }

@@ -2,16 +2,17 @@
  * Searches a stream, or a topic's segments one after another. Each owner filters its own records, so only matches travel. A request
  * does a short part of the search, and all state is in its cursor: any node can continue it, and it stops when the client stops asking.
  */
+
 import type { StoredRecord } from "../../engine/records/record.ts";
+import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { hashKey, partitionOf } from "../../lib/key-hash.ts";
 import { MIB } from "../../lib/limits.ts";
-import { requireFeature } from "../../metadata/commands/features.ts";
+import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { invalidField } from "../../wire/schema-check.ts";
 import type { Account } from "../auth/account.ts";
 import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
@@ -20,7 +21,16 @@ import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
-import { compileFilter, compileQuickTest, type FilterTerms } from "./record-filter.ts";
+import {
+  addOmissions,
+  compileOmissionTest,
+  listOmissions,
+  OMISSION_REASONS,
+  type OmissionCounts,
+  type OmissionReason,
+} from "./omissions.ts";
+import { compileFilter, compileQuickTest, type FilterTerms, startsWithFrame } from "./record-filter.ts";
+import { decodeCursor, encodeCursor, startingState } from "./search-cursor.ts";
 
 const REQUEST_MS = 250;
 const PAGE_BYTES = MIB;
@@ -47,9 +57,20 @@ interface SearchRequest {
 }
 
 type Match = { readonly segmentId?: number; readonly record: StoredRecord };
-/** `end` is the stream's tail when the search reached it, so that appends cannot prolong the search. It is 0 before that. */
+/** `offset` and `end` are those of the `SearchState`. */
 type ScanRequest = SearchRequest & { readonly offset: number; readonly end: number; readonly bytesMax: number };
-type Scan = { matches: Match[] } & Record<"from" | "next" | "end" | "skipped" | "readBytes" | "matchBytes", number>;
+
+interface Scan {
+  readonly matches: Match[];
+  readonly from: number;
+  readonly next: number;
+  readonly end: number;
+  skipped: number;
+  /** A node of 0.4.0 does not send it. */
+  readonly omissions?: OmissionCounts;
+  readBytes: number;
+  matchBytes: number;
+}
 
 export class Search {
   readonly #scanAtOwner: OwnerCall<ScanRequest, Scan>;
@@ -66,42 +87,45 @@ export class Search {
     const { terms, segmentId, matchesMax, cursor } = request;
     compileFilter(terms);
     requireFeature(metadata.view, "search");
-    if (cursor && !/^\d{1,15}(-\d{1,15}){7}$/.test(cursor))
-      throw invalidField("parameter", "cursor", "the next field of a response", cursor);
+    const resumed = cursor ? decodeCursor(cursor) : null;
     if (!cluster.exists(name)) await requireCurrentView(metadata);
     const entries = streamsOf(metadata.view, name).filter(
       ({ segment }) => segmentId === undefined || segmentId === (segment?.segmentId ?? 0),
     );
     const [first] = entries;
     if (first === undefined) throw notFound(segmentId === undefined ? name : `${name}?segment=${segmentId}`);
-    const resumed = cursor ? cursor.split("-").map(Number) : [await this.#count(entries, request), entries.length];
-    let [total = 0, partitionCount = 1, searched = 0, skipped = 0, startRank = 0, streamId = 0, offset = 0, end = 0] = resumed;
+    const state = resumed ?? startingState(await this.#count(entries, request), entries.length);
     const matches: Match[] = [];
     let matchBytes = 0;
     const result = (next: string | null) => {
-      const progress = { searched, total: next === null ? searched : Math.max(total, searched), skipped, next };
+      const { searched, skipped } = state;
+      const total = next === null ? searched : Math.max(state.total, searched);
+      const progress = { searched, total, skipped, omissions: listOmissions(state.omissions), next };
       return { matches, matchBytes, decoder: this.#decoderOf(first), progress };
     };
     const bytesMax = Math.min(PAGE_BYTES, account?.lowest("readBytesPerSec") ?? PAGE_BYTES);
     const deadlineMs = clock.monotonicMs() + REQUEST_MS;
     let mustPause = false;
-    for (const { entry, rank } of this.#rank(name, entries, terms.key, partitionCount).filter(({ rank }) => rank >= startRank)) {
-      if (rank > startRank) [offset, end] = [0, 0];
-      else if (cursor && streamId !== entry.streamId)
-        throw new PicoError("conflict", `${name} was replaced during the search; start again`);
+    const remaining = this.#rank(name, entries, terms.key, state.partitionCount).filter(({ rank }) => rank >= state.rank);
+    for (const { entry, rank } of remaining) {
+      const { streamId } = entry;
+      if (resumed === null || rank > state.rank) Object.assign(state, { rank, streamId, offset: 0, end: 0 });
+      else if (streamId !== state.streamId) throw new PicoError("conflict", `${name} was replaced during the search; start again`);
       do {
-        if (mustPause) return result([total, partitionCount, searched, skipped, rank, entry.streamId, offset, end].join("-"));
-        const part = { ...request, offset, end, bytesMax, matchesMax: matchesMax - matches.length };
-        const scan = (await this.#scanAtOwner(entry.streamId, part, signal).catch(rethrowAsRepeatable))?.result;
+        if (mustPause) return result(encodeCursor(state, hasFeature(metadata.view, "searchOmissions")));
+        const part = { ...request, offset: state.offset, end: state.end, bytesMax, matchesMax: matchesMax - matches.length };
+        const scan = (await this.#scanAtOwner(streamId, part, signal).catch(rethrowAsRepeatable))?.result;
         if (scan === undefined) break;
-        [offset, end] = [scan.next, scan.end];
+        state.offset = scan.next;
+        state.end = scan.end;
+        state.searched += scan.next - scan.from;
+        state.skipped += scan.skipped;
+        for (const reason of OMISSION_REASONS) addOmissions(state.omissions, reason, scan.omissions?.[reason] ?? 0);
         matches.push(...scan.matches);
-        searched += scan.next - scan.from;
-        skipped += scan.skipped;
         matchBytes += scan.matchBytes;
         const waitMs = account?.charge("read", scan.readBytes - scan.matchBytes) ?? 0;
         mustPause = waitMs > 0 || matches.length >= matchesMax || matchBytes >= bytesMax || clock.monotonicMs() >= deadlineMs;
-      } while (offset < end);
+      } while (state.offset < state.end);
     }
     return result(null);
   }
@@ -144,7 +168,14 @@ export class Search {
     const from = !isStart ? offset : sinceMs === null ? "start" : { sinceMs };
     const page = yield* waitFor(this.deps.streams.read({ name: entry.name, from, recordsMax: 0, bytesMax, isScan: true }));
     const range = { from: page.from, next: page.next, end: page.isUpToDate ? page.next : end || page.info.nextOffset };
-    const scan: Scan = { ...range, matches: [], skipped: 0, readBytes: 0, matchBytes: 0 };
+    const omissions: OmissionCounts = {};
+    const scan: Scan = { ...range, matches: [], skipped: 0, omissions, readBytes: 0, matchBytes: 0 };
+    const skip = (reason: OmissionReason | null): void => {
+      if (reason === null) return;
+      scan.skipped += 1;
+      addOmissions(omissions, reason);
+    };
+    const omissionOf = compileOmissionTest(terms);
     const filter = compileFilter(terms);
     const quickTest = compileQuickTest(terms);
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
@@ -160,20 +191,35 @@ export class Search {
           stepBytes = 0;
           yield;
         }
-        if (decoder === null && quickTest(cursor) !== null) continue;
+        const quickResult = decoder === null && !cursor.isReference ? quickTest(cursor) : null;
+        if (quickResult !== null) {
+          if (quickResult !== "mismatch") skip(quickResult);
+          else if (terms.key !== undefined && hasFramedKey(cursor)) skip("framed_key");
+          continue;
+        }
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
         const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];
-        const result = yield* filter({ key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body });
+        const decoded = { key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body };
+        const result = yield* filter(decoded);
         if (result === "match") {
           scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
           scan.matchBytes += cursor.sizeBytes;
-        } else if (result === "too_large" || (body?.problem ?? key?.problem) !== undefined) scan.skipped += 1;
+        } else {
+          const hasDecodingProblem = (body?.problem ?? key?.problem) !== undefined;
+          skip(omissionOf({ ...decoded, isPayload: cursor.isReference, hasDecodingProblem }, result));
+        }
         stepBytes += body?.json?.length ?? 0;
       } while (cursor.offset + 1 < slice.to && cursor.next());
     }
+    const { nextOffset, highWatermark } = page.info;
+    if (highWatermark !== undefined && page.next >= nextOffset) addOmissions(omissions, "open_transaction", highWatermark - nextOffset);
     return scan;
   }
+}
+
+function hasFramedKey({ batch, keyStart, keyLength }: RecordCursor): boolean {
+  return startsWithFrame(batch.bytes, keyStart, keyStart + keyLength);
 }
 
 /** A search changes nothing, so a lost response leaves no doubt about its outcome. */

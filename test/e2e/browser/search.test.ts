@@ -90,6 +90,38 @@ describeInBrowser("a topic on three nodes", () => {
   );
 
   test(
+    "a search is in the address, and says what it could not read",
+    async () => {
+      await createStream(dashboard.picoUrl, "/notes", { "content-type": "text/plain" });
+      for (const body of ['{"note":"a&b #1"}', "not JSON"])
+        await append(dashboard.picoUrl, "/notes", body, { "content-type": "text/plain" });
+      const page = await dashboard.open("#/streams/notes?from=1");
+      const done = page.getByText("Done: 1 matching in 2 records; 1 could not be read");
+      await page.getByLabel("Filter").fill('.note = "a&b #1"');
+      await page.getByLabel("Since").fill("2001-02-03T04:05");
+      await press(page, "Search");
+      await done.waitFor();
+      await page.reload();
+      await done.waitFor();
+      await page.getByText(/^Skipped 1 record: the body is not JSON/).waitFor();
+      expect(await page.getByLabel("Since").inputValue()).toBe("2001-02-03T04:05");
+      const link = page.url();
+      await page.getByRole("link", { name: "Details" }).click();
+      await page.getByRole("link", { name: "Records" }).click();
+      await done.waitFor();
+      expect(page.url()).toBe(link);
+      await press(page, "Show all");
+      expect(new URL(page.url()).hash).toBe("#/streams/notes");
+      // A link also works in a tab that already shows the stream, and for a topic.
+      await page.goto(link);
+      await done.waitFor();
+      await page.goto(link.replace(/#.*/, "#/streams/orders?key=rare"));
+      await page.getByText(/^Done: 1 matching in 3,0/).waitFor();
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "Previous leads back from the latest page while the topic grows",
     async () => {
       const page = await dashboard.open(RECORDS);

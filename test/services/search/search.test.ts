@@ -1,6 +1,8 @@
 /** Searches through HTTP and the command line of a real node. */
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
+import { decodeCursor, encodeCursor, startingState } from "../../../src/services/search/search-cursor.ts";
 import { startKafkaNode } from "../../api/kafka/support/nodes.ts";
+import { RawProducer, readSettled, TOPIC } from "../../api/kafka/transactions/producer.ts";
 import { useFileCommands } from "../../cli/file-commands.ts";
 import { AUTH, issue, ok, ROOT } from "../auth/secure-cluster.ts";
 import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
@@ -15,6 +17,8 @@ interface Page {
   readonly records: readonly { readonly seq: number; readonly timestamp: number; readonly body: string }[];
   readonly searched: number;
   readonly total: number;
+  readonly skipped: number;
+  readonly omissions: readonly { readonly reason: string; readonly count: number }[];
   readonly next: string | null;
 }
 
@@ -75,6 +79,57 @@ test("searches decoded records, and passes none by in silence", async () => {
     .append([framed(id, "tea"), framed(id, "jam"), framed(id)].map((body) => ({ key: framed(keyId, "k"), body })));
   const { output, errors } = await succeed("read /avro --key k --where .item=jam --raw");
   expect([output, errors]).toEqual(['{"item":"jam"}\n', expect.stringContaining("skipped 1 ")]);
+});
+
+test("says how many records it could not read, and why, over all of its requests", async () => {
+  const [keyId, id] = [registry.add({ type: "string" }), registry.add(avroRecord("Sale", { item: "string" }))];
+  await succeed("create /mixed");
+  const stream = client().stream("/mixed");
+  const framedRecord = { key: framed(keyId, "k"), body: framed(id, "tea") };
+  await stream.append([framedRecord, framedRecord, { body: "plain text" }, { body: JSON.stringify({ pad: "x".repeat(1_100_000) }) }]);
+  await stream.appendPayload(new Blob(['{"n":1}']), { key: "file" });
+  await stream.append(orders(3));
+  const omissionsOf = async (query: string) => {
+    let page = await search(`/mixed?${query}&count=1`);
+    while (page.next !== null) page = await search(`/mixed?${query}&count=1&cursor=${page.next}`);
+    expect(page.skipped).toBe(page.omissions.reduce((sum, { count }) => sum + count, 0));
+    return Object.fromEntries(page.omissions.map(({ reason, count }) => [reason, count]));
+  };
+  expect(await omissionsOf("where=.n>=0")).toEqual({ framed: 2, not_json: 1, too_large: 1, payload: 1 });
+  expect(await omissionsOf("text=absent")).toEqual({ framed: 2, payload: 1 });
+  expect(await omissionsOf("key=k1&where=.n>=0")).toEqual({ framed_key: 2 });
+  expect(await omissionsOf("header=absent")).toEqual({});
+  for (const flags of ["", "--from 0"]) {
+    const { errors } = await succeed(`read /mixed --where .n>=0 ${flags}`.trim());
+    expect(errors).toMatch(/skipped 2 records: the body is binary.*--value-format registry/);
+    for (const cause of ["not JSON", "1 MiB", "payload"]) expect(errors).toContain(cause);
+  }
+});
+
+test("says that it stopped at an open transaction", async () => {
+  await using node = await startKafkaNode();
+  const kafka = await node.connect();
+  await kafka.request("CreateTopics", 7, { topics: [{ name: TOPIC, numPartitions: 2, replicationFactor: 1 }] });
+  const producer = new RawProducer(kafka, 1);
+  await producer.init();
+  const find = async () => (await (await fetch(`${node.http.pico}/_sys/search/${TOPIC}?text=held`)).json()) as Page;
+  expect([await producer.send("held 1"), await producer.send("held 2"), await producer.send("held 3", 1)]).toEqual([
+    "NONE",
+    "NONE",
+    "NONE",
+  ]);
+  const message = expect.stringContaining("up to 3 records: the search stopped at an open Kafka transaction");
+  expect(await find()).toMatchObject({ records: [], skipped: 0, omissions: [{ reason: "open_transaction", count: 3, message }] });
+  expect(await producer.end("commit")).toBe("NONE");
+  for (const partition of [0, 1]) await readSettled(kafka, partition);
+  expect(await find()).toMatchObject({ records: { length: 3 }, omissions: [] });
+});
+
+test("a cursor has the form of 0.4.0 unless it may carry the omissions", () => {
+  const state = { ...startingState(9, 2), offset: 5, omissions: { payload: 3 } };
+  expect(encodeCursor(state, false)).toBe("9-2-0-0-0-0-5-0");
+  expect(decodeCursor("9-2-0-0-0-0-5-0")).toMatchObject({ total: 9, offset: 5, omissions: { payload: 0 } });
+  expect(decodeCursor(encodeCursor(state, true))).toMatchObject(state);
 });
 
 test("finds a text or a header in one batch of several", async () => {

@@ -1,6 +1,7 @@
 /** `GET /_sys/search/{name}`: finds records by key, text, header or field. */
 import { Type as t } from "@sinclair/typebox";
 import { utf8Encoder } from "../../../lib/bytes.ts";
+import { OMISSION_REASONS } from "../../../services/search/omissions.ts";
 import { onStream } from "../access/permissions.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { decodedChunks } from "../codec/large-records.ts";
@@ -13,10 +14,17 @@ import { type RouteFamily, routeOf } from "./framework/route.ts";
 
 const FAMILY = { listeners: ["pico"], parameters: { name: STREAM_NAME } } as const;
 
+const Omission = t.Object({
+  reason: t.String({ description: `One of ${OMISSION_REASONS.map((reason) => `\`${reason}\``).join(", ")}. Later releases may add more.` }),
+  count: t.Integer({ description: "The records so far." }),
+  message: t.String({ description: "A sentence for the user, with the count and any remedy." }),
+});
+
 const SearchPage = t.Object({
   searched: t.Integer({ description: "The offsets that the search has passed since it began." }),
   total: t.Integer({ description: "An estimate of `searched` at the end." }),
-  skipped: t.Integer({ description: "The records so far that could not be decoded, or were too large for `where`." }),
+  skipped: t.Integer({ description: "The records so far that the search has passed, but could not read." }),
+  omissions: t.Array(Omission, { description: "Why records were skipped, and whether the search stopped at an open transaction." }),
   next: t.Union([t.String(), t.Null()], { description: "The `cursor` that continues the search, or null at its end." }),
   records: t.Array(t.Object({}, { additionalProperties: true }), { description: "The matches, as in a read with `decode=text`." }),
 });
@@ -44,7 +52,7 @@ const search = routeOf(FAMILY)({
     200: {
       description: "Progress and matches",
       schema: SearchPage,
-      example: { searched: 9, total: 9, skipped: 0, next: null, records: [] },
+      example: { searched: 9, total: 9, skipped: 0, omissions: [], next: null, records: [] },
     },
     400: invalid("parameter cursor must be the next field of a response; it is x"),
     404: NOT_FOUND,
