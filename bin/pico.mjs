@@ -1,38 +1,9 @@
 #!/usr/bin/env node
-/**
- * The `pico` command of the npm package: runs the sources with the Bun executable that npm installed beside them.
- *
- * Bun comes from the `@oven/bun-*` optional dependencies, which contain only the executable. The `bun` package would
- * need its install script, and npm may skip that. Nothing is downloaded or written here, so the package may be read-only.
- */
-import { createRequire } from "node:module";
-import { join } from "node:path";
-import { BUN_VERSION, isRequiredBun, PACKAGE_ROOT, runBun } from "./bun-process.mjs";
+/** The `pico` command of the npm package: runs the sources with the Bun executable that npm installed beside them. */
+import { runBun } from "./bun-process.mjs";
+import { findPicoOrExit } from "./find-pico.mjs";
 
 const SHELL_POLL_MS = 200;
-
-const require = createRequire(import.meta.url);
-
-function resolveOrNull(specifier) {
-  try {
-    return require.resolve(specifier);
-  } catch {
-    return null;
-  }
-}
-
-function findBun() {
-  if (process.versions.bun === BUN_VERSION) return process.execPath;
-  const isWindows = process.platform === "win32";
-  const platform = `${isWindows ? "windows" : process.platform}-${process.arch === "arm64" ? "aarch64" : process.arch}`;
-  const installed = [
-    `@oven/bun-${platform}/bin/${isWindows ? "bun.exe" : "bun"}`,
-    `@oven/bun-${platform}-musl/bin/bun`,
-    // If the project also depends on `bun`, that package's install script moves the executable here.
-    "bun/bin/bun.exe",
-  ].map(resolveOrNull);
-  return [...installed, "bun"].find((path) => path !== null && isRequiredBun(path));
-}
 
 /**
  * npx and `npm run` start this file through a shell, and forward SIGTERM only to that shell. Some shells die without
@@ -49,25 +20,6 @@ function stopWithNpmShell() {
   for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => clearInterval(timer));
 }
 
-const bun = findBun();
-if (bun === undefined) {
-  process.stderr.write(
-    `pico: cannot find Bun ${BUN_VERSION} for ${process.platform}-${process.arch}; ` +
-      `reinstall picomq with optional dependencies (npm install --include=optional), or put Bun ${BUN_VERSION} on the PATH\n`,
-  );
-  process.exit(1);
-}
-
-const bunFlags = [
-  // Like the compiled executable, ignore the configuration files in the user's directory.
-  "--no-env-file",
-  `--config=${join(PACKAGE_ROOT, "bin", "bunfig.toml")}`,
-  "--no-install",
-  // SIGKILL cannot be forwarded. Without this flag, the server would outlive a killed launcher and keep its lock.
-  "--no-orphans",
-];
+const { bun, bunArguments } = findPicoOrExit();
 stopWithNpmShell();
-runBun(bun, [...bunFlags, join(PACKAGE_ROOT, "src", "cli", "main.ts"), ...process.argv.slice(2)], {
-  ...process.env,
-  NODE_ENV: "production",
-});
+runBun(bun, [...bunArguments, ...process.argv.slice(2)], { ...process.env, NODE_ENV: "production" });

@@ -120,6 +120,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/queue",
   "client/durable-streams",
   "client",
+  "testing",
   "node/config",
   "node/backends",
   "node/ops/backup",
