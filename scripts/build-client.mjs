@@ -1,21 +1,84 @@
 /**
- * Compiles `picomq/client` to JavaScript and type declarations in dist/client. npm runs this as the `prepare` script,
- * before `npm pack` and during an install from git, so it must work with Node alone.
+ * Compiles `picomq/client` and `picomq/testing`. npm runs this as the `prepare` script, before `npm pack` and during an install from
+ * git, so it must work with Node alone.
+ *
+ *   node scripts/build-client.mjs [DIRECTORY]     the default is dist
+ *
+ * DIRECTORY/client gets the ES modules, and DIRECTORY/commonjs the CommonJS modules. The type declarations are with the latter, because
+ * an ES module may import CommonJS but not the reverse. The test suite checks the types; this script only writes the output.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join, posix, relative, resolve, sep } from "node:path";
 import { PACKAGE_ROOT } from "../bin/bun-process.mjs";
 
-function run(...nodeArguments) {
-  // Output goes to stderr, because `npm pack` prints its result on stdout.
-  const { status } = spawnSync(process.execPath, nodeArguments, { cwd: PACKAGE_ROOT, stdio: ["ignore", 2, 2] });
-  if (status !== 0) process.exit(status ?? 1);
+const ENTRIES = ["client", "testing"];
+const SOURCES = join(PACKAGE_ROOT, "src");
+const OUTPUT = resolve(process.argv[2] ?? join(PACKAGE_ROOT, "dist"));
+const ES_MODULES = join(OUTPUT, "client");
+const COMMONJS = join(OUTPUT, "commonjs");
+
+/**
+ * A private member makes a class incompatible with every other declaration of it. Without them, the client of `picomq/testing` can be
+ * passed to code that imports `picomq-client`.
+ */
+const PRIVATE_MEMBER = /^ +(#private|private (static )?(readonly )?\w+\??);\r?\n/gm;
+
+async function loadCompiler() {
+  if (!existsSync(join(PACKAGE_ROOT, "node_modules", "typescript"))) {
+    // Output goes to stderr, because `npm pack` prints its result on stdout.
+    const { status } = spawnSync(process.execPath, [join(PACKAGE_ROOT, "scripts", "bootstrap.mjs")], { stdio: ["ignore", 2, 2] });
+    if (status !== 0) process.exit(status ?? 1);
+  }
+  return (await import("typescript")).default;
 }
 
-const compiler = join(PACKAGE_ROOT, "node_modules", "typescript", "bin", "tsc");
-if (!existsSync(compiler)) run(join("scripts", "bootstrap.mjs"));
+const ts = await loadCompiler();
+
+/** Returns the text of the compiler's output, by path with forward slashes. */
+function compile() {
+  const { config } = ts.readConfigFile(join(SOURCES, "client", "tsconfig.json"), ts.sys.readFile);
+  const { options } = ts.parseJsonConfigFileContent(config, ts.sys, join(SOURCES, "client"));
+  const roots = ENTRIES.map((entry) => join(SOURCES, entry, "index.ts"));
+  const program = ts.createProgram(roots, { ...options, noCheck: true, outDir: OUTPUT });
+  const files = new Map();
+  const { diagnostics } = program.emit(undefined, (path, text) => files.set(relative(OUTPUT, path).replaceAll(sep, "/"), text));
+  const errors = [...program.getSyntacticDiagnostics(), ...diagnostics];
+  if (errors.length > 0) throw new Error(ts.formatDiagnostics(errors, ts.createCompilerHost(options)));
+  return files;
+}
+
+/** Returns the files with this extension that the entries import, directly or not. Each of the others has only types, or only code. */
+function findReachable(files, extension) {
+  const paths = new Set(ENTRIES.map((entry) => `${entry}/index${extension}`));
+  for (const path of paths) {
+    for (const { fileName } of ts.preProcessFile(files.get(path)).importedFiles) {
+      if (fileName.startsWith(".")) paths.add(posix.join(posix.dirname(path), fileName).replace(/\.[jt]s$/, extension));
+    }
+  }
+  return paths;
+}
+
+/** Editors show the comments of the declarations, so the code needs none. */
+function convert(code, module) {
+  return ts.transpileModule(code, { compilerOptions: { module, target: ts.ScriptTarget.ES2022, removeComments: true } }).outputText;
+}
+
+function write(path, text) {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+}
+
+const files = compile();
 // Otherwise the output of sources that no longer exist would be packed.
-rmSync(join(PACKAGE_ROOT, "dist", "client"), { recursive: true, force: true });
-// The test suite checks the types; an install only needs the output.
-run(compiler, "--project", join("src", "client"), "--noCheck");
+for (const directory of [ES_MODULES, COMMONJS]) rmSync(directory, { recursive: true, force: true });
+
+for (const path of findReachable(files, ".js")) {
+  const code = files.get(path);
+  write(join(ES_MODULES, path), convert(code, ts.ModuleKind.ES2022));
+  const withoutImportMeta = code.replaceAll("import.meta.url", 'require("node:url").pathToFileURL(__filename).href');
+  write(join(COMMONJS, path), convert(withoutImportMeta, ts.ModuleKind.CommonJS));
+}
+for (const path of findReachable(files, ".d.ts")) write(join(COMMONJS, path), files.get(path).replaceAll(PRIVATE_MEMBER, ""));
+for (const entry of ENTRIES) write(join(ES_MODULES, entry, "index.d.ts"), `export * from "../../commonjs/${entry}/index.js";\n`);
+write(join(COMMONJS, "package.json"), '{ "type": "commonjs", "sideEffects": false }\n');

@@ -40,10 +40,8 @@ test(
     cpSync(join(root, "package.json"), join(home, "package.json"));
     const tsc = [process.execPath, join(root, "node_modules/typescript/bin/tsc")];
     // The build uses only browser types, so a Bun-only or Node-only call does not compile.
-    expect(await run([...tsc, "-p", join(root, "src/client"), "--outDir", join(home, "dist/client")], root)).toEqual({
-      exitCode: 0,
-      output: "",
-    });
+    expect(await run([...tsc, "-p", join(root, "src/client"), "--noEmit"], root)).toEqual({ exitCode: 0, output: "" });
+    expect(await run(["node", "scripts/build-client.mjs", join(home, "dist")], root)).toEqual({ exitCode: 0, output: "" });
 
     writeFileSync(join(folder.path, "package.json"), '{"type":"module"}');
     writeFileSync(join(folder.path, "consumer.ts"), CONSUMER);

@@ -99,7 +99,7 @@ describe.each(["tarball", "git"])("installed from %s", (source) => {
   test("the package has no tests, benchmarks or development scripts", () => {
     const entries = readdirSync(join(project, "node_modules/picomq")).filter((name) => name !== "node_modules");
     expect(entries.sort()).toEqual(["CHANGELOG.md", "LICENSE", "README.md", "bin", "dist", "package.json", "public", "src"]);
-    expect(readdirSync(join(project, "node_modules/picomq/dist"))).toEqual(["client"]);
+    expect(readdirSync(join(project, "node_modules/picomq/dist")).sort()).toEqual(["client", "commonjs"]);
   });
 
   test("npx pico serve serves the dashboard and explorer, stops at Ctrl-C, and keeps its data in the user's directory", async () => {
