@@ -108,6 +108,7 @@ const units: Step = {
 
 /** It waits for the timeouts of that release. The simulator covers the same recovery in the second tier. */
 const RELEASED_FULL_DISK = "test/e2e/cluster/full-disk/released.test.ts";
+const PACKED_APPLICATIONS = "test/e2e/package/applications.test.ts";
 const TOPIC_PROCESSES = "test/e2e/cluster/topics";
 /** Accidents, and the ways back from them. */
 const ACCIDENT_PROCESSES = ["backup", "full-disk", "wal-meta"].map((name) => `test/e2e/cluster/${name}`);
@@ -137,7 +138,8 @@ const processes: Stage = [
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
-  bunTests("npm package", ["test/e2e/package"], 22, 12),
+  { ...bunTests("npm package", ["test/e2e/package"], 22, 12), ignore: [PACKED_APPLICATIONS] },
+  bunTests("NestJS example, test runners and package linters", [PACKED_APPLICATIONS], 16, 12),
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),

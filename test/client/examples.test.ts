@@ -7,6 +7,7 @@ import { ServeProcess } from "./serve-process.ts";
 
 const root = dirname(dirname(import.meta.dir));
 const sources = join(root, "src/client");
+const testingEntry = join(root, "src/testing/index.ts");
 const CASE_MS_MAX = 60_000;
 const TYPE_CHECK_MS_MAX = 240_000;
 
@@ -62,7 +63,8 @@ test(
       writeFileSync(join(folder.path, name), code);
       return name;
     });
-    const imports = { allowImportingTsExtensions: true, paths: { "picomq/client": [join(sources, "index.ts")] } };
+    const paths = { "picomq/client": [join(sources, "index.ts")], "picomq/testing": [testingEntry] };
+    const imports = { allowImportingTsExtensions: true, paths };
     const types = { types: ["bun"], typeRoots: [join(root, "node_modules/@types")], skipLibCheck: true };
     const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
     writeFileSync(join(folder.path, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
@@ -79,12 +81,15 @@ for (const [index, { where, code }] of examples.entries()) {
       const path = join(folder.path, `example-${index}.ts`);
       const runnable = code
         .replaceAll('"picomq/client"', JSON.stringify(join(sources, "index.ts")))
+        .replaceAll('"picomq/testing"', JSON.stringify(testingEntry))
         .replaceAll("http://127.0.0.1:4437", server.picoUrl)
         .replaceAll("http://127.0.0.1:4438", server.durableStreamsUrl);
       writeFileSync(path, runnable);
-      const child = Bun.spawn([process.execPath, path], { stdio: ["ignore", "pipe", "pipe"] });
+      const isTestFile = code.includes('"node:test"');
+      const runner = isTestFile ? ["test", `--timeout=${CASE_MS_MAX}`] : [];
+      const child = Bun.spawn([process.execPath, ...runner, path], { stdio: ["ignore", "pipe", "pipe"] });
       const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited, child.stdout.text()]);
-      expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: "" });
+      expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: isTestFile ? expect.stringContaining(" 1 pass\n") : "" });
     },
     CASE_MS_MAX,
   );

@@ -1,0 +1,218 @@
+/** The packed packages in ordinary applications and under their test runners. These tests need the npm registry. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { version } from "../../../package.json";
+import { waitUntil } from "../compatibility/checkout.ts";
+import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout } from "./install.ts";
+
+setDefaultTimeout(600_000);
+
+const TOOLS = ["publint@0.3.25", "@arethetypeswrong/cli@0.18.5"];
+const TSC = ["node", join(CHECKOUT, "node_modules/typescript/bin/tsc")];
+const SCENARIO = readFileSync(join(import.meta.dir, "fixtures/scenario.js"), "utf8");
+const TEST_MS_MAX = 120_000;
+
+let scratch: string;
+let machine: Machine;
+let tarballs: string;
+/** The NestJS example. It has both packages and Jest, so the other tests use it as their project too. */
+let project: string;
+
+beforeAll(async () => {
+  scratch = mkdtempSync(join(tmpdir(), "pico-applications-"));
+  machine = createMachine(scratch);
+  const repository = join(scratch, "repository");
+  await snapshotCheckout(machine, repository);
+  symlinkSync(join(CHECKOUT, "node_modules"), join(repository, "node_modules"));
+  await machine.mustRun(["npm", "run", "packages"], repository);
+  // Otherwise the example could find a dependency there that it does not declare.
+  rmSync(join(repository, "node_modules"));
+  tarballs = join(repository, "dist");
+  project = join(repository, "examples/nestjs");
+  await machine.mustRun(["npm", "install", "--no-audit", "--no-fund", "--prefer-offline", "--ignore-scripts"], project);
+});
+
+afterAll(() => rmSync(scratch, { recursive: true, force: true }));
+
+const tarballOf = (name: string): string => join(tarballs, `${name}-${version}.tgz`);
+
+test("the NestJS example compiles and passes its tests", async () => {
+  await machine.mustRun(["npm", "run", "build"], project);
+  expect(await machine.mustRun(["npm", "test"], project)).toMatch(/Tests: +3 passed, 3 total/);
+});
+
+test("picomq-client installs alone in under 2 MB, with types that need no other package", async () => {
+  const alone = join(scratch, "client alone");
+  await installInto(machine, alone, [tarballOf("picomq-client")]);
+  const home = join(alone, "node_modules/picomq-client");
+  expect(readdirSync(join(alone, "node_modules")).filter((name) => !name.startsWith("."))).toEqual(["picomq-client"]);
+  expect(readdirSync(home).sort()).toEqual(["LICENSE", "README.md", "dist", "package.json"]);
+  const sizes = [...new Bun.Glob("**").scanSync(home)].map((file) => statSync(join(home, file)).size);
+  expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(2_000_000);
+
+  const source = `
+    import { PicoClient } from "picomq-client";
+    const queue = new PicoClient({ url: "http://127.0.0.1:1" }).queue<{ to: string }>("mail");
+    // @ts-expect-error: this compiles only if the package has real types.
+    export const misuse = () => queue.send({ to: 1 });
+    console.log(queue.name);`;
+  const files = ["consumer.mts", "consumer.cts"];
+  for (const file of files) writeFileSync(join(alone, file), source);
+  await machine.mustRun([...TSC, ...files, "--strict", "--module", "node16", "--lib", "es2022,dom,esnext.disposable"], alone);
+  for (const runtime of ["node", process.execPath]) {
+    for (const file of ["consumer.mjs", "consumer.cjs"]) expect(await machine.mustRun([runtime, file], alone)).toBe("mail\n");
+  }
+});
+
+describe("package linters", () => {
+  let tools: string;
+
+  beforeAll(async () => {
+    tools = join(scratch, "linters");
+    await installInto(machine, tools, ["--ignore-scripts", ...TOOLS]);
+  });
+
+  test.each(["picomq", "picomq-client"])("publint and attw find no problem in %s", async (name) => {
+    expect(await machine.mustRun(["node_modules/.bin/publint", "--strict", tarballOf(name)], tools)).toContain("All good");
+    expect(await machine.mustRun(["node_modules/.bin/attw", "--no-definitely-typed", tarballOf(name)], tools)).toContain(
+      "No problems found",
+    );
+  });
+});
+
+test("an error of any of the four builds is an instance of its class in the others", async () => {
+  const source = `
+    import { createRequire } from "node:module";
+    const names = ["picomq/client", "picomq-client"];
+    const builds = [...names.map((name) => createRequire(import.meta.url)(name)), ...(await Promise.all(names.map((name) => import(name))))];
+    const classes = builds.map((build) => build.PermanentError);
+    console.log(new Set(classes).size, classes.every((thrown) => classes.every((caught) => new thrown() instanceof caught)));`;
+  writeFileSync(join(project, "builds.mjs"), source);
+  expect(await machine.mustRun(["node", "builds.mjs"], project)).toBe("4 true\n");
+});
+
+test("with moduleResolution node10, await using works, and the node's client has the type of either package's", async () => {
+  const source = `
+    import type { PicoClient as FullClient } from "picomq/client";
+    import { startPico } from "picomq/testing";
+    import type { PicoClient as LightClient } from "picomq-client";
+    async function main(): Promise<void> {
+      await using pico = await startPico();
+      const clients: [FullClient, LightClient] = [pico.client, pico.client];
+      console.log((await clients[1].queue("mail").create()).isNew);
+    }
+    void main();`;
+  writeFileSync(join(project, "typed.ts"), source);
+  const flags = ["--strict", "--target", "es2022", "--module", "commonjs", "--moduleResolution", "node10", "--types", "node"];
+  await machine.mustRun([...TSC, "typed.ts", ...flags, "--skipLibCheck"], project);
+  expect(await machine.mustRun(["node", "typed.js"], project)).toBe("true\n");
+});
+
+interface Runner {
+  readonly name: string;
+  readonly file: string;
+  /** The names that the file imports from each of the runner's modules. */
+  readonly imports: Readonly<Record<string, string>>;
+  /** Defines what the scenario needs besides. Fake timers start in 1970, so that a delay on their clock would be over already. */
+  readonly header: string;
+  readonly command: readonly string[];
+  readonly summary: RegExp;
+}
+
+const timersOf = (api: string): string => `
+  const useFakeTimers = () => ${api}.useFakeTimers({ now: 0 });
+  const useRealTimers = () => ${api}.useRealTimers();`;
+
+const NODE_TEST = {
+  imports: { "node:test": "mock, test" },
+  header: "const useFakeTimers = () => mock.timers.enable({ now: 0 }); const useRealTimers = () => mock.timers.reset();",
+  command: ["node", "--test", "--test-reporter=tap"],
+  summary: /# pass 3\n/,
+};
+
+const RUNNERS: readonly Runner[] = [
+  {
+    name: "Jest",
+    file: "jest.test.cjs",
+    imports: {},
+    header: timersOf("jest"),
+    command: ["node_modules/.bin/jest", "--config", JSON.stringify({ testTimeout: TEST_MS_MAX, fakeTimers: { enableGlobally: true } })],
+    summary: /Tests: +3 passed, 3 total/,
+  },
+  {
+    name: "Vitest",
+    file: "vitest.test.mjs",
+    imports: {},
+    header: timersOf("vi"),
+    command: ["node", join(CHECKOUT, "node_modules/vitest/vitest.mjs"), "run", "--globals", "--no-color", `--testTimeout=${TEST_MS_MAX}`],
+    summary: /Tests +3 passed \(3\)/,
+  },
+  { name: "node:test with ES modules", file: "node.test.mjs", ...NODE_TEST },
+  { name: "node:test with CommonJS", file: "node.test.cjs", ...NODE_TEST },
+  {
+    name: "bun test",
+    file: "bun.test.mjs",
+    imports: { "bun:test": "jest, test" },
+    header: timersOf("jest"),
+    command: [process.execPath, "test", `--timeout=${TEST_MS_MAX}`],
+    summary: / 3 pass\n/,
+  },
+];
+
+describe.each([...RUNNERS])("picomq/testing under $name", (runner) => {
+  /** Writes the test file, and runs it with a temporary directory of its own. */
+  function start(body: string) {
+    const imports = {
+      ...runner.imports,
+      "node:assert": "strict as assert",
+      "picomq/testing": "startPico",
+      "picomq-client": "isStreamError, PermanentError, PicoClient",
+    };
+    const lines = Object.entries(imports).map(([module, names]) =>
+      runner.file.endsWith(".cjs")
+        ? `const { ${names.replace(" as", ":")} } = require("${module}");`
+        : `import { ${names} } from "${module}";`,
+    );
+    writeFileSync(join(project, runner.file), [...lines, runner.header, body].join("\n"));
+    const temporary = mkdtempSync(join(scratch, "temporary-"));
+    const child = Bun.spawn([...runner.command, `./${runner.file}`], {
+      cwd: project,
+      env: { ...machine.environment, TMPDIR: temporary, NO_COLOR: "1" },
+      stdio: ["ignore", "pipe", "pipe"],
+      detached: true,
+      timeout: 2 * TEST_MS_MAX,
+    });
+    const output = Promise.all([child.stdout.text(), child.stderr.text()]).then((texts) => texts.join(""));
+    const dataDirectories = (): string[] => readdirSync(temporary).filter((name) => name.startsWith("pico-testing-"));
+    return { child, output, temporary, dataDirectories };
+  }
+
+  test("runs jobs with real and fake timers, and leaves nothing behind", async () => {
+    const { child, output, dataDirectories } = start(SCENARIO);
+    expect(await output).toMatch(runner.summary);
+    expect(await child.exited).toBe(0);
+    await waitUntil("the data is removed", async () => dataDirectories().length === 0);
+  });
+
+  test("kill -9 of the runner's process group leaves no node and no data", async () => {
+    const { child, output, temporary, dataDirectories } = start(`
+      test("hangs", async () => {
+        useRealTimers();
+        const pico = await startPico();
+        const { renameSync, writeFileSync } = process.getBuiltinModule("node:fs");
+        writeFileSync(process.env.TMPDIR + "/url.new", pico.url);
+        renameSync(process.env.TMPDIR + "/url.new", process.env.TMPDIR + "/url");
+        await new Promise((resolve) => setTimeout(resolve, ${TEST_MS_MAX}));
+      });`);
+    await waitUntil("the node is ready", async () => existsSync(join(temporary, "url")) || child.exitCode !== null);
+    if (child.exitCode !== null) throw new Error(await output);
+    const url = readFileSync(join(temporary, "url"), "utf8");
+    expect([(await fetch(url)).status, dataDirectories().length]).toEqual([200, 1]);
+
+    process.kill(-child.pid, "SIGKILL");
+    await waitUntil("the data is removed", async () => dataDirectories().length === 0);
+    await expect(fetch(url)).rejects.toThrow();
+  });
+});
