@@ -41,7 +41,7 @@ export function showFilesPanel(container, { name, stream, feed, signal }) {
       filesStatus.misfits === undefined
         ? []
         : (config.columns ?? []).map((column) => ({ ...column, misfits: filesStatus.misfits[column.name] }));
-    renderWhenChanged(columns, typed, () => (typed.length === 0 ? [] : [columnsTable(typed)]));
+    renderWhenChanged(columns, typed, () => (typed.length === 0 ? [] : [columnsTable(typed), ...misfitHint(typed)]));
     shown = config;
     if (filesStatus.table && !isPollingCluster) {
       isPollingCluster = true;
@@ -77,6 +77,12 @@ function queriesOf({ files, filesStatus: { location, table } }, { cluster, denia
 function columnsTable(columns) {
   const rows = columns.map(({ name, type, path, misfits = 0 }) => [name, type, path, formatCount(misfits)]);
   return dataTable("Typed columns", ["Column", "Type", "Field", "Values that did not fit"], rows);
+}
+
+function misfitHint(columns) {
+  if (!columns.some(({ misfits }) => misfits > 0)) return [];
+  const remedy = "pico topic set with --columns auto suggests types for the latest, and with --backfill it widens a table's numbers.";
+  return [element("p", { class: "hint" }, `Values that did not fit are null, and their bodies still have them. ${remedy}`)];
 }
 
 function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords, backfill } }) {

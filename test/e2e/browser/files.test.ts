@@ -88,6 +88,7 @@ describeInBrowser("files", () => {
       await client.topic("/clicks").flushFiles();
       await panel.getByRole("cell", { name: "1", exact: true }).waitFor();
       expect(await panel.locator("td").allTextContents()).toEqual(["n", "long", "<b>", "1"]);
+      await panel.getByText("--columns auto").waitFor();
       await panel.getByText("Query in Spark").waitFor();
       const queries = await panel.locator("pre").allTextContents();
       expect(queries.map((query) => query.includes(`${dashboard.picoUrl}/_sys/iceberg`))).toEqual([true, true, true]);
