@@ -60,12 +60,18 @@ export class QueueAccess {
     this.grant?.require(permission, name);
   }
 
-  /** `before` is null for a new queue. `exists` tells whether there is a stream or topic of a name. */
+  /**
+   * `before` is null for a new queue. `exists` tells whether there is a stream or topic of a name. A new queue needs no further right to
+   * trim a source that it creates, or to create its default stream of dead letters, because neither holds anyone else's records.
+   */
   checkSettings(before: QueueSettings | null, { source, deadLetters, trim }: QueueSettings, exists: (name: string) => boolean): void {
     this.require("read", source);
     this.require("create", source);
-    if (trim && before?.trim !== true) this.require("trim", source);
-    if (deadLetters === before?.deadLetters) return;
+    const isNew = before === null;
+    const createsSource = isNew && !exists(source);
+    if (trim && before?.trim !== true && !createsSource) this.require("trim", source);
+    const createsDeadLetters = isNew && deadLetters === defaultDeadLetters(source) && !exists(deadLetters);
+    if (createsDeadLetters || deadLetters === before?.deadLetters) return;
     if (this.grant?.mayCopySubjects === false && deadLetters !== defaultDeadLetters(source)) {
       throw this.grant.refusal("cannot choose deadLetters, because dead letters keep their subjects; leave it out, or use a stored token");
     }

@@ -54,10 +54,12 @@ test("a token cannot have a queue create, append to or trim what it may not itse
     statusOf(await tokenWith(ops), `${queues}/second`, { method, body });
   const source = "/own/jobs";
   expect(await put(["read", "append", "trim"], { source: "/own/new" })).toBe(403);
-  expect(await put(["read", "create"], { source })).toBe(403);
+  await ok(ROOT, `${node.pico}/own/taken/dead`, { method: "PUT" });
+  expect(await put(["read", "create"], { source: "/own/taken" })).toBe(403);
+  expect(await put(["read", "create"], { source, deadLetters: "/own/chosen" })).toBe(403);
   expect(await put(["read", "create", "append"], { source, trim: true })).toBe(403);
   expect(await put(["read", "create", "append"], { source, deadLetters: "/secret" })).toBe(403);
-  expect(await put(["read", "create", "append"], { source })).toBe(201);
+  expect(await put(["read", "create"], { source })).toBe(201);
   expect(await put(["read", "create", "append"], { deadLetters: "/secret" }, "PATCH")).toBe(403);
   expect(await put(["read", "create"], { trim: true }, "PATCH")).toBe(403);
 });
