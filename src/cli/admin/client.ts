@@ -104,6 +104,10 @@ export class AdminClient {
     return this.#call(ScrubResponse, { method: "POST", path: "/admin/scrub", ...jsonBody(request) }, "scrub --show");
   }
 
+  gcHold(): Promise<AdminReply<Static<typeof GcResponse>>> {
+    return this.#call(GcResponse, { method: "GET", path: "/admin/gc" });
+  }
+
   setGcHold(request: Static<typeof GcRequest>): Promise<AdminReply<Static<typeof GcResponse>>> {
     return this.#call(GcResponse, { method: "POST", path: "/admin/gc", ...jsonBody(request) }, "gc status");
   }

@@ -42,7 +42,7 @@ async function gc(call: CommandCall): Promise<number> {
     return 0;
   }
   const isRelease = operands[0] === "release";
-  const wasHeld = isRelease && (await client.cluster()).body.gc.heldUntilMs !== null;
+  const wasHeld = isRelease && (await client.gcHold()).body.heldUntilMs !== null;
   const reply = await client.setGcHold(isRelease ? { release: true } : { holdSeconds });
   await printReply(call, reply, ({ heldUntilMs }) => [`held=${describeHold(heldUntilMs)}`]);
   if (!isRelease || wasHeld) return 0;

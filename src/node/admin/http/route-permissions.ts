@@ -4,8 +4,11 @@ import type { Permission } from "../../../lib/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 
-/** `open` needs no token, and `any` a token with the audience `admin`. The handlers check the streams and token ids. */
-type Need = Permission | "open" | "any";
+/**
+ * `open` needs no token, and `any` a token with the audience `admin`. Of a pair, either operation will do. The handlers check the streams
+ * and token ids.
+ */
+type Need = Permission | readonly [Permission, Permission] | "open" | "any";
 
 /** Spread it into the options of a route. */
 export function requires(permission: Need): { readonly permission: Need } {
@@ -21,5 +24,7 @@ export function permissionsOf({ routes }: AnyElysia): ReadonlyMap<string, Need |
 export function checkRoute(route: string, need: Need | undefined, grant: Grant | null): void {
   if (need === "open") return;
   if (need === undefined || grant === null) throw new PicoError("permission_denied", `no token may use ${route}`);
-  if (need !== "any") grant.require(need);
+  if (need === "any") return;
+  if (typeof need === "string") grant.require(need);
+  else if (!need.some((permission) => grant.allows(permission))) grant.require(need[0]);
 }

@@ -10,7 +10,7 @@ import type { AdminService } from "../service/admin-service.ts";
 export function gcRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/gc", () => source.gcHold(), {
-      ...requires("cluster_read"),
+      ...requires(["cluster_read", "update_node_slots"]),
       response: { 200: response(GcResponse, "The current hold", { heldUntilMs: null }) },
       detail: {
         summary: "Get the garbage collection hold",

@@ -61,7 +61,7 @@ const STARTED_EXAMPLE: Static<typeof ScrubResponse> = {
 export function scrubRoutes(source: AdminService) {
   return new Elysia({ tags: ["Cluster"] })
     .get("/admin/scrub", () => source.scrub(), {
-      ...requires("cluster_read"),
+      ...requires(["cluster_read", "update_node_slots"]),
       response: { 200: response(ScrubResponse, "The scrub; `run` is null if none has run", DONE_EXAMPLE) },
       detail: {
         summary: "Get this node's latest scrub",
