@@ -1,4 +1,5 @@
 /** `pico append --file`: uploads a file as a payload, and appends one record that refers to it. */
+
 import { openAsBlob } from "node:fs";
 import fs from "node:fs/promises";
 import { basename, resolve } from "node:path";
@@ -7,6 +8,7 @@ import type { PayloadRecordOptions } from "../../client/pico/payload-record.ts";
 import type { PicoAppendResult } from "../../client/pico/stream.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicAppendPart } from "../../client/topic/append.ts";
+import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import type { TopicKind } from "../../client/topic/settings.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { messageOf } from "../../lib/errors.ts";
@@ -62,7 +64,7 @@ export async function checkTarget(
   topic: PicoTopic,
   part: PartSelector | null,
 ): Promise<{ readonly kind: TopicKind | null; readonly partition: number | null }> {
-  const kind = (await unlessDenied(topic.head()))?.kind ?? null;
+  const kind = (await unlessDenied(lookUpShape(topic)))?.kind ?? null;
   if (part === null || !("partition" in part)) return { kind, partition: null };
   if (kind === "elastic") throw unsupported(`${topic.name} has segments, which take records only by key; omit --partition`);
   return { kind, partition: part.partition };

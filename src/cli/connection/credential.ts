@@ -1,5 +1,5 @@
 /** Chooses the token that a command sends: the flag, then the variable, then the profile's stored token. */
-import { isStreamError } from "../../client/core/stream-error.ts";
+import { ifDenied } from "../../client/http/denied.ts";
 import { parseToken, TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -75,5 +75,5 @@ export async function readAccess(values: FlagValues, self: ProgramProcess, profi
 
 /** For a request that a command can do without. Resolves with null if the token does not allow it. */
 export function unlessDenied<T>(request: Promise<T>): Promise<T | null> {
-  return request.catch((error: unknown) => (isStreamError(error, "permission_denied") ? null : Promise.reject(error)));
+  return ifDenied(request, () => null);
 }

@@ -98,7 +98,8 @@ export class DurableStreamClient implements StreamClient {
       const topic = new TopicHandle(this.#retryingTransport(), DURABLE_STREAMS_HEADERS, this.#name);
       if (isStreamError(error, "permission_denied")) return (await unlessDenied(topic.head({ signal })))?.contentType ?? null;
       if (this.#part !== null) throw error;
-      return (await requireTopic(error, topic)).contentType;
+      await requireTopic(error, topic);
+      return (await unlessDenied(topic.head({ signal })))?.contentType ?? null;
     }
   }
 

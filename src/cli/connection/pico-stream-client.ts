@@ -74,7 +74,7 @@ export class PicoStreamClient implements StreamClient {
 
   async *tail(isFollowing: boolean, decode = false): AsyncIterable<ReadPage> {
     const bytesMax = CLI_PAGE_BYTES;
-    let { tail: from } = await this.#retrying.head();
+    let from = (await unlessDenied(this.#retrying.head()))?.tail ?? (await this.#retrying.read({ from: "tail" })).next;
     if (isFollowing) {
       yield* this.#retrying.follow({ from, bytesMax, decode });
       return;

@@ -1,8 +1,10 @@
 /** Appends lines to a topic through the keyed producer. */
+
 import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicAppendResult } from "../../client/topic/append.ts";
+import { unlessDenied } from "./credential.ts";
 import type { AckedLines, LineOptions, LineProducer, LineTarget } from "./stream-client.ts";
 
 /** The most requests in flight, and so the most producer ids that one run uses. */
@@ -15,7 +17,7 @@ const WINDOW_LINES = 25_000;
 
 export async function openTopicLines(topic: PicoTopic, options: LineOptions): Promise<LineTarget> {
   const { signal, headers } = options;
-  const { contentType } = await topic.head({ signal });
+  const contentType = (await unlessDenied(topic.head({ signal })))?.contentType ?? options.contentType ?? "";
   const records = topic.producer({
     id: options.topicProducerId,
     isShared: true,

@@ -1,7 +1,9 @@
 /** `pico import`: appends the rows of Parquet, JSON Lines and CSV files. */
+
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
@@ -69,7 +71,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   const notice = new OutageNotice(self, readRetryMs(values), progress);
   const topic = openPicoTopic(settings, name, notice);
   const { sources, unreadable } = await findSources(operands, self.workingDirectory, note);
-  const { partitions } = await topic.head();
+  const { partitions } = await lookUpShape(topic);
   const stopping = new AbortController();
   const { signal } = stopping;
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));

@@ -1,4 +1,5 @@
 /** The flags for typed columns. `--columns` only adds, because a column that is dropped by mistake gets its values back only by a backfill. */
+import { ifDenied } from "../../client/http/denied.ts";
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { TypedColumn } from "../../lib/typed-column.ts";
@@ -40,7 +41,9 @@ export async function changedColumns(
   self: Pick<ProgramProcess, "errors">,
   others: Pick<TopicSettingsChanges, "files" | "backfill"> = {},
 ): Promise<readonly TypedColumn[]> {
-  const { columns: current = [], files } = await openTopic(connection, name).settings();
+  const topic = openTopic(connection, name);
+  // An empty change also returns the settings, and needs only the rights of the change that follows.
+  const { columns: current = [], files } = await ifDenied(topic.settings(), () => topic.updateSettings({}));
   const droppedNames = dropped?.text.split(",").map((text) => text.trim()) ?? [];
   const unknown = droppedNames.find((text) => current.every((column) => column.name !== text));
   if (dropped !== null && unknown !== undefined) {

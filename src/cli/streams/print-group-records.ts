@@ -4,6 +4,7 @@ import { parseUnit } from "../../client/group/unit-name.ts";
 import type { PicoGroup, PicoGroupBatch } from "../../client/pico/group.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import { TopicRecord } from "../../client/pico/topic-page.ts";
+import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
@@ -35,7 +36,7 @@ export async function printGroupRecords(call: CommandCall, groupName: RawValue):
   const live = values.isOn("--follow") ? "long-poll" : "off";
   rejectPositionFlags(values, group.name, topic.name);
   // A group accepts a name that does not exist, which would hide a typo.
-  await topic.head();
+  await lookUpShape(topic);
 
   const stopping = new AbortController();
   const { signal } = stopping;

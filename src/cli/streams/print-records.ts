@@ -5,6 +5,7 @@ import type { From } from "../../client/core/stream-handle.ts";
 import type { PicoRecord } from "../../client/pico/records.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
 import type { TopicPage } from "../../client/pico/topic-page.ts";
+import { lookUpShape } from "../../client/topic/look-up-shape.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openPicoTopic, openStream, openTopic } from "../connection/open-stream.ts";
@@ -53,7 +54,7 @@ export async function printRecords(
     if (settings.protocol === "ds") throw unsupported("--position: Durable Streams cannot read a whole topic; use --protocol pico");
     return printTopic(position.text).catch(async (error: unknown) => {
       const topic = openTopic(settings, name);
-      if (!isStreamError(error, "bad_request") || (await topic.head()).kind !== "stream") throw error;
+      if (!isStreamError(error, "bad_request") || (await lookUpShape(topic)).kind !== "stream") throw error;
       throw invalidFlagValue(position, `applies to topics, and ${topic.name} is a plain stream; use --from`);
     });
   }
@@ -70,16 +71,16 @@ export async function printRecords(
   } catch (error) {
     if (part !== null) throw error;
     const topic = openTopic(settings, name);
-    const state = await requireTopic(error, topic);
+    const shape = await requireTopic(error, topic);
     if (hasStarted) {
       const remedy = "run the command again to read the whole topic, or add --partition 0 for the records of the former stream";
       throw new PicoError("conflict", `${topic.name} became a topic during the read; ${remedy}`, {}, error);
     }
     if (settings.protocol === "ds")
-      throw partRequired(topic.name, state, "Durable Streams reads one at a time", ", or use --protocol pico");
+      throw partRequired(topic.name, shape, "Durable Streams reads one at a time", ", or use --protocol pico");
     if (start === null || !("position" in start)) return printTopic(start ?? defaultStart);
     if (start.position.text === "0") return printTopic("start");
-    throw partRequired(topic.name, state, "--from counts within one of them", ", or use --since, --last or --position");
+    throw partRequired(topic.name, shape, "--from counts within one of them", ", or use --since, --last or --position");
   }
 }
 

@@ -19,6 +19,8 @@ export async function checkFilesApplied(
   try {
     if ((await getSettings(transport, path, signal)).files !== undefined) return;
   } catch (error) {
+    // A token that may only create cannot check.
+    if (isStreamError(error, "permission_denied")) return;
     if (!isStreamError(error, "unsupported")) throw error;
   }
   throw new StreamError("unsupported", `the server does not support files, so ${name} exists without them; upgrade the server`);

@@ -1,4 +1,5 @@
 /** The headers of settings, and `/_streams/{name}`. Both are the same in both protocols, except for the header names. */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
@@ -9,6 +10,7 @@ import { isStreamError, malformed, readOutcome, StreamError } from "../core/stre
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import { parseJson } from "../core/values.ts";
+import { ifDenied } from "./denied.ts";
 import { readNumber, topicError } from "./headers.ts";
 import { checkSetting, readFilesSettings, readSetting, type SettingsDocument } from "./setting-fields.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
@@ -67,7 +69,8 @@ export async function requestSettings(transport: Transport, request: HttpRequest
   } catch (error) {
     if (!isStreamError(error, "not_found") && !isStreamError(error, "method_not_allowed")) throw error;
     // A server without the route also responds with 404. If it is the stream that is missing, this request reports that.
-    await transport.request({ method: "HEAD", path: request.path, isRepeatable: true, signal: request.signal });
+    const head = transport.request({ method: "HEAD", path: request.path, isRepeatable: true, signal: request.signal });
+    await ifDenied(head, () => Promise.reject(error));
     throw new StreamError("unsupported", "the server does not support stream settings; upgrade it", { cause: error });
   }
 }

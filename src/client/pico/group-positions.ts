@@ -1,10 +1,12 @@
 /** Finds the position of a group's start in every unit of a stream or topic. */
+
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { GroupStart, GroupTarget } from "../group/options.ts";
 import type { UnitCommit } from "../group/routes.ts";
 import { formatUnit } from "../group/unit-name.ts";
+import { ifDenied } from "../http/denied.ts";
 import type { TopicLayout } from "../topic/layout.ts";
 import type { PicoTopic, TopicSegmentReader } from "./topic.ts";
 
@@ -48,7 +50,7 @@ export async function findUnitPosition(
     throw new StreamError("bad_request", `${topic.name} has no partition or segment ${id}; ${hint}`);
   }
   if (typeof target === "string" || "since" in target) return { unit, position: await findPosition(topic.segment(id), target, options) };
-  const { start, tail } = await topic.segment(id).head(options);
+  const { start, tail } = await findExtent(topic.segment(id), options);
   if (target.seq >= start && target.seq <= tail) return { unit, position: target.seq };
   throw new StreamError("bad_request", `offset ${target.seq} is outside ${unit}; use one from ${start} to ${tail}`);
 }
@@ -60,8 +62,17 @@ function segmentIds({ kind, segments, omittedSegments }: TopicLayout): number[] 
   return omittedSegments === 0 ? listed : Array.from({ length: Math.max(...listed) + 1 }, (_, id) => id);
 }
 
+/** A token that may only read finds the ends by reading. */
+function findExtent(segment: TopicSegmentReader, options: CallOptions): Promise<{ readonly start: number; readonly tail: number }> {
+  return ifDenied(segment.head(options), async () => {
+    const first = await segment.read({ ...options, from: "start", recordsMax: 1 });
+    const last = await segment.read({ ...options, from: "tail" });
+    return { start: first.records[0]?.seq ?? first.next, tail: last.next };
+  });
+}
+
 async function findPosition(segment: TopicSegmentReader, start: GroupStart, options: CallOptions): Promise<number> {
-  if (typeof start === "string") return (await segment.head(options))[start];
+  if (typeof start === "string") return (await findExtent(segment, options))[start];
   const { records, next } = await segment.read({ ...options, from: start, recordsMax: 1 });
   return records[0]?.seq ?? next;
 }

@@ -13,6 +13,7 @@ import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
 import { TopicHandle } from "../topic/handle.ts";
+import { lookUpShape } from "../topic/look-up-shape.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
 import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
 import type { PicoPageOptions } from "./page.ts";
@@ -121,7 +122,7 @@ export class PicoTopic extends TopicHandle {
 
   async #appendRequest(options: TopicAppendOptions): Promise<HttpRequest> {
     const { producer, signal } = options;
-    const partitions = options.partitions ?? (producer === undefined ? null : (await this.head(options)).partitions);
+    const partitions = options.partitions ?? (producer === undefined ? null : (await lookUpShape(this, options)).partitions);
     return {
       method: "POST",
       path: pathOf(this.name),

@@ -11,6 +11,7 @@ import type { Retention } from "../core/stream-handle.ts";
 import type { Compaction, RecordFormats } from "../core/stream-options.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
+import { ifDenied } from "../http/denied.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
 import { checkSettingsApplied, getSettings, patchSettings, readSettingHeaders, settingHeaders } from "../http/stream-settings.ts";
@@ -187,7 +188,8 @@ export class TopicHandle {
     } catch (error) {
       if (request.method !== "GET" || !isStreamError(error, "not_found")) throw error;
       // A server without the route also responds with 404. If it is the topic that is missing, this request reports that.
-      await this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: request.signal });
+      const head = this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: request.signal });
+      await ifDenied(head, () => Promise.reject(error));
       throw new StreamError("unsupported", "the server does not support topics; upgrade it", { cause: error });
     }
   }

@@ -6,6 +6,7 @@
 import type { RetryOptions } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { pathOf } from "../core/stream-path.ts";
+import { ifDenied } from "../http/denied.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts";
 import { layoutPath } from "./handle.ts";
 import { type KeyMap, keyMapOf, SINGLE_STREAM } from "./key-map.ts";
@@ -105,7 +106,8 @@ export class TopicRouter {
     } catch (error) {
       if (!isStreamError(error, "not_found")) throw error;
       // A server without topics also responds with 404. If it is the name that is missing, this request reports that.
-      await this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+      const head = this.#transport.attempt({ method: "HEAD", path: this.#path, isRepeatable: true, signal });
+      await ifDenied(head, () => Promise.reject(error));
       this.#listener.onLayout(SINGLE_STREAM);
     }
   }

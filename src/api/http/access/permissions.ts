@@ -24,6 +24,14 @@ export function onStream(...permissions: readonly Permission[]): Check {
   };
 }
 
+/** Like `onStream`, but any one of the operations will do. A refusal names the first. */
+export function eitherOnStream(first: Permission, ...others: readonly Permission[]): Check {
+  return (grant, exchange, parameters) => {
+    const allowed = others.find((permission) => grant.allows(permission)) ?? first;
+    onStream(allowed)(grant, exchange, parameters);
+  };
+}
+
 /** Needs the operation. The handler checks the streams, which are in the query, the body or the stored state. */
 export function onNamedStreams(permission: Permission): Check {
   return (grant) => grant.require(permission);

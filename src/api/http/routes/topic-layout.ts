@@ -6,7 +6,7 @@ import type { JsonObject } from "../../../lib/json-value.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
 import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import { Layout, SegmentId } from "../../../wire/schemas/topic-layout.ts";
-import { onStream } from "../access/permissions.ts";
+import { eitherOnStream, onStream } from "../access/permissions.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { failure, GONE, invalid, JSON_TOO_LARGE, NOT_FOUND } from "./framework/operation-spec.ts";
 import { type QueryValues, readQuery, STREAM_NAME } from "./framework/parameters.ts";
@@ -65,7 +65,8 @@ const route = routeOf(FAMILY);
 const describe = route({
   method: "GET",
   path: "/_sys/topics/{name}",
-  permission: onStream("head"),
+  // Producers route by the layout, and groups find their start in it. Kafka's Metadata shows it to the same tokens.
+  permission: eitherOnStream("head", "view", "append"),
   summary: "Get a topic's layout",
   description: "Returns the segments with their key ranges, owners and load, and the latest splits and merges. Any node can respond.",
   query: QUERY,
