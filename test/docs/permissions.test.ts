@@ -1,0 +1,109 @@
+/**
+ * Performs each row of the page on permissions, in each way that a user can. It must succeed with exactly the rights that the row names,
+ * and be refused if one is missing, whatever else the token has.
+ */
+import { afterAll, describe, expect, test } from "bun:test";
+import { inspect } from "node:util";
+import { AUDIENCES, type Matcher, PERMISSIONS, type Permission } from "../../src/lib/auth/scope.ts";
+import { KAFKA_ON_ANY_PORT, startKafkaCluster } from "../api/kafka/support/nodes.ts";
+import { startSqsNode } from "../api/sqs/support/sqs-node.ts";
+import { makeTemporaryFolder } from "../support/temporary-folder.ts";
+import { type Action, type Actions, NotListed, type Way } from "./permissions/action.ts";
+import { ADMIN_ACTIONS } from "./permissions/admin-actions.ts";
+import { Caller, REQUIRES_TOKENS } from "./permissions/caller.ts";
+import { GROUP_ACTIONS } from "./permissions/group-actions.ts";
+import { type Row, readRows } from "./permissions/page.ts";
+import { QUEUE_ACTIONS } from "./permissions/queue-actions.ts";
+import { STREAM_ACTIONS } from "./permissions/stream-actions.ts";
+
+const CASE_MS_MAX = 120_000;
+const ACTIONS: Actions = { ...STREAM_ACTIONS, ...GROUP_ACTIONS, ...QUEUE_ACTIONS, ...ADMIN_ACTIONS };
+/** How the protocols, the client and the command word a refusal. kafkajs drops the code if it is refused a group's coordinator. */
+const REFUSAL = /permission_denied|status 403|does not (allow|cover)|AUTHORIZATION_FAILED|GroupCoordinatorNotFound|AccessDenied/;
+
+/** What each entry of the last column stands for, given the scene's stream. */
+const PLACES: Readonly<Record<string, (stream: string) => readonly Matcher[]>> = {
+  "the stream": (stream) => [{ exact: stream }],
+  "the source": (stream) => [{ exact: stream }],
+  "the fork": (stream) => [{ exact: `${stream}-fork` }],
+  "the destination": (stream) => [{ exact: `${stream}-other` }],
+  "the dead letters": (stream) => [{ exact: `${stream}/dead` }, { exact: `${stream}-other` }],
+  "the output": (stream) => [{ prefix: `${stream}/output/` }],
+  "the prefix": (stream) => [{ prefix: `${stream}/` }],
+  "the root": (stream) => [{ prefix: `${stream}/` }],
+  "the token's id": () => [],
+};
+
+interface Rights {
+  readonly ops: readonly Permission[];
+  readonly places: readonly string[];
+}
+
+const node = await startSqsNode({ ...REQUIRES_TOKENS, kafka: KAFKA_ON_ANY_PORT });
+const cluster = await startKafkaCluster({ ...REQUIRES_TOKENS, slots: 1 });
+const folder = await makeTemporaryFolder();
+let attemptCount = 0;
+
+afterAll(async () => {
+  await node[Symbol.asyncDispose]();
+  await cluster[Symbol.asyncDispose]();
+  await folder[Symbol.asyncDispose]();
+});
+
+/** Returns "allowed", "refused", or any other failure as text. */
+async function attempt({ prepare, needsCluster }: Action, way: Way, { ops, places }: Rights): Promise<string> {
+  attemptCount += 1;
+  const root = Caller.root(needsCluster ? cluster.first.http : node);
+  const name = `case${attemptCount}x`;
+  const scene = { root, name, stream: `/${name}`, folder: folder.path, prepared: "" };
+  const prepared = String(await prepare?.(root, scene));
+  const streams = places.flatMap((place) => PLACES[place]?.(scene.stream) ?? []);
+  const tokens = places.includes("the token's id") ? [{ exact: name }] : [];
+  const caller = await root.issue(`holder${attemptCount}`, { ops, streams, tokens, audiences: AUDIENCES });
+  try {
+    await way(caller, { ...scene, prepared });
+    return "allowed";
+  } catch (error) {
+    const text = inspect(error, { depth: 5 });
+    return error instanceof NotListed || REFUSAL.test(text) ? "refused" : text;
+  }
+}
+
+/** Returns each choice of one operation for each need. A token must have some operation, even if any will do. */
+function leastRights({ needs, places }: Row): Rights[] {
+  if (needs.length === 0) return [{ ops: ["close"], places }];
+  let choices: Permission[][] = [[]];
+  for (const need of needs) choices = choices.flatMap((chosen) => need.map((operation) => [...chosen, operation]));
+  return choices.map((ops) => ({ ops, places }));
+}
+
+/** Returns the rights that lack one need or one place, and have every other operation. */
+function lackingRights({ needs, places }: Row): Rights[] {
+  const withoutNeed = needs.map((need) => {
+    const sufficient = need.includes("view") ? [...need, "read"] : need;
+    return { ops: PERMISSIONS.filter((operation) => !sufficient.includes(operation)), places };
+  });
+  const withoutPlace = places.map((missing) => ({ ops: PERMISSIONS, places: places.filter((place) => place !== missing) }));
+  return [...withoutNeed, ...withoutPlace];
+}
+
+const rows = readRows();
+
+test("the page has the actions and places of this test", () => {
+  expect(rows.map(({ action }) => action).sort()).toEqual(Object.keys(ACTIONS).sort());
+  expect([...new Set(rows.flatMap(({ places }) => places))].sort()).toEqual(Object.keys(PLACES).sort());
+});
+
+for (const row of rows) {
+  const action = ACTIONS[row.action] ?? { ways: {} };
+  describe(row.action, () => {
+    test.each(Object.entries(action.ways))(
+      "%s needs exactly the rights of its row",
+      async (_, way) => {
+        for (const rights of leastRights(row)) expect(await attempt(action, way, rights), JSON.stringify(rights)).toBe("allowed");
+        for (const rights of lackingRights(row)) expect(await attempt(action, way, rights), JSON.stringify(rights)).toBe("refused");
+      },
+      CASE_MS_MAX,
+    );
+  });
+}

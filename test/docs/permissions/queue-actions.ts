@@ -1,0 +1,300 @@
+/** The rows about queues and their jobs. */
+import { PermanentError } from "../../../src/client/index.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { type Actions, requireListed, type Scene, type Way } from "./action.ts";
+import type { Caller } from "./caller.ts";
+import { createStream } from "./stream-actions.ts";
+
+const UNTIL_EMPTY = { untilEmpty: true, onError() {} };
+
+/** A request to a route of the queue. `{ref}` stands for the prepared job. */
+function request(method: string, path = "", body?: object): Way {
+  return (caller, { name, prepared }) => caller.http(method, `/_sys/queues/${name}${path.replace("{ref}", prepared)}`, body);
+}
+
+/** `pico queue COMMAND QUEUE REST`. `{ref}` stands for the prepared job. */
+function command(verb: string, ...rest: string[]): Way {
+  return (caller, { name, prepared }) => caller.pico(["queue", verb, name, ...rest].join(" ").replace("{ref}", prepared));
+}
+
+function sqs(action: string, input: object = {}): Way {
+  return async (caller, { name }) => (await caller.sqs()).queue(name).call(action, input);
+}
+
+const queueOf = ({ client }: Caller, { name }: Scene) => client.queue(name);
+const jobOf = (caller: Caller, scene: Scene) => queueOf(caller, scene).job(scene.prepared);
+const arnOf = (name: string) => `arn:aws:sqs:us-east-1:000000000000:${name}`;
+
+const createQueue: Way = (caller, scene) => queueOf(caller, scene).create();
+
+function sendJob(options: { output?: boolean; delayMs?: number } = {}): Way {
+  return async (caller, scene) => {
+    await createQueue(caller, scene);
+    return queueOf(caller, scene).send("job", options);
+  };
+}
+
+const finishJob: Way = async (caller, scene) => {
+  const ref = await sendJob({ output: true })(caller, scene);
+  await queueOf(caller, scene).work(() => "result", UNTIL_EMPTY);
+  return ref;
+};
+
+/** Lets the queue's only job die, and waits until its dead letter is stored. */
+async function killJob(root: Caller, scene: Scene): Promise<void> {
+  const queue = queueOf(root, scene);
+  await queue.send("job");
+  await queue.work(() => Promise.reject(new PermanentError("failed")), UNTIL_EMPTY);
+  await eventually("the dead letter is stored", async () => (await Array.fromAsync(queue.deadLetters())).length === 1);
+}
+
+const createDeadLetter: Way = async (caller, scene) => {
+  await createQueue(caller, scene);
+  await killJob(caller, scene);
+};
+
+const createTwoQueues: Way = async (caller, scene) => {
+  await sendJob()(caller, scene);
+  await caller.client.queue(`${scene.name}-other`).create();
+};
+
+const createSchedule: Way = async (caller, scene) => {
+  await createQueue(caller, scene);
+  await queueOf(caller, scene).schedule("daily", "tick", { everyMs: 86_400_000 });
+};
+
+const DELETE_QUEUE: Readonly<Record<string, Way>> = {
+  HTTP: request("DELETE"),
+  client: (caller, scene) => queueOf(caller, scene).delete(),
+  pico: command("delete"),
+  SQS: sqs("DeleteQueue"),
+};
+
+export const QUEUE_ACTIONS: Actions = {
+  "create a queue": {
+    ways: {
+      HTTP: request("PUT"),
+      async "client, with a job that dies"(caller, scene) {
+        await createQueue(caller, scene);
+        await killJob(scene.root, scene);
+      },
+      async "client, on a source that exists"(caller, scene) {
+        await createStream(scene.root, scene);
+        await queueOf(caller, scene).ensure({ start: "now" });
+      },
+      pico: command("create"),
+      SQS: async (caller, { name }) => (await caller.sqs()).createQueue(name),
+    },
+  },
+  "change a queue's settings, or pause it": {
+    prepare: createQueue,
+    ways: {
+      HTTP: request("PATCH", "", { attemptsMax: 2 }),
+      client: (caller, scene) => queueOf(caller, scene).ensure({ attemptsMax: 2 }),
+      "pico queue set": command("set", "--attempts-max", "2"),
+      "pico queue pause": command("pause"),
+      "SQS, attributes": sqs("SetQueueAttributes", { Attributes: { VisibilityTimeout: "5" } }),
+      "SQS, tags": sqs("TagQueue", { Tags: { team: "a" } }),
+    },
+  },
+  "choose the stream of dead letters": {
+    ways: {
+      HTTP: (caller, { name, stream }) => caller.http("PUT", `/_sys/queues/${name}`, { deadLetters: `${stream}-other` }),
+      async client(caller, scene) {
+        await createQueue(scene.root, scene);
+        await queueOf(caller, scene).updateSettings({ deadLetters: `${scene.stream}-other` });
+      },
+      async "client, where the default stream exists"(caller, scene) {
+        await scene.root.client.stream(`${scene.stream}/dead`).create();
+        await createQueue(caller, scene);
+      },
+      pico: (caller, { name, stream }) => caller.pico(`queue create ${name} --dead-letters ${stream}-other`),
+      async SQS(caller, { root, name }) {
+        await root.client.queue(`${name}-other`).create();
+        const RedrivePolicy = JSON.stringify({ deadLetterTargetArn: arnOf(`${name}-other`), maxReceiveCount: 3 });
+        await (await caller.sqs()).createQueue(name, { RedrivePolicy });
+      },
+    },
+  },
+  "make a queue trim a source that exists": {
+    prepare: createStream,
+    ways: {
+      HTTP: request("PUT", "", { trim: true }),
+      async client(caller, scene) {
+        await createQueue(scene.root, scene);
+        await queueOf(caller, scene).updateSettings({ trim: true });
+      },
+    },
+  },
+  "change the retention of an SQS queue": {
+    prepare: createQueue,
+    ways: { SQS: sqs("SetQueueAttributes", { Attributes: { MessageRetentionPeriod: "600" } }) },
+  },
+  "list queues": {
+    prepare: createQueue,
+    ways: {
+      HTTP: (caller, { name }) => requireListed(caller.http("GET", "/_sys/queues"), name),
+      client: ({ client }, { name }) => requireListed(Array.fromAsync(client.listQueues()), name),
+      pico: (caller, { name }) => requireListed(caller.pico("queue ls"), name),
+      SQS: async (caller, { name }) => requireListed((await caller.sqs()).call("ListQueues"), name),
+    },
+  },
+  "describe a queue": {
+    prepare: createQueue,
+    ways: {
+      HTTP: request("GET"),
+      client: (caller, scene) => queueOf(caller, scene).describe(),
+      pico: command("describe"),
+    },
+  },
+  "get the URL of an SQS queue": {
+    prepare: createQueue,
+    ways: { SQS: async (caller, { name }) => (await caller.sqs()).call("GetQueueUrl", { QueueName: name }) },
+  },
+  "get the attributes or tags of an SQS queue": {
+    prepare: createQueue,
+    ways: { attributes: sqs("GetQueueAttributes", { AttributeNames: ["All"] }), tags: sqs("ListQueueTags") },
+  },
+  "send a job": {
+    prepare: createQueue,
+    ways: {
+      HTTP: request("POST", "/messages", { body: "job", output: true }),
+      client: (caller, scene) => queueOf(caller, scene).send("job", { output: true }),
+      pico: command("send", "job", "--output"),
+      "pico, from stdin": (caller, { name }) => caller.pico(`queue send ${name}`, "one\ntwo\n"),
+      SQS: sqs("SendMessage", { MessageBody: "job" }),
+    },
+  },
+  "receive and settle jobs": {
+    prepare: sendJob(),
+    ways: {
+      async HTTP(caller, scene) {
+        const { messages } = await caller.http("POST", `/_sys/queues/${scene.name}/receive`);
+        await request("POST", "/settle", { reject: [{ receipt: messages[0].receipt }] })(caller, scene);
+      },
+      client: (caller, scene) => queueOf(caller, scene).work(() => {}, UNTIL_EMPTY),
+      pico: command("work", "--until-empty", "--", "true"),
+      async SQS(caller, { name }) {
+        const queue = (await caller.sqs()).queue(name);
+        const ReceiptHandle = (await queue.receive())[0]?.ReceiptHandle;
+        await queue.call("ChangeMessageVisibility", { ReceiptHandle, VisibilityTimeout: 60 });
+        await queue.call("DeleteMessage", { ReceiptHandle });
+      },
+    },
+  },
+  "store progress and a result": {
+    prepare: sendJob({ output: true }),
+    ways: {
+      async HTTP(caller, scene) {
+        const [message] = await queueOf(scene.root, scene).receive();
+        await request("POST", "/messages/{ref}/output", { receipt: message?.receipt, progress: [50], result: 1 })(caller, scene);
+      },
+      async client(caller, scene) {
+        const warnings: unknown[] = [];
+        await queueOf(caller, scene).work((message) => message.report(50), { untilEmpty: true, onError: (error) => warnings.push(error) });
+        if (warnings.length > 0) throw warnings[0];
+        await jobOf(scene.root, scene).result();
+      },
+      async pico(caller, scene) {
+        const output = await command("work", "--until-empty", "--", "echo", "done")(caller, scene);
+        await jobOf(scene.root, scene)
+          .result()
+          .catch(() => Promise.reject(new Error(`there is no result: ${output}`)));
+      },
+    },
+  },
+  "wait for a result": {
+    prepare: finishJob,
+    ways: {
+      HTTP: request("GET", "/messages/{ref}/output"),
+      client: (caller, scene) => jobOf(caller, scene).result({ onProgress() {} }),
+      pico: command("result", "{ref}"),
+    },
+  },
+  "open a job's output stream": {
+    prepare: sendJob({ output: true }),
+    ways: { HTTP: request("PUT", "/messages/{ref}/output"), client: (caller, scene) => jobOf(caller, scene).outputStream() },
+  },
+  "list or look up jobs": {
+    prepare: sendJob(),
+    ways: {
+      "HTTP, list": request("GET", "/messages?state=ready"),
+      "HTTP, one": request("GET", "/messages/{ref}"),
+      client: (caller, scene) => Promise.all([Array.fromAsync(queueOf(caller, scene).jobs()), jobOf(caller, scene).describe()]),
+      "pico queue jobs": command("jobs", "--state", "done"),
+      "pico queue job": command("job", "{ref}"),
+    },
+  },
+  "cancel a job": {
+    prepare: sendJob({ output: true }),
+    ways: {
+      HTTP: request("DELETE", "/messages/{ref}"),
+      client: (caller, scene) => jobOf(caller, scene).cancel(),
+      pico: command("cancel", "{ref}"),
+    },
+  },
+  "retry a job": {
+    prepare: sendJob({ delayMs: 3_600_000 }),
+    ways: {
+      HTTP: request("POST", "/messages/{ref}/retry"),
+      client: (caller, scene) => jobOf(caller, scene).retry(),
+      pico: command("retry", "{ref}"),
+    },
+  },
+  "list dead letters": {
+    prepare: createDeadLetter,
+    ways: {
+      HTTP: request("GET", "/dead"),
+      client: (caller, scene) => Array.fromAsync(queueOf(caller, scene).deadLetters()),
+      pico: command("dead"),
+    },
+  },
+  "redrive dead letters": {
+    prepare: createDeadLetter,
+    ways: { HTTP: request("POST", "/redrive"), client: (caller, scene) => queueOf(caller, scene).redrive(), pico: command("redrive") },
+  },
+  "move messages between SQS queues": {
+    prepare: createTwoQueues,
+    ways: {
+      async SQS(caller, { root, name }) {
+        await (await caller.sqs()).call("StartMessageMoveTask", { SourceArn: arnOf(name), DestinationArn: arnOf(`${name}-other`) });
+        await eventually("the message has moved", async () => (await root.client.queue(`${name}-other`).describe()).ready === 1);
+      },
+    },
+  },
+  "purge a queue": {
+    prepare: sendJob(),
+    ways: {
+      HTTP: request("POST", "/purge"),
+      client: (caller, scene) => queueOf(caller, scene).purge({ dead: true }),
+      pico: command("purge"),
+      SQS: sqs("PurgeQueue"),
+    },
+  },
+  "set a schedule, which outlives the token": {
+    prepare: createQueue,
+    ways: {
+      HTTP: request("PUT", "/schedules/daily", { everyMs: 86_400_000, body: "tick" }),
+      client: (caller, scene) => queueOf(caller, scene).schedule("daily", "tick", { everyMs: 86_400_000 }),
+      pico: command("schedule", "daily", "--every", "1d"),
+    },
+  },
+  "list schedules": {
+    prepare: createSchedule,
+    ways: {
+      HTTP: request("GET", "/schedules"),
+      client: (caller, scene) => Array.fromAsync(queueOf(caller, scene).schedules()),
+      pico: command("schedules"),
+    },
+  },
+  "delete a schedule": {
+    prepare: createSchedule,
+    ways: {
+      HTTP: request("DELETE", "/schedules/daily"),
+      client: (caller, scene) => queueOf(caller, scene).unschedule("daily"),
+      pico: command("unschedule", "daily"),
+    },
+  },
+  "delete a queue": { prepare: finishJob, ways: DELETE_QUEUE },
+  "delete a queue and its stream of dead letters": { prepare: createDeadLetter, ways: DELETE_QUEUE },
+};
