@@ -1,49 +1,154 @@
-/** Decides whether a JSON body meets a condition. */
-import type { Condition } from "./condition-parser.ts";
+/**
+ * Decides whether a JSON body meets conditions. It reads the body as typed columns do, and a condition's value stands in for the type of
+ * the column: a number, a time, a boolean, or text. See docs/reference/conditions.md.
+ */
+import { parseEpoch, parseTime, toBoolean, unquote } from "../values/column-values.ts";
+import { commonTime } from "../values/common-values.ts";
+import { FieldFinder, type FieldValues, type PathStep } from "../values/field-finder.ts";
+import { compareNumbers, compareTexts, compareWithinMicrosecond, numberOf } from "../values/value-order.ts";
+import type { Condition, Operator } from "./condition-parser.ts";
+import { compileContains } from "./text-folding.ts";
 
-const NUMBER = /^-?\d+(\.\d+)?(e[-+]?\d+)?$/i;
-const INTEGER = /^-?\d{1,100}$/;
+/** A number as people type it, such as `.5` or `5.`. */
+const TYPED_NUMBER = /^([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(e[+-]?\d+)?$/i;
+/** A postal code or a telephone number. */
+const CODE = /^(?:\+|0\d)/;
+const YEAR = /^\d{4}$/;
+const STARTS_LIKE_DATE = /^\d{4}-\d\d/;
+const INDEX = /^(?:0|[1-9]\d{0,8})$/;
+const lenientDecoder = new TextDecoder();
 
-export function needsAllDigits(condition: string): boolean {
-  return /\d{16}|~\s*"?\d+"?\s*$/.test(condition);
-}
+/** Takes the JSON of a string, number, boolean or null. */
+type Test = (json: string) => boolean;
+/** Like `Test`, and is negative if the field is below the condition's value. It is NaN if the two cannot be compared. */
+type Order = (json: string) => number;
 
-function parseNumber(text: string): number | bigint | null {
-  if (!NUMBER.test(text)) return null;
-  return INTEGER.test(text) && !Number.isSafeInteger(Number(text)) ? BigInt(text) : Number(text);
-}
+const ACCEPTS: Readonly<Record<Exclude<Operator, "~">, (order: number) => boolean>> = {
+  "=": (order) => order === 0,
+  // The caller negates this, because no item of an array may be equal.
+  "!=": (order) => order === 0,
+  "<": (order) => order < 0,
+  "<=": (order) => order <= 0,
+  ">": (order) => order > 0,
+  ">=": (order) => order >= 0,
+};
 
-/** Returns undefined unless the text is JSON. With `isExact`, which is slower, large integers such as ids keep their digits. */
-export function parseJson(text: string, isExact: boolean): unknown {
-  const revive = (_: string, value: unknown, { source = "" } = {}): unknown =>
-    typeof value === "number" && !Number.isSafeInteger(value) && INTEGER.test(source) ? BigInt(source) : value;
-  try {
-    return /^\s*["[{]/.test(text) ? JSON.parse(text, isExact && /\d{16}/.test(text) ? revive : undefined) : undefined;
-  } catch {
-    return undefined;
+export class ConditionEvaluator {
+  readonly #finder = new FieldFinder({ entersArrays: true });
+  #text = "";
+  /** For each condition, whether the body of the latest `read` meets it. */
+  readonly tests: readonly (() => boolean)[];
+
+  constructor(conditions: readonly Condition[]) {
+    this.tests = conditions.map((condition) => {
+      const fields = spellingsOf(condition.steps).map((steps) => this.#finder.addSteps(steps));
+      const test = compileTest(condition);
+      const isMet = (): boolean => fields.some((field) => hasValue(this.#text, field, test));
+      return condition.operator === "!=" ? () => fields.some((field) => hasValue(this.#text, field, null)) && !isMet() : isMet;
+    });
+  }
+
+  /** Returns false if the body is not JSON. A byte that is not UTF-8 spoils only the string that has it. */
+  read(body: Uint8Array): boolean {
+    this.#text = lenientDecoder.decode(body);
+    return this.#finder.find(this.#text);
   }
 }
 
-export function compileCondition({ steps, operator, value: wanted, isQuoted }: Condition): (body: unknown) => boolean {
-  const lowerCase = wanted.toLowerCase();
-  const number = parseNumber(wanted) ?? Number.NaN;
-  // Prices and large ids are often strings, and as text "99.50" would be above 100.
-  const ordersNumbers = /[<>]/.test(operator) && !isQuoted && NUMBER.test(wanted);
-  const accepts = (field: unknown): boolean => {
-    const value = ordersNumbers && typeof field === "string" ? (parseNumber(field) ?? field) : field;
-    if (typeof value === "object" && value !== null) return false;
-    if (operator === "~") return String(value).toLowerCase().includes(lowerCase);
-    const isNumber = typeof value === "number" || typeof value === "bigint";
-    const [left, right] = isNumber ? [value, number] : [String(value), wanted];
-    if (left <= right && left >= right) return operator.endsWith("=");
-    return (isNumber || typeof value === "string") && (operator[0] === "<" ? left < right : operator[0] === ">" && left > right);
+/** People write `.items.0` for an item of an array, and `.years[2030]` for a field of an object. */
+function spellingsOf(steps: readonly PathStep[]): (readonly PathStep[])[] {
+  const asIndexes = steps.map((step) => (INDEX.test(String(step)) ? Number(step) : step));
+  const others = [asIndexes, steps.map(String)].filter((other) => other.some((step, at) => step !== steps[at]));
+  return [steps, ...others];
+}
+
+/** Whether any of the field's values passes the test. An object passes none, and counts only if the test is null. */
+function hasValue(text: string, { start, end, itemBounds, itemBoundCount }: FieldValues, test: Test | null): boolean {
+  if (start < end && passes(text, start, end, test)) return true;
+  for (let at = 0; at < itemBoundCount; at += 2) if (passes(text, itemBounds[at] ?? 0, itemBounds[at + 1] ?? 0, test)) return true;
+  return false;
+}
+
+function passes(text: string, start: number, end: number, test: Test | null): boolean {
+  const first = text[start];
+  return first !== "[" && (test === null || (first !== "{" && test(text.slice(start, end))));
+}
+
+function compileTest(condition: Condition): Test {
+  const { operator, value } = condition;
+  if (operator === "~") {
+    const contains = compileContains(value);
+    return (json) => (json === "null" ? value === "null" : contains(unquote(json)));
+  }
+  const order = timeOrder(value) ?? numberOrder(condition) ?? booleanOrder(condition) ?? textOrder(value);
+  const accepts = ACCEPTS[operator];
+  return (json) => accepts(order(json));
+}
+
+/** Like the two functions below, returns null if the value is not of its kind. */
+function timeOrder(value: string): Order | null {
+  const time = parseTime(value);
+  if (time === null) return null;
+  const byTime = instantOrder(time, value);
+  const byText = dateTextOrder(value);
+  return (json) => {
+    const order = byTime(json);
+    return Number.isNaN(order) ? byText(json) : order;
   };
-  /** Whether any value at the path passes the test. A path goes through every item of an array, unless it has an index. */
-  const reaches = (value: unknown, at: number, test: typeof accepts, isItem = false): boolean => {
-    const step = steps[at];
-    if (Array.isArray(value) && typeof step !== "number") return !isItem && value.some((item) => reaches(item, at, test, true));
-    if (step === undefined) return test(value);
-    return typeof value === "object" && value !== null && Object.hasOwn(value, step) && reaches(Reflect.get(value, step), at + 1, test);
+}
+
+function numberOrder({ operator, value, isQuoted }: Condition): Order | null {
+  const [, sign, whole, fraction, exponent = ""] = TYPED_NUMBER.exec(value) ?? [];
+  if (sign === undefined) return null;
+  const text = `${sign}${whole || "0"}${fraction ? `.${fraction}` : ""}${exponent}`;
+  const wanted = Number(text);
+  const byText = textOrder(value);
+  const isTextForStrings = isQuoted || (CODE.test(value) && (operator === "=" || operator === "!="));
+  const epoch = parseEpoch(text);
+  const byTime = epoch === null ? null : instantOrder(epoch, value);
+  const otherOrder = YEAR.test(value) ? dateTextOrder(value) : byTime;
+  return (json) => {
+    if (isTextForStrings && json[0] === '"') return byText(json);
+    const field = unquote(json);
+    const rounded = numberOf(field);
+    if (!Number.isNaN(rounded)) return rounded === wanted ? compareNumbers(field, text) : rounded - wanted;
+    return field === value ? 0 : (otherOrder?.(json) ?? Number.NaN);
   };
-  return (body) => (operator === "!=" ? reaches(body, 0, () => true) && !reaches(body, 0, accepts) : reaches(body, 0, accepts));
+}
+
+function booleanOrder({ value, isQuoted }: Condition): Order | null {
+  const wanted = isQuoted ? null : toBoolean(value);
+  if (wanted === null) return null;
+  const byText = textOrder(value);
+  return (json) => {
+    const field = toBoolean(json);
+    return field === null ? byText(json) : Number(field) - Number(wanted);
+  };
+}
+
+function textOrder(value: string): Order {
+  return (json) => (json[0] === '"' ? compareTexts(unquote(json), value) : json === value ? 0 : Number.NaN);
+}
+
+/** Orders `2030-01` or `2030-01-31 12:00 CET`, but not a placeholder such as `n/a`. */
+function dateTextOrder(value: string): Order {
+  return (json) => {
+    const field = unquote(json);
+    return STARTS_LIKE_DATE.test(field) ? compareTexts(field, value) : Number.NaN;
+  };
+}
+
+/** `value` is the text that gave the microseconds. */
+function instantOrder(microseconds: bigint, value: string): Order {
+  // Rounding changes only times that are centuries from those of `commonTime`.
+  const rounded = Number(microseconds);
+  return (json) => {
+    let order = commonTime(json, 0, json.length) - rounded;
+    if (Number.isNaN(order)) {
+      const field = unquote(json);
+      const time = parseTime(field) ?? parseEpoch(field);
+      if (time !== null) order = Number(time - microseconds);
+    }
+    return order === 0 ? compareWithinMicrosecond(unquote(json), value) : order;
+  };
 }

@@ -1,13 +1,14 @@
-/** Decides whether a record matches a search. A filter is only ever compared, never run as code or as a regular expression. */
-import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
+/** Decides whether a record matches a search. A filter is only ever compared, never run as code, and no character of it has a special meaning in a pattern. */
+import type { RecordBatchView, RecordCursor } from "../../engine/records/record-batch-view.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { EncodedRecord } from "../schemas/record-decoder.ts";
-import { compilePieceSearch, compileTextSearch, STEP_BYTES } from "./byte-search.ts";
-import { compileCondition, needsAllDigits, parseJson } from "./condition-evaluator.ts";
-import { parseCondition } from "./condition-parser.ts";
+import { compileTextSearch, STEP_BYTES } from "./byte-search.ts";
+import { ConditionEvaluator } from "./condition-evaluator.ts";
+import { parseConditions } from "./condition-parser.ts";
+import { compilePlainSearch, compileSearchChoice, type PieceSearch } from "./piece-search.ts";
 
 const TERMS_MAX = 16;
 const TERM_CHARACTERS_MAX = 1024;
@@ -15,7 +16,6 @@ const TERM_CHARACTERS_MAX = 1024;
 const PARSED_BYTES_MAX = MIB;
 const ID_FRAME_BYTES = 5;
 const GUID_FRAME_BYTES = 17;
-const lenientDecoder = new TextDecoder();
 
 /** A record must match all of them. */
 export interface FilterTerms {
@@ -35,12 +35,14 @@ export type UnreadableReason = "too_large" | "not_json" | "framed";
 /** A record that fails on its key or headers is a mismatch, whatever its body. */
 export type FilterResult = "match" | "mismatch" | UnreadableReason;
 
-/** Takes a record whose key and body are already decoded. */
+/** Takes a record whose key and body are already decoded. One record must be finished before the next is started. */
 export type RecordFilter = (record: EncodedRecord) => Steps<FilterResult>;
 
 /** Throws `bad_request`. */
 export function compileFilter({ key, text = "", header, where }: FilterTerms): RecordFilter {
-  if (header.length + where.length > TERMS_MAX || [text, ...where].some(({ length }) => length > TERM_CHARACTERS_MAX)) {
+  const isTooLong = header.length + where.length > TERMS_MAX || [text, ...where].some(({ length }) => length > TERM_CHARACTERS_MAX);
+  const conditions = isTooLong ? [] : where.flatMap(parseConditions);
+  if (isTooLong || header.length + conditions.length > TERMS_MAX) {
     throw new PicoError("bad_request", `a search may have ${TERMS_MAX} conditions of ${TERM_CHARACTERS_MAX} characters; shorten it`);
   }
   // A string key that has a schema is decoded to JSON, with quotes.
@@ -50,8 +52,7 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     return { name, accepts: value === undefined ? () => true : equalTo(value) };
   });
   const containsText = compileTextSearch(text);
-  const conditions = where.map(parseCondition).map(compileCondition);
-  const isExact = where.some(needsAllDigits);
+  const evaluator = new ConditionEvaluator(conditions);
   return function* (record) {
     const { body } = record;
     if (keys !== null && !keys.some((accepts) => accepts(record.key))) return "mismatch";
@@ -62,11 +63,10 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     if (body === null || body.length === 0) return "mismatch";
     if (isFramed) return "framed";
     if (body.length > PARSED_BYTES_MAX) return "too_large";
-    const value = parseJson(lenientDecoder.decode(body), isExact);
-    if (value === undefined) return "not_json";
-    for (const holds of conditions) {
+    if (!evaluator.read(body)) return "not_json";
+    for (const holds of evaluator.tests) {
       if (body.length > STEP_BYTES) yield;
-      if (!holds(value)) return "mismatch";
+      if (!holds()) return "mismatch";
     }
     return "match";
   };
@@ -82,10 +82,15 @@ export function compileQuickTest({
   header,
   where,
 }: FilterTerms): (cursor: RecordCursor) => Exclude<FilterResult, "match"> | null {
-  const mayHaveKeyOrHeader = compilePieceSearch(key || header[0]?.split("=").at(-1) || "");
-  const mayHaveText = compilePieceSearch(text);
-  const conditions = where.map(parseCondition).map(compileCondition);
-  const isExact = where.some(needsAllDigits);
+  const mayHaveKeyOrHeader = compilePlainSearch(key || header[0]?.split("=").at(-1) || "");
+  const chooseSearch = compileSearchChoice(text);
+  let chosen: { readonly batch: RecordBatchView; readonly search: PieceSearch } | null = null;
+  const mayHaveText = ({ batch, extrasStart, metaEnd, bodyStart, bodyLength }: RecordCursor): boolean => {
+    const { bytes } = batch;
+    if (chosen?.batch !== batch) chosen = { batch, search: chooseSearch(bytes.subarray(batch.start, batch.end)) };
+    return chosen.search(bytes, extrasStart, metaEnd) || chosen.search(bytes, bodyStart, bodyStart + bodyLength);
+  };
+  const evaluator = new ConditionEvaluator(where.flatMap(parseConditions));
   // A piece does not prove that the record has the key, header or text, without which it is a mismatch.
   const hasKeyOrHeader = key !== undefined || header.length > 0;
   const framed = hasKeyOrHeader ? null : "framed";
@@ -96,21 +101,18 @@ export function compileQuickTest({
     const { bytes } = batch;
     const bodyEnd = bodyStart + bodyLength;
     if (hasKeyOrHeader && !mayHaveKeyOrHeader(bytes, extrasStart, metaEnd)) return "mismatch";
-    if (text !== "" && !mayHaveText(bytes, extrasStart, metaEnd) && !mayHaveText(bytes, bodyStart, bodyEnd)) {
-      return startsWithFrame(bytes, bodyStart, bodyEnd) ? framed : "mismatch";
-    }
-    if (conditions.length === 0) return null;
+    if (text !== "" && !mayHaveText(cursor)) return startsWithFrame(bytes, bodyStart, bodyEnd) ? framed : "mismatch";
+    if (where.length === 0) return null;
     if (bodyLength <= 0) return "mismatch";
     if (startsWithFrame(bytes, bodyStart, bodyEnd)) return framed;
-    const value = parseJson(lenientDecoder.decode(bytes.subarray(bodyStart, bodyEnd)), isExact);
-    if (value === undefined) return notJson;
-    return conditions.every((holds) => holds(value)) ? null : "mismatch";
+    if (!evaluator.read(bytes.subarray(bodyStart, bodyEnd))) return notJson;
+    return evaluator.tests.every((holds) => holds()) ? null : "mismatch";
   };
 }
 
 /** Returns the path of each condition as a column would have it, such as `event.@type`. An index is a step too: `items.0.sku`. */
 export function pathsOf({ where }: Pick<FilterTerms, "where">): string[] {
-  return where.map(parseCondition).map(({ steps }) => steps.join("."));
+  return where.flatMap(parseConditions).map(({ steps }) => steps.join("."));
 }
 
 /** A frame is a zero byte and a positive 32-bit id, or a one and a GUID. */

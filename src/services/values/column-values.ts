@@ -5,6 +5,7 @@
 
 import { hasHalfSurrogate } from "../../lib/json-text.ts";
 import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../lib/typed-column.ts";
+import { quoteNotFinite } from "./json-body.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */
 export type ColumnValue = string | bigint | number | boolean;
@@ -12,7 +13,7 @@ export type ColumnValue = string | bigint | number | boolean;
 const LONG_MAX = 2n ** 63n - 1n;
 const DAY_MICROSECONDS = 86_400_000_000n;
 const INTEGER = /^[+-]?\d{1,40}$/;
-const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
+export const DECIMAL = /^([+-]?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 /** RFC 3339, and what Java, Python, Go, Ruby and Postgres make of it. A time without an offset could be in any zone. */
 const DATE_TIME =
   /^(\d{4})-(\d\d)-(\d\d)[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:[Zz]|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)(?:\[[\w/+:-]+\])?$/;
@@ -29,7 +30,7 @@ export const EPOCH_UNITS = [
   { name: "ns", min: 1e18, end: 1e19, power: -3 },
 ] as const;
 
-/** Returns null if the value does not fit. `json` is valid JSON other than `null`. */
+/** Returns null if the value does not fit. `json` is valid JSON other than `null`, except that it may have a bare `NaN`. */
 export type Converter = (json: string) => ColumnValue | null;
 
 const CONVERTERS: Readonly<Record<Exclude<ColumnKind, "decimal">, Converter>> = {
@@ -38,7 +39,7 @@ const CONVERTERS: Readonly<Record<Exclude<ColumnKind, "decimal">, Converter>> = 
   double: toDouble,
   boolean: toBoolean,
   timestamp: (json) => parseDateTime(unquote(json)) ?? parseEpoch(unquote(json)),
-  json: (json) => (hasHalfSurrogate(json) ? null : json),
+  json: (json) => (hasHalfSurrogate(json) ? null : quoteNotFinite(json)),
   date: (json) => parseDate(unquote(json)),
   timestamp_ntz: (json) => parseLocalDateTime(unquote(json)),
 };
@@ -73,8 +74,16 @@ function hasSameDigits(left: string, right: string): boolean {
   return digitsOf(left)?.digits === digitsOf(right)?.digits;
 }
 
-/** Returns the digits of a number without the zeros around them, and how many places of them are before the point. Null for other text. */
-export function digitsOf(text: string): { readonly sign: string; readonly digits: string; readonly point: number } | null {
+export interface Digits {
+  readonly sign: string;
+  /** Without the zeros around them. */
+  readonly digits: string;
+  /** How many places of them are before the point. */
+  readonly point: number;
+}
+
+/** Returns null unless the text is a number. */
+export function digitsOf(text: string): Digits | null {
   const [, sign = "", whole, fraction = "", exponent = "0"] = DECIMAL.exec(text) ?? [];
   if (whole === undefined) return null;
   const all = whole + fraction;
@@ -103,7 +112,7 @@ function toDouble(json: string): number | null {
   return Number.isFinite(value) ? value : null;
 }
 
-function toBoolean(json: string): boolean | null {
+export function toBoolean(json: string): boolean | null {
   const text = unquote(json).toLowerCase();
   return text === "true" ? true : text === "false" ? false : null;
 }
@@ -123,6 +132,11 @@ export function parseEpoch(text: string, unitName?: string): bigint | null {
   const value = Number(text);
   const unit = EPOCH_UNITS.find(({ name, min, end }) => value >= min && value < end && name === (unitName ?? name));
   return unit === undefined ? null : scale(text, unit.power, false);
+}
+
+/** Returns microseconds for the text of any type of time, or null. Like a query engine in UTC, it takes a date for its midnight. */
+export function parseTime(text: string): bigint | null {
+  return parseDateTime(text) ?? parseDateTime(LOCAL_DATE_TIME.test(text) ? `${text}Z` : `${text}T00:00Z`);
 }
 
 function parseDate(text: string): number | null {

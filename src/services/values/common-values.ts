@@ -4,14 +4,19 @@
 import type { ColumnType } from "../../lib/typed-column.ts";
 import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
 
-const [QUOTE, MINUS, ZERO, UPPER_Z, LOWER_F, LOWER_T] = [0x22, 0x2d, 0x30, 0x5a, 0x66, 0x74];
+const [QUOTE, PLUS, MINUS, DOT, ZERO, NINE, LOWER_F, LOWER_T] = [0x22, 0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x66, 0x74];
 /** A double holds every number of this many digits exactly. */
 const EXACT_DIGITS = 15;
-const RFC_3339 = /"20\d\d-(?:0[1-9]|1[0-2])-[0-3]\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z|[+-](?:[01]\d|2[0-3]):[0-5]\d)"/y;
-const FRACTION_AT = '"2000-01-01T00:00:00.'.length;
+const DATE = /(?:19|20)\d\d-(?:0[1-9]|1[0-2])-[0-3]\d/.source;
+const CLOCK = /[T ](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?/.source;
+const ZONE = /(?:Z|[+-](?:[01]\d|2[0-3])(?::?[0-5]\d)?)/.source;
+const TIME_WITH_ZONE = new RegExp(`"${DATE}${CLOCK}${ZONE}"`, "y");
+const ANY_TIME = new RegExp(`"${DATE}(?:${CLOCK}${ZONE}?)?"`, "y");
+const DATE_LENGTH = '"2000-01-01"'.length;
+const CLOCK_END = '"2000-01-01T00:00:00'.length;
 const MICROSECOND_DIGITS = 6;
 
-/** The range holds valid JSON other than `null`, without escapes. Returns null for any form that is left to `converterOf`. */
+/** The range holds valid JSON other than `null`, without escapes or a bare `NaN`. Returns null for any form that is left to `converterOf`. */
 export function commonValue(type: ColumnType, text: string, start: number, end: number): ColumnValue | null {
   const first = text.charCodeAt(start);
   switch (type) {
@@ -24,10 +29,16 @@ export function commonValue(type: ColumnType, text: string, start: number, end: 
     case "long":
       return toBigInt(first === MINUS ? -digitsOf(text, start + 1, end) : digitsOf(text, start, end));
     case "timestamp":
-      return toBigInt(first === QUOTE ? dateTimeMicroseconds(text, start, end) : epochMicroseconds(digitsOf(text, start, end)));
+      return toBigInt(microsecondsOf(TIME_WITH_ZONE, text, start, end));
     default:
       return null;
   }
+}
+
+/** Returns the microseconds that `parseTime` or `parseEpoch` would, or NaN for any form that is left to them. */
+export function commonTime(text: string, start: number, end: number): number {
+  const microseconds = microsecondsOf(ANY_TIME, text, start, end);
+  return Number.isSafeInteger(microseconds) ? microseconds : Number.NaN;
 }
 
 function toBigInt(value: number): bigint | null {
@@ -51,22 +62,36 @@ function epochMicroseconds(value: number): number {
   return Number.NaN;
 }
 
-function dateTimeMicroseconds(text: string, start: number, end: number): number {
-  RFC_3339.lastIndex = start;
-  if (!RFC_3339.test(text)) return Number.NaN;
-  const pair = (at: number): number => digitsOf(text, at, at + 2);
-  const year = 2000 + pair(start + 3);
-  const month = pair(start + 6) - 1;
-  const day = pair(start + 9);
+function microsecondsOf(form: RegExp, text: string, start: number, end: number): number {
+  if (text.charCodeAt(start) !== QUOTE) return epochMicroseconds(digitsOf(text, start, end));
+  form.lastIndex = start;
+  if (!form.test(text)) return Number.NaN;
+  const year = pairAt(text, start + 1) * 100 + pairAt(text, start + 3);
+  const month = pairAt(text, start + 6) - 1;
+  const day = pairAt(text, start + 9);
   const dayMs = Date.UTC(year, month, day);
   if (day === 0 || (day > 28 && dayMs >= Date.UTC(year, month + 1))) return Number.NaN;
-  const isUtc = text.charCodeAt(end - 2) === UPPER_Z;
-  const zoneAt = end - (isUtc ? 'Z"' : '+00:00"').length;
-  const offsetMinutes = isUtc ? 0 : (text.charCodeAt(zoneAt) === MINUS ? -1 : 1) * (pair(zoneAt + 1) * 60 + pair(zoneAt + 4));
-  const seconds = dayMs / 1000 + (pair(start + 12) * 60 + pair(start + 15) - offsetMinutes) * 60 + pair(start + 18);
+  if (end - start === DATE_LENGTH) return dayMs * 1000;
+  const fractionAt = start + CLOCK_END + 1;
+  let zoneAt = text.charCodeAt(fractionAt - 1) === DOT ? fractionAt : fractionAt - 1;
+  while (text.charCodeAt(zoneAt) >= ZERO && text.charCodeAt(zoneAt) <= NINE) zoneAt++;
+  const minutes = pairAt(text, start + 12) * 60 + pairAt(text, start + 15) - offsetMinutesOf(text, zoneAt, end - 1);
+  const seconds = dayMs / 1000 + minutes * 60 + pairAt(text, start + 18);
   let fraction = 0;
-  for (let at = start + FRACTION_AT; at < start + FRACTION_AT + MICROSECOND_DIGITS; at++) {
+  for (let at = fractionAt; at < fractionAt + MICROSECOND_DIGITS; at++) {
     fraction = fraction * 10 + (at < zoneAt ? text.charCodeAt(at) - ZERO : 0);
   }
   return seconds * 1e6 + fraction;
+}
+
+/** The range has a `ZONE`, or is empty. */
+function offsetMinutesOf(text: string, start: number, end: number): number {
+  const sign = text.charCodeAt(start);
+  if (sign !== PLUS && sign !== MINUS) return 0;
+  const minutes = pairAt(text, start + 1) * 60 + (end - start > "+00".length ? pairAt(text, end - 2) : 0);
+  return sign === MINUS ? -minutes : minutes;
+}
+
+function pairAt(text: string, at: number): number {
+  return (text.charCodeAt(at) - ZERO) * 10 + text.charCodeAt(at + 1) - ZERO;
 }

@@ -1,5 +1,5 @@
 /**
- * Finds given fields in a JSON object and validates it, in one pass that allocates nothing. It runs for every exported record, where
+ * Finds given fields in JSON and validates it, in one pass that allocates nothing. It runs for every exported or searched record, where
  * `JSON.parse` and `visitFields` together would take several times as long.
  */
 import { DEPTH_MAX } from "../../lib/json-text.ts";
@@ -8,7 +8,14 @@ const [TAB, LINE_FEED, RETURN, SPACE] = [0x09, 0x0a, 0x0d, 0x20];
 const [QUOTE, PLUS, COMMA, MINUS, DOT, ZERO, NINE, COLON] = [0x22, 0x2b, 0x2c, 0x2d, 0x2e, 0x30, 0x39, 0x3a];
 const [OPEN_BRACKET, BACKSLASH, CLOSE_BRACKET, OPEN_BRACE, CLOSE_BRACE] = [0x5b, 0x5c, 0x5d, 0x7b, 0x7d];
 const [UPPER_E, LOWER_E, LOWER_F, LOWER_T] = [0x45, 0x65, 0x66, 0x74];
-const ESCAPE = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
+const BYTE_ORDER_MARK = 0xfeff;
+const ESCAPES = /(?:\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,100}/y;
+/** Python writes these without quotes. */
+const NOT_FINITE = /NaN|-?Infinity/y;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON allows none in a string.
+const END_OF_PLAIN_TEXT = /["\\\0-\x1f]/g;
+/** A loop is faster for this many characters of a string, and a regular expression for more. */
+const LOOP_LENGTH = 24;
 /** In place of a position, if the text is not valid. In place of a character, past its end. */
 const NONE = -1;
 
@@ -17,15 +24,31 @@ export interface FieldRange {
   /** The range is empty if the field is absent. */
   readonly start: number;
   readonly end: number;
-  readonly hasEscape: boolean;
+  /** Whether it has an escape or a bare `NaN`, so that it cannot be copied as it stands. */
+  readonly isIrregular: boolean;
 }
 
-/** A node in the trie of the paths. Each edge is one character. */
-class PathNode implements FieldRange {
+/** Also has the values that the path reaches through arrays. */
+export interface FieldValues extends FieldRange {
+  /** The start and the end of each. Only the first `itemBoundCount` numbers belong to the latest text. */
+  readonly itemBounds: readonly number[];
+  readonly itemBoundCount: number;
+}
+
+/** The name of a field, or an index in an array. */
+export type PathStep = string | number;
+
+/** A node in the trie of the paths. Each edge is one character, or an index. A dot comes before each name. */
+class PathNode implements FieldValues {
   start = 0;
   end = 0;
-  hasEscape = false;
+  isIrregular = false;
+  readonly itemBounds: number[] = [];
+  itemBoundCount = 0;
+  /** Whether a path ends here. */
+  isField = false;
   child: PathNode | null = null;
+  itemsByIndex: Map<number, PathNode> | null = null;
 
   constructor(
     readonly code: number,
@@ -37,31 +60,63 @@ class PathNode implements FieldRange {
     while (node !== null && node.code !== code) node = node.sibling;
     return node;
   }
+
+  /** Returns the node that the step leads to, and creates it if need be. */
+  extend(step: PathStep): PathNode {
+    if (typeof step === "number") {
+      this.itemsByIndex ??= new Map();
+      const item = this.itemsByIndex.get(step) ?? new PathNode(NONE, null);
+      this.itemsByIndex.set(step, item);
+      return item;
+    }
+    let node = this.#extendBy(DOT);
+    for (let at = 0; at < step.length; at++) node = node.#extendBy(step.charCodeAt(at));
+    return node;
+  }
+
+  #extendBy(code: number): PathNode {
+    const existing = this.follow(code);
+    if (existing !== null) return existing;
+    this.child = new PathNode(code, this.child);
+    return this.child;
+  }
 }
 
 export class FieldFinder {
   readonly #root = new PathNode(NONE, null);
   readonly #fields: PathNode[] = [];
-  #lastEscapeAt = NONE;
+  readonly #entersArrays: boolean;
+  #lastIrregularAt = NONE;
+  /** How many arrays enclose the current value. */
+  #arrayDepth = 0;
+
+  /** With `entersArrays`, a path goes through every item of an array unless it has an index, and the text may be any JSON value. */
+  constructor({ entersArrays = false }: { readonly entersArrays?: boolean } = {}) {
+    this.#entersArrays = entersArrays;
+  }
 
   /** Returns a range that each `find` updates. `{"a":{"b":1}}` and `{"a.b":1}` both have the path `a.b`. The last occurrence counts. */
   add(path: string): FieldRange {
-    let node = this.#root;
-    for (let at = 0; at < path.length; at++) {
-      const code = path.charCodeAt(at);
-      if (node.follow(code) === null) node.child = new PathNode(code, node.child);
-      node = node.follow(code) ?? node;
-    }
-    this.#fields.push(node);
-    return node;
+    return this.addSteps([path]);
   }
 
-  /** Returns false, and leaves the ranges undefined, unless the text is an object that `isShallowJson` accepts. */
+  addSteps(steps: readonly PathStep[]): FieldValues {
+    const field = steps.reduce((node, step) => node.extend(step), this.#root);
+    if (!field.isField) this.#fields.push(field);
+    field.isField = true;
+    return field;
+  }
+
+  /** Returns false, and leaves the ranges undefined, unless the text is an object that `jsonOf` accepts. */
   find(text: string): boolean {
-    for (const field of this.#fields) field.end = field.start;
-    this.#lastEscapeAt = NONE;
-    const start = skipSpace(text, 0);
-    const end = codeAt(text, start) === OPEN_BRACE ? this.#skipObject(text, start, this.#root, 1) : NONE;
+    for (const field of this.#fields) {
+      field.end = field.start;
+      field.itemBoundCount = 0;
+    }
+    this.#lastIrregularAt = NONE;
+    this.#arrayDepth = 0;
+    const start = skipSpace(text, codeAt(text, 0) === BYTE_ORDER_MARK ? 1 : 0);
+    const end = this.#entersArrays || codeAt(text, start) === OPEN_BRACE ? this.#skipValue(text, start, this.#root, 0) : NONE;
     return end !== NONE && skipSpace(text, end) === text.length;
   }
 
@@ -72,56 +127,96 @@ export class FieldFinder {
     for (; codeAt(text, at) === QUOTE; at = skipSpace(text, at + 1)) {
       const nameEnd = this.#skipString(text, at);
       if (nameEnd === NONE) return NONE;
-      const node = this.#lastEscapeAt > at ? followEscaped(parent, text.slice(at, nameEnd)) : follow(parent, text, at + 1, nameEnd - 1);
+      const node = this.#lastIrregularAt > at ? followEscaped(parent, text.slice(at, nameEnd)) : follow(parent, text, at + 1, nameEnd - 1);
       const colon = skipSpace(text, nameEnd);
       if (codeAt(text, colon) !== COLON) return NONE;
       const start = skipSpace(text, colon + 1);
       const end = this.#skipValue(text, start, node, depth);
       if (end === NONE) return NONE;
-      if (node !== null) {
-        node.start = start;
-        node.end = end;
-        node.hasEscape = this.#lastEscapeAt > start;
-      }
+      if (node?.isField) this.#keep(node, start, end);
       at = skipSpace(text, end);
       if (codeAt(text, at) !== COMMA) return codeAt(text, at) === CLOSE_BRACE ? at + 1 : NONE;
     }
     return NONE;
   }
 
-  #skipArray(text: string, from: number, depth: number): number {
+  #skipArray(text: string, from: number, node: PathNode | null, depth: number): number {
     let at = skipSpace(text, from + 1);
     if (codeAt(text, at) === CLOSE_BRACKET) return at + 1;
-    for (; ; at = skipSpace(text, at + 1)) {
-      const end = this.#skipValue(text, at, null, depth);
+    this.#arrayDepth += 1;
+    for (let index = 0; ; index++) {
+      const end = node === null ? this.#skipValue(text, at, null, depth) : this.#skipItem(text, at, node, index, depth);
       if (end === NONE) return NONE;
       at = skipSpace(text, end);
-      if (codeAt(text, at) !== COMMA) return codeAt(text, at) === CLOSE_BRACKET ? at + 1 : NONE;
+      if (codeAt(text, at) !== COMMA) break;
+      at = skipSpace(text, at + 1);
+    }
+    this.#arrayDepth -= 1;
+    return codeAt(text, at) === CLOSE_BRACKET ? at + 1 : NONE;
+  }
+
+  /** An item is read twice only if one path has its index and another has none. A path needs an index to enter an array in an array. */
+  #skipItem(text: string, at: number, array: PathNode, index: number, depth: number): number {
+    const indexed = array.itemsByIndex?.get(index);
+    const takesEveryItem = (array.isField || array.follow(DOT) !== null) && codeAt(text, at) !== OPEN_BRACKET;
+    if (indexed !== undefined) {
+      const end = this.#skipValue(text, at, indexed, depth);
+      if (indexed.isField) this.#keep(indexed, at, end);
+      if (end === NONE || !takesEveryItem) return end;
+    }
+    const end = this.#skipValue(text, at, takesEveryItem ? array : null, depth);
+    if (takesEveryItem && array.isField) this.#keep(array, at, end);
+    return end;
+  }
+
+  #keep(field: PathNode, start: number, end: number): void {
+    if (this.#arrayDepth > 0) {
+      field.itemBounds[field.itemBoundCount++] = start;
+      field.itemBounds[field.itemBoundCount++] = end;
+    } else {
+      field.start = start;
+      field.end = end;
+      field.isIrregular = this.#lastIrregularAt >= start;
     }
   }
 
   #skipValue(text: string, at: number, node: PathNode | null, depth: number): number {
     const code = codeAt(text, at);
     if (code === QUOTE) return this.#skipString(text, at);
-    if (code === MINUS || isDigit(code)) return skipNumber(text, at);
+    if (isDigit(code) || (code === MINUS && isDigit(codeAt(text, at + 1)))) return skipNumber(text, at);
     if (code === OPEN_BRACE) return depth < DEPTH_MAX ? this.#skipObject(text, at, node?.follow(DOT) ?? null, depth + 1) : NONE;
-    if (code === OPEN_BRACKET) return depth < DEPTH_MAX ? this.#skipArray(text, at, depth + 1) : NONE;
+    if (code === OPEN_BRACKET) return depth < DEPTH_MAX ? this.#skipArray(text, at, this.#entersArrays ? node : null, depth + 1) : NONE;
     const word = code === LOWER_T ? "true" : code === LOWER_F ? "false" : "null";
-    return text.startsWith(word, at) ? at + word.length : NONE;
+    if (text.startsWith(word, at)) return at + word.length;
+    return this.#skipIrregular(NOT_FINITE, text, at);
   }
 
   #skipString(text: string, from: number): number {
-    for (let at = from + 1; at < text.length; at++) {
-      const code = text.charCodeAt(at);
-      if (code === QUOTE) return at + 1;
-      if (code < SPACE) return NONE;
-      if (code !== BACKSLASH) continue;
-      this.#lastEscapeAt = at;
-      ESCAPE.lastIndex = at++;
-      if (!ESCAPE.test(text)) return NONE;
+    let at = skipPlainText(text, from + 1);
+    while (codeAt(text, at) === BACKSLASH) {
+      at = this.#skipIrregular(ESCAPES, text, at);
+      if (at === NONE) return NONE;
+      at = skipPlainText(text, at);
     }
-    return NONE;
+    return codeAt(text, at) === QUOTE ? at + 1 : NONE;
   }
+
+  #skipIrregular(form: RegExp, text: string, at: number): number {
+    this.#lastIrregularAt = at;
+    form.lastIndex = at;
+    return form.test(text) ? form.lastIndex : NONE;
+  }
+}
+
+/** Returns the position of the next quote, backslash or control character, or the end of the text. */
+function skipPlainText(text: string, from: number): number {
+  const loopEnd = Math.min(text.length, from + LOOP_LENGTH);
+  for (let at = from; at < loopEnd; at++) {
+    const code = text.charCodeAt(at);
+    if (code === QUOTE || code === BACKSLASH || code < SPACE) return at;
+  }
+  END_OF_PLAIN_TEXT.lastIndex = loopEnd;
+  return END_OF_PLAIN_TEXT.test(text) ? END_OF_PLAIN_TEXT.lastIndex - 1 : text.length;
 }
 
 function follow(from: PathNode | null, text: string, start: number, end: number): PathNode | null {
@@ -154,7 +249,7 @@ function skipDigits(text: string, from: number): number {
 function skipSpace(text: string, from: number): number {
   for (let at = from; ; at++) {
     const code = codeAt(text, at);
-    if (code !== SPACE && code !== LINE_FEED && code !== RETURN && code !== TAB) return at;
+    if (code > SPACE || (code !== SPACE && code !== LINE_FEED && code !== RETURN && code !== TAB)) return at;
   }
 }
 

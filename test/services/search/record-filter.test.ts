@@ -42,7 +42,7 @@ test.each([
 test("other text is no condition, and a body that is not JSON matches none", () => {
   for (const term of [".com", "a = b", "", '.a = "b']) expect(() => matches({ where: [term] })).toThrow("invalid condition");
   const bodies = ["{", null, "[".repeat(50_000) + "]".repeat(50_000), " ".repeat(2 ** 21)];
-  expect(bodies.map((body) => resultOf({ where: [".a != 1"] }, body))).toEqual(["not_json", "mismatch", "mismatch", "too_large"]);
+  expect(bodies.map((body) => resultOf({ where: [".a != 1"] }, body))).toEqual(["not_json", "mismatch", "not_json", "too_large"]);
 });
 
 test("a body with a schema registry's frame is unreadable, unless it has the text or another key", () => {
@@ -73,14 +73,15 @@ test.each([
   [".price >= 99.5", true],
   ['.price > "100"', true],
   [".id > 9007199254740992", true],
-  [".code = 7", false],
+  [".code = 7", true],
+  ['.code = "7"', false],
   [".day > 2025", true],
 ])("with numbers in strings, %s is %p", (term, expected) => {
   expect(matches({ where: [term] }, '{"price":"99.50","id":"9007199254740993","code":"007","day":"2026-01-31"}')).toBe(expected);
 });
 
 test("the syntax of other languages is refused, rather than matching nothing", () => {
-  for (const term of [".a = 1 and .b = 2", ".a>1&&.b<2", ".a = 1 OR .a = 2", ".a === 1", ".a <> 1", ".a =~ x", ".a = 'x'"])
+  for (const term of [".a = 1 and b = 2", ".a>1||.b<2", ".a = 1 OR .a = 2", ".a === 1", ".a <> 1", ".a =~ x", ".a = 'x'"])
     expect(() => matches({ where: [term] })).toThrow("invalid condition");
   expect(matches({ where: [".a = salt and pepper", '.b = "<p>"'] }, '{"a":"salt and pepper","b":"<p>"}')).toBe(true);
 });

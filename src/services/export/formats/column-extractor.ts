@@ -5,7 +5,6 @@ import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type ColumnValue, type Converter, converterOf, isBlank } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
-import { jsonOf } from "../../values/json-body.ts";
 import type { FileRecord } from "./columns.ts";
 
 export interface FileColumn extends TypedColumn {
@@ -16,6 +15,8 @@ export interface FileColumn extends TypedColumn {
 interface Slot {
   readonly column: FileColumn;
   readonly field: FieldRange;
+  /** The fields on the way to it, such as `user` for `user.id`. */
+  readonly parents: readonly FieldRange[];
   readonly convert: Converter;
   values: (ColumnValue | null)[];
   misfitCount: number;
@@ -29,6 +30,7 @@ export class ColumnExtractor {
     this.#slots = columns.map((column) => ({
       column,
       field: this.#finder.add(column.path),
+      parents: Array.from(column.path.matchAll(/\./g), ({ index }) => this.#finder.add(column.path.slice(0, index))),
       convert: converterOf(column.type),
       values: [],
       misfitCount: 0,
@@ -50,8 +52,7 @@ export class ColumnExtractor {
       for (const slot of this.#slots) {
         const isPresent = text !== null && hasValue(text, slot.field);
         const value = isPresent ? valueIn(text, slot) : null;
-        if (value === null && (isPresent ? !isBlank(text.slice(slot.field.start, slot.field.end)) : hasBody && text === null))
-          slot.misfitCount += 1;
+        if (value === null && (text === null ? hasBody : losesValue(text, slot))) slot.misfitCount += 1;
         slot.values.push(value);
       }
     }
@@ -61,9 +62,7 @@ export class ColumnExtractor {
   /** Returns the text to which the ranges of the fields then refer, or null if the body is not an object. */
   #findFields(body: Uint8Array): string | null {
     const text = decodeUtf8(body);
-    if (text === null || this.#finder.find(text)) return text;
-    const repaired = jsonOf(body);
-    return repaired !== null && this.#finder.find(repaired) ? repaired : null;
+    return text !== null && this.#finder.find(text) ? text : null;
   }
 }
 
@@ -71,6 +70,16 @@ function hasValue(text: string, { start, end }: FieldRange): boolean {
   return start < end && text[start] !== "n";
 }
 
-function valueIn(text: string, { convert, column: { type }, field: { start, end, hasEscape } }: Slot): ColumnValue | null {
-  return (hasEscape ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
+/** Whether a null in the column hides something: the field's own value, or one such as a number or an array at which its path ends early. */
+function losesValue(text: string, { field, parents }: Slot): boolean {
+  if (field.start < field.end) return hasContent(text, field);
+  return parents.some((parent) => text[parent.start] !== "{" && hasContent(text, parent));
+}
+
+function hasContent(text: string, range: FieldRange): boolean {
+  return hasValue(text, range) && !isBlank(text.slice(range.start, range.end));
+}
+
+function valueIn(text: string, { convert, column: { type }, field: { start, end, isIrregular } }: Slot): ColumnValue | null {
+  return (isIrregular ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
 }

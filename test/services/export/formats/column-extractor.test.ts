@@ -19,6 +19,7 @@ const VALUES = [
   ...["315532800", "1896091200", "9999999999", "1896091200123", "9007199254741", "315532800000001", "1896091200123456789"],
   ...['""', '"true"', '"12"', '"é\u{1f600}"', '"\\"\\\\\\/\\n\\u00e9"', '"\\ud83d"', '"1969-12-31T23:59:59.5Z"'],
   ...['"2028-02-29T23:59:59Z"', '"2030-02-28T00:00:00.1-09:30"', '"2030-12-31T12:00:00.123456789+13:00"', '"2000-04-30T10:20:30.123Z"'],
+  ...['"1999-12-31 23:59:59+01"', '"2030-01-31 12:00:00.25-0530"', '"2030-01-31T12:00:00"', '"2030-01-31"'],
 ];
 const EDITS = [...'0123459012"\\{}[],:.-+eEuZn \t\n\0\u00a0', "", "", ""];
 
@@ -35,9 +36,12 @@ function expectedOf(body: Uint8Array): unknown[] {
   const isObject = text !== null && visitFields(text, (path, start, end) => Boolean(fields.set(path, text.slice(start, end))));
   const jsons = COLUMNS.map(({ path }) => fields.get(path) ?? "null");
   const values = COLUMNS.map(({ id, type }) => (jsons[id] === "null" ? null : converterOf(type)(jsons[id] ?? "")));
+  const hasContent = (json = "null"): boolean => !/^(?:null|" *")$/.test(json);
+  const isCutOff = (path: string): boolean =>
+    path === "a.é" && !fields.has(path) && fields.get("a")?.[0] !== "{" && hasContent(fields.get("a"));
   return [
     values,
-    COLUMNS.flatMap(({ id }) => (!isObject || (!/^(?:null|" *")$/.test(jsons[id] ?? "") && values[id] === null) ? [id] : [])),
+    COLUMNS.flatMap(({ id, path }) => (!isObject || isCutOff(path) || (hasContent(jsons[id]) && values[id] === null) ? [id] : [])),
   ];
 }
 

@@ -90,6 +90,17 @@ test("fields are found by their paths, whatever surrounds them", () => {
   expect(extractor.misfits.map(({ count }) => count)).toEqual([3, 2, 3]);
 });
 
+test("a path that ends early at another value than an object or null is a misfit", () => {
+  const misfitsOf = (body: string): number => {
+    const extractor = new ColumnExtractor(withIds("order.user.id:long"));
+    extractor.extract([{ body: Buffer.from(body) }]);
+    return extractor.misfits.length;
+  };
+  const misfits = ['{"order":{"user":10}}', '{"order":{"user":[{"id":8}]}}', '{"order.user":"Ada"}', '{"order":false}'];
+  const others = ['{"order":{"user":null}}', '{"order":{"user":{}}}', '{"order":1,"order.user.id":8}', '{"orde":1}', "{}"];
+  expect([...misfits, ...others].filter((body) => misfitsOf(body) > 0)).toEqual(misfits);
+});
+
 test("a bare NaN, as Python writes it, spoils only its own column", () => {
   const bodies = ['{"x":NaN,"s":"\\" NaN"}', '{"x":1,"s":"a"}'].map((body) => Buffer.from(body));
   const extractor = new ColumnExtractor(withIds(formatColumns(proposeColumns(bodies, []).columns)));

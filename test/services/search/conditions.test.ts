@@ -1,0 +1,136 @@
+import { describe, expect, test } from "bun:test";
+import { compileFilter, pathsOf } from "../../../src/services/search/record-filter.ts";
+import { plainRecord } from "../../engine/records/record-fixtures.ts";
+import { matching, resultsOf } from "./filter-results.ts";
+
+/** Checks a condition on `.a` against the JSON values that it must match, and those that it must not. */
+function check(term: string, matches: readonly string[], others: readonly string[]): void {
+  const bodyOf = (json: string): string => `{"a":${json}}`;
+  expect(matching({ where: [term] }, [...matches, ...others].map(bodyOf))).toEqual(matches.map(bodyOf));
+}
+
+type Case = [term: string, matches: string[], others: string[]];
+
+describe("a time", () => {
+  test.each<Case>([
+    [".a >= 2030-01-31T12:00:00Z", ['"2030-01-31T12:00:00.500Z"', '"2030-01-31 12:00:01+00"'], ['"2030-01-31T12:30:00+01:00"']],
+    [".a < 2030-01-31T12:00:00Z", ['"2030-01-31T12:30:00+01:00"', "1896091199"], ['"2030-01-31T12:00:00.500Z"', "1896091200000", "7"]],
+    [".a = 2030-01-31 13:00+01:00", ['"2030-01-31T12:00:00.000Z"', '"2030-01-31 12:00:00"'], ['"2030-01-31T13:00:00Z"']],
+    [".a >= 2030-01-31", ['"2030-01-31"', '"2030-01-31T00:00:00Z"', '"2030-02-01 09:00 CET"'], ['"2030-01-30T23:59:59Z"', '"n/a"', "null"]],
+    [".a < 2030-01-31", ['"2030-01-30"', '"0001-01-01T00:00:00Z"', '"2029-12"'], ['""', '"9999-12-31T23:59:59Z"']],
+    [".a > 2030-01-31T12:00:00.000000100Z", ['"2030-01-31T12:00:00.0000002Z"', "1896091200000000101"], ['"2030-01-31T12:00:00Z"']],
+    [".a >= 1896091200", ['"2030-01-31T12:00:00Z"'], ['"2030-01-31T11:59:59Z"']],
+    [".a >= 2030-02", ['"2030-02-01T00:00:00Z"'], ['"2030-01-31T12:00:00Z"']],
+  ])("%s", check);
+});
+
+describe("a number", () => {
+  test.each<Case>([
+    [".a > 99999999999999.98", ["99999999999999.99", '"99999999999999.99"'], ["99999999999999.98", "99999999999999.980"]],
+    [".a < -99999999999999.98", ["-99999999999999.99"], ["-99999999999999.98"]],
+    [".a = 19.99", ["19.990", "1.999e1", "19.989999999999998"], ["19.989999999999999", "19.989999771118164"]],
+    [".a = 1234567890123450000", ["1234567890123450000"], ["1234567890123450112"]],
+    [".a = 0", ["-0.0", '"0.00"'], ["1e-400", '""', "false", "null"]],
+    [".a = 100", ['"100.00"', '"+100"', "1e2"], ['"100 "', '"0x64"', '"100,00"']],
+    [".a < 5", ['"4.99"', '"-7"'], ['""', '" "', '"1,000"', "null", "true", "NaN"]],
+    [".a > 1000", ['"1000.01"'], ['"n/a"', '"999"', '"5 kg"', "{}"]],
+    [".a != 100", ['"n/a"', "null", "{}", "101"], ['"100.00"', "[]"]],
+    [".a > .5", ["0.7", '"0.51"'], ["0.5", "0.3"]],
+    [".a <= -.5", ["-0.5"], ["0"]],
+    [".a = 5.", ["5"], ["50"]],
+    ['.a = "1.10"', ['"1.10"', "1.1"], ['"1.1"']],
+    [".a = 01234", ['"01234"', "1234"], ['"1234"']],
+  ])("%s", check);
+});
+
+describe("other values", () => {
+  test.each<Case>([
+    [".a = true", ["true", '"True"'], ["1", '"yes"', "false"]],
+    ['.a = "true"', ["true", '"true"'], ['"True"']],
+    [".a > m", ['"n/a"', '"z"'], ['"a"', '""', "7", "true", "null"]],
+    [".a >= 1.2.3", ['"1.3.0"'], ['"1.1.9"']],
+    [".a < 12:00", ['"09:30"'], ['"13:00"']],
+    [".a = .txt", ['".txt"'], ['"txt"']],
+    [".a ~ l", ['"Lyon"', "false"], ["null"]],
+    [".a ~ 4740993", ["9007199254740993"], ["9007199254740992"]],
+  ])("%s", check);
+});
+
+describe("a path", () => {
+  test.each<Case>([
+    [".a.b.c = 1", ['{"b.c":1}', '[{"b":[{"c":2},{"c":[1]}]}]'], ['{"b":{"cc":1}}', '[[{"b.c":1}]]', '{"b":1}']],
+    [".a[1] = 1", ["[0,1]", "[0,[2,1]]", '{"1":1}'], ["[1,0]", "[[0,1]]", "1"]],
+    [".a[1][0] = 1", ["[[0],[1]]"], ["[[1],[0,1]]"]],
+    [".a.0.b = 1", ['[{"b":1}]', '{"0":{"b":1}}'], ['[{"b":0},{"b":1}]']],
+    [".a[0].b = 1 and .a.b = 2", ['[{"b":1},{"b":2}]'], ['[{"b":2},{"b":1}]', '[{"b":1}]']],
+    [".a.b != 1", ['[{"b":2},{}]'], ['[{"b":2},{"b":1}]', "[{}]"]],
+    [".a.@type = Deposit", ['{"@type":"Deposit"}'], ['{"type":"Deposit"}']],
+  ])("%s", check);
+
+  test("may start at an array", () => {
+    const bodies = ['[{"a":1},{"a":2}]', '[{"a":2}]'];
+    expect([".a = 1", "[1].a = 2"].flatMap((term) => matching({ where: [term] }, bodies))).toEqual([bodies[0], bodies[0]] as string[]);
+  });
+
+  test("is listed as a column would have it", () => {
+    expect(pathsOf({ where: [".@type = A and .event.@type = B", '."a b"[0] > 1'] })).toEqual(["@type", "event.@type", "a b.0"]);
+  });
+});
+
+test("a body is read despite a bare NaN, a byte order mark, or a string that is not UTF-8", () => {
+  const bodies = [
+    '{"id":7,"score":NaN}',
+    '[{"id":7,"low":-Infinity}]',
+    '\ufeff{"id":7}',
+    Buffer.from('{"id":7,"city":"Zürich"}', "latin1"),
+  ];
+  expect(resultsOf({ where: [".id = 7"] }, bodies.map(plainRecord))).toEqual(["match", "match", "match", "match"]);
+});
+
+test("the quick test gives a reason only if the filter does", () => {
+  const bodies = ["id=7", "\0\0\0\0\x01id", "7", ""];
+  const records = bodies.map((body) => ({ ...plainRecord(body), key: Buffer.from("k1") }));
+  const where = [".id = 7"];
+  for (const terms of [{ where }, { where, key: "k1" }])
+    expect(resultsOf(terms, records)).toEqual(["not_json", "framed", "mismatch", "mismatch"]);
+  for (const terms of [{ key: "k" }, { header: ["k1"] }])
+    expect(resultsOf({ ...terms, where }, records)).toEqual(bodies.map(() => "mismatch"));
+  expect(resultsOf({ where, text: "idé" }, records)).toEqual(["mismatch", "framed", "mismatch", "mismatch"]);
+});
+
+describe("the syntax", () => {
+  const compile = (term: string) => () => compileFilter({ header: [], where: [term] });
+
+  test.each<Case>([
+    [".a > 1 and .a < 3", ["2"], ["1", "3"]],
+    [".a>1&&.a<3 AND .a != 2", ["2.5"], ["2", "3"]],
+    ['.a = "x and .b = 1" and .a ~ x', ['"x and .b = 1"'], ['"x"']],
+    [".a ~ x = 1 and y = 2", ['"where x = 1 and y = 2"'], ['"x = 1"']],
+    [".a = /find?q=1&r=2", ['"/find?q=1&r=2"'], []],
+    [".a = this or that", ['"this or that"'], ['"this"']],
+    ['.a > "1,000"', ['"2"'], ['"0"']],
+  ])("%s", check);
+
+  test.each([
+    ["id = 4242", 'write ".id = 4242"'],
+    ["$.user.id>7", 'write ".user.id>7"'],
+    [".share = 0.7 and paid = true", 'write ".share = 0.7 and .paid = true"'],
+    [".a = 1 and .b = 2 && größe > 3", 'write ".b = 2 && .größe > 3"'],
+    ['.city = "Lyon" AND paid != true', "AND .paid != true"],
+    [".a = 1 or b = 2", 'no "or"'],
+    ['.a = "x" || .a = "y"', 'no "or"'],
+    [".a = 1 or 2", 'no "or"'],
+    [".a = 1, .b = 2", 'with "and"'],
+    [".a > 5 and < 10", 'with "and"'],
+    [".a = “Lyon”", "straight double quotes"],
+    [".net < .gross", "compared with another"],
+    [".a > 1,000", "1000.50"],
+    [".a > $5", "1000.50"],
+  ])("%s is rejected with what to type", (term, remedy) => {
+    expect(compile(term)).toThrow(remedy);
+  });
+
+  test("joined conditions count towards the limit", () => {
+    expect(compile(Array(17).fill(".a = 1").join(" and "))).toThrow("16 conditions");
+  });
+});
