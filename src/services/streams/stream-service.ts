@@ -307,7 +307,9 @@ export interface StreamService {
 export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null, expiresAtMs: null, isClosed: false, fork: null };
 
 export function notFound(name: string): PicoError {
-  return new PicoError("not_found", `there is no stream ${name}`, { name });
+  // A generated client puts a slash before the name that it is given.
+  const remedy = name.startsWith("//") ? `; if you mean ${name.slice(1)}, pass its name without the leading slash` : "";
+  return new PicoError("not_found", `there is no stream ${name}${remedy}`, { name });
 }
 
 export function gone(name: string): PicoError {

@@ -9,6 +9,7 @@ import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
 import { LiveReads } from "../live/live-reads.ts";
+import { rejectAdminPrefix } from "../pipeline/admin-prefix.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { IGNORED_BY_DURABLE_STREAMS, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
@@ -82,6 +83,7 @@ function serve(protocol: StreamProtocol, exchange: Exchange): MaybePromise<Respo
   const routed = serveRoute(protocol, exchange);
   if (routed !== null) return routed;
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
+  rejectAdminPrefix(protocol, exchange, name);
   const topic = findTopic(protocol.context, exchange, name);
   if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));

@@ -9,6 +9,7 @@ import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
+import { rejectAdminPrefix } from "../pipeline/admin-prefix.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
 import { IGNORED_BY_PICO, rejectMisspelledHeaders } from "../pipeline/misspellings.ts";
@@ -83,6 +84,7 @@ function serve(protocol: PicoProtocol, exchange: Exchange): MaybePromise<Respons
   const routed = serveRoute(protocol, exchange);
   if (routed !== null) return routed;
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
+  rejectAdminPrefix(protocol, exchange, name);
   const topic = findTopic(protocol.context, exchange, name);
   if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));
