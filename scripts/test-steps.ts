@@ -168,6 +168,8 @@ const processes: Stage = [
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 200 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "200"], 201, 4),
   program("128 MiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "0.125"], 6, 4),
+  // Two checks of each document, and its classes of scenarios.
+  program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 4),
   program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 7, 3),
   bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];

@@ -309,6 +309,7 @@ class Node implements RunningNode {
       accounts: () => this.#access?.authenticator.accounts ?? null,
       work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
+      picoUrl: () => this.#advertised("pico"),
       durableStreamsUrl: () => this.#advertised("durableStreams"),
     });
     const { allowedOrigins, allowedHosts } = adminOrigins;

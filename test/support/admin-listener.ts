@@ -43,7 +43,7 @@ export function testAdminContext({
   observer,
 }: TestAdminOptions = {}): AdminContext {
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
-  const service = fakeService<AdminService>("service", { durableStreamsUrl: () => null, ...source });
+  const service = fakeService<AdminService>("service", { picoUrl: () => null, durableStreamsUrl: () => null, ...source });
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
   return { service, policy, log, clock: systemClock, files, pico };
 }

@@ -15,10 +15,12 @@ import {
 import { byName, isNumberType, listSettings, type Setting } from "../setting.ts";
 import { Count, Nullable, OneOf, Timestamp } from "./parts.ts";
 import { Expecting, Omissible } from "./read-value.ts";
+import { recordFields } from "./records.ts";
 import { valueSchema } from "./settings.ts";
 
 const Text = (description: string) => t.String({ description });
-const CLOSED = { additionalProperties: false };
+/** The options of a request's object that has no other members. Generated clients name its class after `$id`. */
+const closed = ($id: string) => ({ $id, additionalProperties: false });
 
 /** A response has no bounds, because a queue that an SQS client created may have a shorter lease than these routes accept. */
 function reportedSchema({ type, description, ifNull }: Setting): TSchema {
@@ -36,7 +38,7 @@ function inputSchema({ type, description, default: fallback, ifNull }: Setting):
 
 const SETTINGS = listSettings(QUEUE_SETTINGS);
 
-export const SettingsInput = t.Unsafe<QueueSettingsInput>(t.Partial(t.Object(byName(SETTINGS, inputSchema)), CLOSED));
+export const SettingsInput = t.Unsafe<QueueSettingsInput>(t.Partial(t.Object(byName(SETTINGS, inputSchema)), closed("QueueSettings")));
 
 const Receipt = Text("As the receive returned it");
 const LeaseMs = (description: string) => t.Integer({ minimum: QUEUE_LEASE_MS_MIN, maximum: QUEUE_LEASE_MS_MAX, description });
@@ -55,27 +57,27 @@ const settleFields = {
         delayMs: Omissible(t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "Replaces the backoff" })),
         error: Failure,
       },
-      CLOSED,
+      closed("QueueRetry"),
     ),
     "Messages whose attempt failed. Each is delivered again, or becomes a dead letter if that was its last attempt",
   ),
-  reject: List(t.Object({ receipt: Receipt, error: Failure }, CLOSED), "Messages that become dead letters now"),
+  reject: List(t.Object({ receipt: Receipt, error: Failure }, closed("QueueReject")), "Messages that become dead letters now"),
   release: List(Receipt, "Messages that were not attempted. Each is ready again at once, and the attempt does not count"),
   snooze: List(
     t.Object(
       { receipt: Receipt, delayMs: t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "How long it waits" }) },
-      CLOSED,
+      closed("QueueSnooze"),
     ),
     "Messages that cannot be handled yet. Each is delivered again after its delay, and the attempt does not count",
   ),
   extend: List(
-    t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, CLOSED),
+    t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, closed("QueueExtend")),
     "Messages that need more time",
   ),
   interrupt: ReceiverId("The `receiverId` of another receive, which then returns at once without messages"),
 };
 
-export const Settle = t.Object(settleFields, CLOSED);
+export const Settle = t.Object(settleFields, closed("QueueSettle"));
 
 export const Receive = t.Object(
   {
@@ -85,22 +87,19 @@ export const Receive = t.Object(
     receiverId: ReceiverId("Any unique text. A worker that stops passes it to `interrupt`, so that no response with messages is lost"),
     ...settleFields,
   },
-  CLOSED,
+  closed("QueueReceive"),
 );
 
-export const Purge = t.Object({ dead: Omissible(t.Boolean({ description: "Discards the dead letters instead of the messages" })) }, CLOSED);
+export const Purge = t.Object(
+  { dead: Omissible(t.Boolean({ description: "Discards the dead letters instead of the messages" })) },
+  closed("QueuePurge"),
+);
 
 const Stale = t.Array(t.String(), { description: "The receipts that had no effect, because their lease is over or their message is gone" });
 
 export const Settled = t.Object({ stale: Stale }, { $id: "QueueSettled" });
 
-const AS_IN_A_READ = { additionalProperties: true, description: "A record as in a JSON read, with these members added" };
-const recordFields = {
-  ref: Text("The job's reference, which stays the same through retries and a redrive"),
-  segment: t.Optional(Count("The partition or segment, if the source is a topic")),
-  seq: Count("The record's sequence in the source"),
-  timestamp: Timestamp("When the message was sent"),
-};
+export const Ref = Text("The job's reference, which stays the same through retries and a redrive");
 
 export const Received = t.Object(
   {
@@ -115,9 +114,10 @@ export const Received = t.Object(
           ordered: t.Optional(t.Boolean({ description: "The later messages of its key wait for this one" })),
           holdsKey: t.Optional(t.Boolean({ description: "It counts towards `keyConcurrencyMax` until it is settled" })),
           holdsSlot: t.Optional(t.Boolean({ description: "It counts towards `concurrencyMax` until it is settled" })),
+          ref: Ref,
           ...recordFields,
         },
-        AS_IN_A_READ,
+        { $id: "QueueMessage" },
       ),
     ),
     stale: t.Optional(Stale),
@@ -133,9 +133,10 @@ export const DeadLetters = t.Object(
           attempts: Count("How often it was attempted"),
           error: Text("The last error"),
           deadAt: Timestamp("When it died"),
+          ref: Ref,
           ...recordFields,
         },
-        AS_IN_A_READ,
+        { $id: "QueueDeadLetter" },
       ),
     ),
     next: t.Optional(Text("The `cursor` of the next page; absent on the last")),

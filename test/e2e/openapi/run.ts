@@ -8,24 +8,24 @@
  * schemathesis is installed under `.cache/` on first use. If Python is missing or the installation fails, the run prints the
  * reason and is skipped, or fails if `CI` is set.
  */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { addCounts, type Counts, NO_COUNTS, readJunitCounts } from "../../../scripts/test-report.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { freePorts, NodeProcess, SOURCES } from "../cluster/node-process.ts";
+import { closeWithout, installPythonTool } from "./python-tools.ts";
 
-const root = join(import.meta.dir, "../../..");
 const REQUIREMENTS = join(import.meta.dir, "requirements.txt");
 const CONFIG = join(import.meta.dir, "schemathesis.toml");
+const HOOKS = join(import.meta.dir, "hooks.py");
 /** Short limits for live reads, so that they use little of the time budget. */
 const NODE_FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1", "--log-level", "warn"];
 /** A request that takes longer counts as a hang. */
 const REQUEST_SECONDS = "10";
 /** A flush may wait for a minute, which would count as a hang. */
 const FLUSHES = ["POST /pico/_streams/{name}", "POST /_streams/{name}"];
-const INSTALL_MS_MAX = 90_000;
 /** Extra time after a run's budget, to finish its last request and shrink its failures. */
 const GRACE_MS = 30_000;
 
@@ -42,8 +42,8 @@ process.exit(await main());
 
 async function main(): Promise<number> {
   const { values } = parseArgs({ options: { seed: { type: "string", default: "1" }, seconds: { type: "string", default: "90" } } });
-  const installed = await install();
-  if (installed.problem !== null) return skipAll(installed.problem);
+  const installed = await installPythonTool("schemathesis", REQUIREMENTS);
+  if (installed.problem !== null) return closeWithout("schemathesis", installed.problem);
   const directory = mkdtempSync(join(tmpdir(), "pico-openapi-"));
   const ports = await freePorts();
   const logPath = join(directory, "log");
@@ -54,53 +54,13 @@ async function main(): Promise<number> {
     await node.ready();
     let counts = NO_COUNTS;
     for (const target of await targetsOf(ports, Number(values.seconds))) {
-      counts = addCounts(counts, await runTarget(target, { program: installed.program, directory, seed: values.seed }));
+      counts = addCounts(counts, await runTarget(target, { program: join(installed.bin, "schemathesis"), directory, seed: values.seed }));
     }
     counts = addCounts(counts, checkNode(readFileSync(logPath, "utf8"), await isAlive(ports.admin)));
     return closeSuite(counts.passed, counts.failed, counts.skipped);
   } finally {
     await node.kill();
     rmSync(directory, { recursive: true, force: true });
-  }
-}
-
-function skipAll(problem: string): number {
-  const isRequired = process.env.CI !== undefined;
-  console.log(`schemathesis is unavailable: ${problem}; ${isRequired ? "required here" : "skipped"}`);
-  return closeSuite(0, isRequired ? 1 : 0, isRequired ? 0 : 1);
-}
-
-type Installed = { readonly program: string; readonly problem: null } | { readonly problem: string };
-
-/** Creates a virtual environment under `.cache/`, and recreates it when the requirements change. */
-async function install(): Promise<Installed> {
-  const home = join(root, ".cache/schemathesis");
-  const program = join(home, "bin/schemathesis");
-  const wanted = readFileSync(REQUIREMENTS, "utf8");
-  const markerPath = join(home, "installed.txt");
-  if (existsSync(program) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === wanted) return { program, problem: null };
-  rmSync(home, { recursive: true, force: true });
-  mkdirSync(dirname(home), { recursive: true });
-  const pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", REQUIREMENTS];
-  for (const command of [
-    ["python3", "-m", "venv", home],
-    [join(home, "bin/python"), ...pip],
-  ]) {
-    const problem = await tryRun(command);
-    if (problem !== null) return { problem };
-  }
-  writeFileSync(markerPath, wanted);
-  return { program, problem: null };
-}
-
-/** Returns null on success, or else a description of the failure. */
-async function tryRun(command: readonly string[]): Promise<string | null> {
-  try {
-    const child = Bun.spawn([...command], { stdio: ["ignore", "inherit", "pipe"], timeout: INSTALL_MS_MAX });
-    const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
-    return exitCode === 0 ? null : `${command.slice(0, 3).join(" ")} exited with ${exitCode}: ${errors.trim().split("\n").at(-1)}`;
-  } catch (error) {
-    return `${command[0]} cannot be run: ${error instanceof Error ? error.message : String(error)}`;
   }
 }
 
@@ -158,7 +118,7 @@ async function runTarget(target: Target, { program, directory, seed }: Tool): Pr
   const child = Bun.spawn([...command, ...bounds, ...output], {
     cwd: directory,
     // Python's order of sets would otherwise differ between runs with the same seed.
-    env: { ...process.env, PYTHONHASHSEED: seed },
+    env: { ...process.env, PYTHONHASHSEED: seed, SCHEMATHESIS_HOOKS: HOOKS },
     stdio: ["ignore", "inherit", "inherit"],
     timeout: target.seconds * 1000 + GRACE_MS,
   });

@@ -75,6 +75,7 @@ test("without a token, only the probes, the documents and the dashboard's files 
     "GET /docs 200",
     "GET /health 200",
     "GET /openapi.json 200",
+    "GET /openapi/pico.json 200",
     "GET /ready 200",
     // The ticket is missing.
     "PUT /_sys/payloads/1/1/1 403",

@@ -18,7 +18,7 @@ import { onNamedStreams } from "../access/permissions.ts";
 import { absoluteName, type ResponseHeaders, reachedAt } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { Call } from "./framework/call.ts";
-import { Bytes, failure, header, invalid, type ParameterSpec } from "./framework/operation-spec.ts";
+import { ANY_CONTENT, Bytes, failure, header, invalid, type ParameterSpec } from "./framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
 const MEDIA_TYPE_EXPECTED = `a media type such as video/mp4, of at most ${PAYLOAD_CONTENT_TYPE_BYTES_MAX} ASCII characters`;
@@ -39,20 +39,6 @@ const FileName = Expecting(
   `a file name of at most ${FILE_NAME_BYTES_MAX} bytes`,
   t.String(),
   (value) => Buffer.byteLength(String(value)) <= FILE_NAME_BYTES_MAX,
-);
-
-export const PayloadReference = t.Object(
-  {
-    size: Size,
-    sha256: Sha256,
-    contentType: ContentType,
-    url: t.String({ description: "Path and query of the download" }),
-    fileName: t.Optional(t.String({ description: "The value of the record's header `pico-file-name`" })),
-  },
-  {
-    $id: "PayloadReference",
-    description: "Present only if the record refers to a payload. Its body is then this object, without the file name, as a claim check",
-  },
 );
 
 const Reserve = t.Object(
@@ -84,7 +70,7 @@ export const PAYLOAD_PARAMETER: ParameterSpec = {
 const EXAMPLE_SHA256 = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
 const EXAMPLE_TICKET = "pt1.WzcsNDg4ODg4XQ.c2lnbmF0dXJl";
 
-const BYTES = { contents: { "*/*": { schema: Bytes } } };
+const BYTES = { contents: ANY_CONTENT };
 
 const FAMILY = {
   listeners: ["pico"],

@@ -2,13 +2,14 @@
 import { Type as t } from "@sinclair/typebox";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { OMISSION_REASONS } from "../../../services/search/omissions.ts";
+import { PicoRecord } from "../../../wire/schemas/records.ts";
 import { onStream } from "../access/permissions.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { decodedChunks } from "../codec/large-records.ts";
 import { parseTimeParameter } from "../pipeline/relative-position.ts";
 import { respondInPieces } from "../server/large-body.ts";
 import { NO_STORE } from "../server/response.ts";
-import { invalid, NOT_FOUND } from "./framework/operation-spec.ts";
+import { failure, invalid, NOT_FOUND } from "./framework/operation-spec.ts";
 import { STREAM_NAME } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
@@ -26,7 +27,7 @@ const SearchPage = t.Object({
   skipped: t.Integer({ description: "The records so far that the search has passed, but could not read." }),
   omissions: t.Array(Omission, { description: "Why records were skipped, and whether the search stopped at an open transaction." }),
   next: t.Union([t.String(), t.Null()], { description: "The `cursor` that continues the search, or null at its end." }),
-  records: t.Array(t.Object({}, { additionalProperties: true }), { description: "The matches, as in a read with `decode=text`." }),
+  records: t.Array(PicoRecord, { description: "The matches, as in a read with `decode=text`." }),
 });
 
 const search = routeOf(FAMILY)({
@@ -56,6 +57,7 @@ const search = routeOf(FAMILY)({
     },
     400: invalid("parameter cursor must be the next field of a response; it is x"),
     404: NOT_FOUND,
+    409: failure("The stream was deleted and created again", "conflict", "/orders/live was replaced during the search; start again"),
   },
   async handle({ protocol, context, exchange, params, query }) {
     const { key, text, header = [], where = [], since, until, partition, segment = partition, count = 1000, cursor } = query();

@@ -4,9 +4,7 @@ import type { OperationSpec, ResponseSpec } from "../../../api/http/routes/frame
 import { type Json, mapValues, type Paths } from "./admin-paths.ts";
 import type { StreamOperation } from "./streams/shared.ts";
 
-const UNAUTHENTICATED: ResponseSpec = {
-  description: "Auth is on, and the token is missing, unknown, revoked, expired, or for another listener",
-};
+const UNAUTHENTICATED = "Auth is on, and the token is missing, unknown, revoked, expired, or for another listener";
 
 export function streamPaths(operations: readonly StreamOperation[]): Paths {
   const paths: Paths = {};
@@ -29,7 +27,9 @@ function withAuthFailures(responses: OperationSpec["responses"]): OperationSpec[
   const forbidden = responses[403];
   if (forbidden === undefined) return responses;
   const description = `${forbidden.description}. With auth, also if the token does not allow the request`;
-  return { 401: UNAUTHENTICATED, ...responses, 403: { ...forbidden, description } };
+  // An operation's 401 has the same format as its 403.
+  const unauthenticated: ResponseSpec = { ...forbidden, description: UNAUTHENTICATED, example: undefined, headers: {} };
+  return { 401: unauthenticated, ...responses, 403: { ...forbidden, description } };
 }
 
 function toResponse({ description, schema, example, contentType = "application/json", contents, headers }: ResponseSpec): Json {

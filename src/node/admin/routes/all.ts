@@ -39,6 +39,11 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(activityRoutes(source))
     .use(historyRoutes(source))
     .use(metricsRoutes(source))
-    .use(documentRoutes(source, async (url) => (await import("../openapi/document.ts")).openApiDocument(app, url)));
+    .use(
+      documentRoutes(source, {
+        admin: async (url) => (await import("../openapi/document.ts")).openApiDocument(app, url),
+        pico: async (url) => (await import("../openapi/document.ts")).picoDocument(url),
+      }),
+    );
   return app;
 }

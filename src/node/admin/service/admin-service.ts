@@ -41,6 +41,7 @@ export interface AdminServiceDeps {
   readonly accounts?: () => Accounts | null;
   readonly work: WorkQueue;
   readonly advertisedAddress: () => string;
+  readonly picoUrl: () => string | null;
   readonly durableStreamsUrl: () => string | null;
 }
 
@@ -61,6 +62,7 @@ export function createAdminService(deps: AdminServiceDeps) {
     activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
     history: () => deps.collector.history,
     metrics: () => deps.collector.metrics(),
+    picoUrl: deps.picoUrl,
     durableStreamsUrl: deps.durableStreamsUrl,
     nodes: () => {
       const node = core();

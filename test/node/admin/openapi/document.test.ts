@@ -57,7 +57,9 @@ const stopping = new AbortController();
 beforeAll(async () => {
   node = await new TestNode().start(1);
   listeners = listenTo(node.streams);
-  admin = openAdmin({ source: { durableStreamsUrl: () => listeners.durableStreams, stream: async () => null } });
+  admin = openAdmin({
+    source: { picoUrl: () => listeners.pico, durableStreamsUrl: () => listeners.durableStreams, stream: async () => null },
+  });
   admin.pico.open(testContext(node.streams, stopping.signal));
   document = (await (await fetch(`${admin.address}/openapi.json`)).json()) as Document;
 });
@@ -100,6 +102,42 @@ test("the Durable Streams operations are omitted if that listener is off", async
   const { paths } = (await (await fetch(`${other.address}/openapi.json`)).json()) as Document;
   expect(Object.keys(paths)).not.toContain("/{name}");
   await other.listener.stop(0);
+});
+
+describe("/openapi/pico.json", () => {
+  async function fetchPicoDocument(address: string) {
+    return (await (await fetch(`${address}/openapi/pico.json`)).json()) as Document & { servers: readonly { url: string }[] };
+  }
+
+  test("is valid OpenAPI 3.1, and names the Pico listener as its server", async () => {
+    const pico = await fetchPicoDocument(admin.address);
+    const { valid, errors } = await new Validator().validate({ ...pico });
+    expect({ valid, errors }).toEqual({ valid: true, errors: undefined });
+    expect(pico.servers.map(({ url }) => url)).toEqual([listeners.pico]);
+  });
+
+  test("has the operations that /openapi.json has under /pico, without that prefix", async () => {
+    const { paths } = await fetchPicoDocument(admin.address);
+    const prefixed = Object.entries(paths).map(([path, item]) => [path === "/" ? "/pico" : `/pico${path}`, item]);
+    expect(prefixed).toEqual(Object.entries(document.paths).filter(([path]) => path.startsWith("/pico")));
+  });
+
+  test("names the admin listener's /pico if the Pico listener is off", async () => {
+    const other = openAdmin();
+    expect((await fetchPicoDocument(other.address)).servers.map(({ url }) => url)).toEqual(["/pico"]);
+    await other.listener.stop(0);
+  });
+});
+
+test("schemas that share a name are the same, since the document has only one of them", () => {
+  const byName = new Map<string, unknown>();
+  JSON.stringify(streamOperations, (_, value) => {
+    if (typeof value?.$id !== "string") return value;
+    expect(value).toEqual(byName.get(value.$id) ?? value);
+    byName.set(value.$id, value);
+    return value;
+  });
+  expect([...byName.keys()]).toContain("QueueMessage");
 });
 
 test("every operation that takes a token lists the 429 of its limits", () => {

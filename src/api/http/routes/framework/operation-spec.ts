@@ -75,6 +75,8 @@ export function invalid(message: string): Failure {
 }
 
 export const Bytes = t.String({ format: "binary" });
+/** Stored bytes of any content type. Generators of clients need one type that they know, and skip `*\/*`. */
+export const ANY_CONTENT: Readonly<Record<string, ContentSpec>> = { "application/octet-stream": { schema: Bytes }, "*/*": {} };
 export const Offset = t.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
 export function header(description: string, schema: TSchema = t.String(), isRequired = false): HeaderSpec {

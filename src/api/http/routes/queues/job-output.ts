@@ -4,14 +4,36 @@ import { membersOf } from "../../../../lib/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import { valuesOfReport } from "../../../../services/queues/output-streams.ts";
+import { JOB_OUTCOMES } from "../../../../wire/jobs.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, OneOf } from "../../../../wire/schemas/parts.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { FAMILY, jobsOf, OF_QUEUE, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
 
-const CLOSED = { additionalProperties: false };
-const Event = t.Object({ type: t.String({ description: "started, progress, result, dead or removed" }) }, { additionalProperties: true });
+const Value = (description: string) => t.Unknown({ description: `${description}, which may be any JSON value` });
+
+const Started = t.Object({ type: t.Literal("started"), attempt: Count("1 for the first attempt") }, { $id: "JobStarted" });
+const Progress = t.Object({ type: t.Literal("progress"), value: Value("What the worker reported") }, { $id: "JobProgress" });
+const Result = t.Object({ type: t.Literal("result"), value: Value("What the worker returned") }, { $id: "JobResult" });
+const Dead = t.Object({ type: t.Literal("dead"), error: t.String({ description: "The last error" }) }, { $id: "JobDead" });
+const Removed = t.Object(
+  {
+    type: t.Literal("removed"),
+    error: t.String({ description: "Why the job is done without a result" }),
+    outcome: t.Optional(OneOf(JOB_OUTCOMES, "How it has ended, if that is known")),
+  },
+  { $id: "JobRemoved" },
+);
+
+const OutputPage = t.Object(
+  {
+    events: t.Array(t.Union([Started, Progress, Result, Dead, Removed])),
+    next: Count("The `from` of the next request"),
+    end: t.Optional(t.Union([Result, Dead, Removed])),
+  },
+  { $id: "JobOutput" },
+);
 
 const route = routeOf(FAMILY);
 
@@ -23,7 +45,11 @@ const openOutput = route({
   description: "Returns the name of the stream, which can then be signed and followed even if the job has not started.",
   responses: {
     ...OF_QUEUE,
-    200: { description: "It exists", schema: t.Object({ stream: t.String() }), example: { stream: "/emails/output/c-0-0-2" } },
+    200: {
+      description: "It exists",
+      schema: t.Object({ stream: t.String() }, { $id: "JobOutputStream" }),
+      example: { stream: "/emails/output/c-0-0-2" },
+    },
   },
   handle: async (call) => ({ stream: new GroupAccess(call.exchange.grant).shown(await jobsOf(call).openOutput(call.params.ref)) }),
 });
@@ -46,7 +72,7 @@ const report = route({
         progress: t.Optional(t.Array(t.Unknown(), { maxItems: 1000 })),
         result: t.Optional(t.Unknown()),
       },
-      CLOSED,
+      { $id: "JobReport", additionalProperties: false },
     ),
     example: { receipt: "12-11-0-1", progress: [50] },
   },
@@ -55,7 +81,10 @@ const report = route({
     409: failure("Someone else has closed the stream", "conflict", "nothing was appended to /emails/output/c-0-0-2"),
     200: {
       description: "Any progress and result are durable, unless the receipt is stale",
-      schema: t.Object({ status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") }),
+      schema: t.Object(
+        { status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") },
+        { $id: "JobReported" },
+      ),
       example: { status: "running" },
     },
   },
@@ -82,7 +111,7 @@ const readOutput = route({
     ...OF_QUEUE,
     200: {
       description: "A page",
-      schema: t.Object({ events: t.Array(Event), next: Count("A position"), end: t.Optional(Event) }),
+      schema: OutputPage,
       example: { events: [], next: 0 },
     },
   },

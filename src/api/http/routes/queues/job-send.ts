@@ -13,6 +13,7 @@ import { invalidMember } from "../../../../wire/json-object.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../../wire/queue-settings.ts";
 import { Nullable } from "../../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../../wire/schemas/read-value.ts";
+import { NewHeader } from "../../../../wire/schemas/records.ts";
 import { decodeRecordMembers } from "../../codec/pico-json-batch.ts";
 import type { HeaderRecord } from "../../server/exchange.ts";
 import { failure } from "../framework/operation-spec.ts";
@@ -28,14 +29,14 @@ const NewJob = t.Object(
     body_b64: Text("The message in base64, instead of `body`"),
     key: Text("Its key"),
     key_b64: Text("The key in base64"),
-    headers: Omissible(t.Array(t.Unknown(), { description: "Record headers, as in a JSON batch" })),
+    headers: Omissible(t.Array(NewHeader, { description: "Record headers, as in a JSON batch" })),
     delayMs: Omissible(t.Integer({ minimum: 0, maximum: QUEUE_DELAY_MS_MAX, description: "Replaces the queue's `delayMs`" })),
     id: Text("The job is a duplicate if one with this id was sent less than `deduplicationMs` before it"),
     unique: Text("The job is a duplicate if one with this name still waits for its first delivery"),
     attemptsMax: Omissible(t.Integer({ minimum: 1, maximum: QUEUE_SETTINGS.attemptsMax.type.max, description: "Replaces the queue's" })),
     output: Omissible(t.Boolean({ description: "Stores the job's progress and result" })),
   },
-  { additionalProperties: false },
+  { $id: "NewJob", additionalProperties: false },
 );
 
 /** The request headers of an append, with the member that serves the same purpose here. */
@@ -87,7 +88,7 @@ export const send = routeOf(FAMILY)({
     ...WITH_BODY,
     201: {
       description: "The job is durable. If it is a duplicate, the queue drops it later",
-      schema: t.Object({ ref: t.String({ description: "The job's reference" }) }),
+      schema: t.Object({ ref: t.String({ description: "The job's reference" }) }, { $id: "SentJob" }),
       example: { ref: REF },
     },
     409: failure("The source is closed", "closed", "stream /emails is closed"),

@@ -6,6 +6,8 @@ import type { EndedJob, Job } from "../../../../services/queues/queue-service.ts
 import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../../wire/jobs.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, type Document, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { Ref } from "../../../../wire/schemas/queues.ts";
+import { recordFields } from "../../../../wire/schemas/records.ts";
 import { encodeBoundedJsonRecord } from "../../codec/pico-json-batch.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
@@ -14,7 +16,6 @@ import { send } from "./job-send.ts";
 import { FAMILY, jobsOf, messagesResponse, OF_QUEUE, queuesOf, REF, WITH_BODY } from "./queues.ts";
 
 const CLOSED = { additionalProperties: false };
-const Ref = t.String({ description: "The job's reference, which stays the same through retries and a redrive" });
 const State = OneOf([...LISTED_STATES, "done"], "`done` means that the queue no longer holds the job; `outcome` says why");
 const JobDocument = t.Object(
   {
@@ -27,15 +28,19 @@ const JobDocument = t.Object(
     outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
     endedAt: t.Optional(Timestamp("When it got that outcome")),
     duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
+    ...t.Partial(t.Object(recordFields)).properties,
   },
-  { additionalProperties: true, description: "Unless the job is done, it also has the members of a record in a JSON read" },
+  { $id: "Job", description: "A job that is done lacks the members of its record" },
 );
 const JOB = { ref: REF, state: "ready", attempts: 0, seq: 0, body: "hello" } as const;
 const OF_CHANGE = {
   ...OF_QUEUE,
   200: {
     description: "Any change is durable",
-    schema: t.Object({ changed: t.Boolean({ description: "False if the job's state left nothing to do" }), previousState: State }),
+    schema: t.Object(
+      { changed: t.Boolean({ description: "False if the job's state left nothing to do" }), previousState: State },
+      { $id: "JobChange" },
+    ),
     example: { changed: true, previousState: "delayed" },
   },
   409: failure("Too many jobs have been changed singly", "conflict", "100000 jobs of the backlog or dead letters have been changed singly"),
@@ -109,7 +114,7 @@ const list = route({
     ...OF_QUEUE,
     200: {
       description: "A page",
-      schema: t.Object({ messages: t.Array(JobDocument), next: t.Optional(t.String()) }),
+      schema: t.Object({ messages: t.Array(JobDocument), next: t.Optional(t.String()) }, { $id: "JobList" }),
       example: { messages: [JOB] },
     },
   },

@@ -9,6 +9,7 @@ import { formatRef, refPrefixOf } from "../../../../wire/jobs.ts";
 import { SCHEDULE_EVERY_MS } from "../../../../wire/queue-settings.ts";
 import { type Document, Nullable, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
 import { Omissible } from "../../../../wire/schemas/read-value.ts";
+import { contentFields, NewHeader } from "../../../../wire/schemas/records.ts";
 import { decodeRecordMembers, encodePicoJsonRecord } from "../../codec/pico-json-batch.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
@@ -24,28 +25,31 @@ const timingFields = {
 };
 const Text = Omissible(t.String());
 const body = t.Optional(Nullable(t.String({ description: "The text of the message" }), "if it has no body"));
-const messageFields = { body, body_b64: Text, key: Text, key_b64: Text, headers: Omissible(t.Array(t.Unknown())) };
-const ScheduleDocument = t.Object({
-  name: t.String(),
-  ...timingFields,
-  nextTimesMs: t.Array(Timestamp("One of the next five ticks")),
-  lastAtMs: Nullable(Timestamp("The latest tick"), "before the first"),
-  lastRun: Nullable(
-    t.Object(
-      {
-        ref: t.String({ description: "The job's reference" }),
-        outcome: OneOf(["succeeded", "dead"], "How it ended"),
-        endedAt: Timestamp("When"),
-      },
-      { description: "The tick that last succeeded or became a dead letter" },
+const messageFields = { body, body_b64: Text, key: Text, key_b64: Text, headers: Omissible(t.Array(NewHeader)) };
+const ScheduleDocument = t.Object(
+  {
+    name: t.String(),
+    ...timingFields,
+    nextTimesMs: t.Array(Timestamp("One of the next five ticks")),
+    lastAtMs: Nullable(Timestamp("The latest tick"), "before the first"),
+    lastRun: Nullable(
+      t.Object(
+        {
+          ref: t.String({ description: "The job's reference" }),
+          outcome: OneOf(["succeeded", "dead"], "How it ended"),
+          endedAt: Timestamp("When"),
+        },
+        { description: "The tick that last succeeded or became a dead letter" },
+      ),
+      "if none has",
     ),
-    "if none has",
-  ),
-  ...messageFields,
-});
+    ...contentFields,
+  },
+  { $id: "Schedule" },
+);
 /** A program may send a schedule back after removing the other read-only members, without knowing of this one. */
 const IgnoredLastRun = t.Optional(t.Unknown({ description: "Ignored" }));
-const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) });
+const Page = t.Object({ schedules: t.Array(ScheduleDocument), next: t.Optional(t.String()) }, { $id: "ScheduleList" });
 const INPUT = { cron: "0 9 * * MON-FRI", timeZone: "Europe/Berlin", body: "digest" };
 const example = { name: "digest", ...INPUT, nextTimesMs: [1_790_060_400_000], lastAtMs: null, lastRun: null };
 const THE_SCHEDULE = { description: "The schedule", schema: ScheduleDocument, example };
@@ -76,7 +80,7 @@ const put = route({
     "The queue gets the message once at each tick. A schedule whose timing is unchanged keeps its next time. It gets 403 if it would take the token's schedules together above its `appendBytesPerSec`.",
   body: {
     description: "The timing, and the members of a record in a JSON batch.",
-    schema: t.Object({ ...timingFields, ...messageFields, lastRun: IgnoredLastRun }, { additionalProperties: false }),
+    schema: t.Object({ ...timingFields, ...messageFields, lastRun: IgnoredLastRun }, { $id: "NewSchedule", additionalProperties: false }),
     example: INPUT,
   },
   responses: {

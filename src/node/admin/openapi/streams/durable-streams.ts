@@ -8,6 +8,7 @@ import {
 } from "../../../../api/http/durable-streams/schemas.ts";
 import type { BodySpec, HeaderSpec, ResponseSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
 import {
+  ANY_CONTENT,
   Bytes,
   type Failure,
   GONE,
@@ -89,11 +90,12 @@ const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
 };
 
 const DATA_BODY: BodySpec = {
-  description: "Data in the stream's content type. For JSON, either one value or an array whose elements are appended.",
+  description:
+    "Data in the stream's content type, which may be any type. For JSON, either one value or an array whose elements are appended.",
+  // Generators of clients warn about other types, and tell these two apart by the class of the body, which only an object has.
   contents: {
     "application/octet-stream": { schema: Bytes },
-    "application/json": { schema: t.Unknown(), example: [{ order: 1 }] },
-    "text/plain": { schema: t.String(), example: "hello" },
+    "application/json": { schema: t.Object({}, { $id: "JsonMessage", additionalProperties: true }), example: { order: 1 } },
   },
 };
 
@@ -233,8 +235,7 @@ function readSpec(): StreamOperation["spec"] {
       200: {
         description: "Data in the stream's content type",
         headers: pageHeaders,
-        // The data can have any content type, so there is no schema.
-        contents: { "*/*": {}, "text/event-stream": {} },
+        contents: { ...ANY_CONTENT, "text/event-stream": {} },
       },
       204: { description: "A long poll that timed out, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
       304: { description: "The page has not changed", headers: pageHeaders },

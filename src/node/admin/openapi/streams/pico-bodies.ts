@@ -1,50 +1,25 @@
-/** The JSON schemas of records, batches and lists in the OpenAPI description of the Pico protocol. */
-import { type TSchema, Type as t } from "@sinclair/typebox";
-import { Offset } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { PayloadReference } from "../../../../api/http/routes/payloads.ts";
+/** The JSON schemas of batches and lists in the OpenAPI description of the Pico protocol. */
+import { Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
+import { Omissible } from "../../../../wire/schemas/read-value.ts";
+import { Base64, NewHeader } from "../../../../wire/schemas/records.ts";
 import { valueSchema } from "../../../../wire/schemas/settings.ts";
 import { listField } from "../../../../wire/setting.ts";
 import { HEADER_SETTINGS } from "../../../../wire/stream-settings.ts";
 
-/** In JSON, valid UTF-8 is sent as `<name>`, and other bytes as base64 in `<name>_b64`. */
-const bytesAs = (name: string) => ({
-  [name]: t.Optional(t.Union([t.String(), t.Null()])),
-  [`${name}_b64`]: t.Optional(t.String({ contentEncoding: "base64" })),
-});
-
-export const PicoRecord = t.Object(
+const NewRecord = t.Object(
   {
-    segment: t.Optional(t.Integer({ minimum: 0, description: "The segment or partition, in a read of a whole topic" })),
-    seq: Offset,
-    timestamp: t.Integer({ minimum: 0, description: "Append time, in ms since the Unix epoch" }),
-    event_time: t.Optional(t.Integer({ minimum: 0, description: "The timestamp that a Kafka producer gave the record, in the same unit" })),
-    ...bytesAs("key"),
-    headers: t.Optional(t.Array(t.Object({ name: t.String(), ...bytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
-    ...bytesAs("body"),
-    payload: t.Optional(PayloadReference),
+    key: Omissible(t.String()),
+    key_b64: Omissible(Base64),
+    headers: Omissible(t.Array(NewHeader, { maxItems: RECORD_HEADERS_MAX })),
+    body: Omissible(t.String()),
+    body_b64: Omissible(Base64),
+    payload: t.Optional(t.Unknown({ description: "The ticket of an uploaded payload, in place of a body" })),
   },
-  { $id: "PicoRecord" },
+  { $id: "NewRecord" },
 );
 
-const OrNull = (schema: TSchema) => t.Optional(t.Union([schema, t.Null()]));
-const Base64 = t.String({ pattern: "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$", contentEncoding: "base64" });
-const newBytesAs = (name: string) => ({ [name]: OrNull(t.String()), [`${name}_b64`]: OrNull(Base64) });
-
-export const PicoBatch = t.Object(
-  {
-    records: t.Array(
-      t.Object({
-        ...newBytesAs("key"),
-        headers: OrNull(t.Array(t.Object({ name: t.String(), ...newBytesAs("value") }), { maxItems: RECORD_HEADERS_MAX })),
-        ...newBytesAs("body"),
-        payload: t.Optional(t.Unknown({ description: "The ticket of an uploaded payload, in place of a body" })),
-      }),
-      { minItems: 1, maxItems: BATCH_RECORDS_MAX },
-    ),
-  },
-  { $id: "PicoBatch" },
-);
+export const PicoBatch = t.Object({ records: t.Array(NewRecord, { minItems: 1, maxItems: BATCH_RECORDS_MAX }) }, { $id: "PicoBatch" });
 
 export const PicoList = t.Object(
   {

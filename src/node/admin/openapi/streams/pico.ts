@@ -3,12 +3,13 @@
 import { Type as t } from "@sinclair/typebox";
 import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } from "../../../../api/http/pico/schemas.ts";
 import type { BodySpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { Bytes, GONE, header, Offset, RATE_LIMITED, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
+import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../lib/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
+import { PicoRecord } from "../../../../wire/schemas/records.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
-import { PicoBatch, PicoList, PicoRecord } from "./pico-bodies.ts";
+import { PicoBatch, PicoList } from "./pico-bodies.ts";
 import {
   badRequest,
   bodyless,
@@ -48,12 +49,12 @@ const TOPIC = topicFields("Pico");
 
 const RECORDS_BODY: BodySpec = {
   description:
-    "A batch of records if the content type is a batch type, and otherwise one record, stored byte for byte. The stream's own type does not matter.",
+    `A batch of records if the content type is that of a JSON batch, or \`${PICO_BINARY_BATCH_TYPE}\`. ` +
+    "With any other type, such as `text/plain`, it is one record, stored byte for byte. The stream's own type does not matter.",
+  // Generators of clients warn about other types.
   contents: {
     "application/octet-stream": { schema: Bytes },
-    "text/plain": { schema: t.String(), example: "hello" },
     [PICO_JSON_BATCH_TYPE]: { schema: PicoBatch, example: { records: [{ key: "customer-7", body: "hello" }, { body_b64: "/wA=" }] } },
-    [PICO_BINARY_BATCH_TYPE]: { schema: Bytes },
   },
 };
 
@@ -97,7 +98,7 @@ function listSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
     summary: "List streams",
-    description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. A topic is listed once, without its segments. Any node can respond. Also served at \`${PICO_PATH}/\`.`,
+    description: `Returns one page of streams in byte order of their names: ${LIST_LIMIT_DEFAULT} by default, at most ${LIST_LIMIT_MAX}. A topic is listed once, without its segments. Any node can respond.`,
     parameters: parametersOf(picoListQuery, { limit: "100" }),
     responses: {
       200: { description: "A page", schema: PicoList, example: { items: [item], next: "L29yZGVycy9saXZl" } },
@@ -269,8 +270,10 @@ function readSpec(): StreamOperation["spec"] {
       },
       204: { description: "A long poll that timed out, or an SSE reconnect at the end of a closed stream", headers: pageHeaders },
       304: { description: "The page has not changed", headers: pageHeaders },
-      // No schema, because the body is sometimes absent.
-      404: { description: 'No such stream or segment: `{"error", "message"}` as usual, but no body with `live=sse`' },
+      404: describeFailure({
+        ...NOT_FOUND,
+        description: "No such stream or segment. There is no body with `live=sse`, or if a long poll finds that out as it times out",
+      }),
       400: errorSpec(
         "Invalid request, `seq` is past the tail, or `position` is not one of this topic",
         "bad_request",

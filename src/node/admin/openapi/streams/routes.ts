@@ -3,15 +3,23 @@
 import {
   type BodySpec,
   type Failure,
+  failure,
   type ParameterSpec,
   RATE_LIMITED,
+  RETRY_AFTER,
   type ResponseSpec,
 } from "../../../../api/http/routes/framework/operation-spec.ts";
-import type { Route, RouteFamily } from "../../../../api/http/routes/framework/route.ts";
+import type { Responses, Route, RouteFamily } from "../../../../api/http/routes/framework/route.ts";
 import { ROUTE_FAMILIES } from "../../../../api/http/routes/table.ts";
 import { assert } from "../../../../lib/assert.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
 import { pathParameter, type StreamOperation, withRateLimit } from "./shared.ts";
+
+const COMMON_FAILURES: Responses = {
+  403: failure("The request's origin is not allowed", "permission_denied", "origin is not allowed; add it with --cors-origin"),
+  500: failure("Internal error; a change may or may not have taken effect", "unknown_outcome", "the node stopped"),
+  503: failure("Temporarily unavailable; retry later", "unavailable", "this node is stopping", RETRY_AFTER),
+};
 
 export interface ProtocolDescription {
   readonly listener: ListenerKind;
@@ -38,8 +46,8 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
     return `{${segments.join("}/{")}}`;
   });
   parameters.push(...Object.entries(query ?? {}).map(([name, spec]) => ({ name, in: "query" as const, ...spec })), ...headers);
-  const responses: Record<string, ResponseSpec> = { ...protocol.responses };
-  for (const [status, response] of Object.entries(route.responses)) {
+  const responses: Record<string, ResponseSpec> = {};
+  for (const [status, response] of Object.entries({ ...commonResponses(protocol, family), ...route.responses })) {
     responses[status] = "code" in response ? describeFailure(protocol, family, response) : response;
   }
   const operation: StreamOperation = {
@@ -55,6 +63,11 @@ function describeRoute(protocol: ProtocolDescription, family: RouteFamily, route
     },
   };
   return route.permission === "open" ? operation : withRateLimit(operation, describeFailure(protocol, family, RATE_LIMITED));
+}
+
+/** A family with its own format of errors uses it for these too. */
+function commonResponses(protocol: ProtocolDescription, { errors }: RouteFamily): Responses {
+  return errors === undefined ? protocol.responses : COMMON_FAILURES;
 }
 
 function describeBody({ isBodyOptional }: RouteFamily, body: NonNullable<Route["body"]>): BodySpec {

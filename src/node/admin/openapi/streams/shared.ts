@@ -22,7 +22,8 @@ export const COMMITTED_READ: ParameterSpec = {
   name: "Pico-Read",
   in: "header",
   description: "`committed` reads only what is in data objects, regardless of which node owns the stream. Not allowed for live reads.",
-  schema: t.Literal("committed"),
+  // Generators of clients drop an operation if one of its headers has a `const`.
+  schema: t.String({ enum: ["committed"] }),
 };
 
 export const IF_MATCH: ParameterSpec = {
