@@ -6,28 +6,37 @@ import { closeSuite } from "../../support/test-report.ts";
 const CACHE = join(import.meta.dir, "../../../.cache");
 const INSTALL_MS_MAX = 90_000;
 
-/** `bin` is the directory of the environment's programs, including its `python`. */
-export type Installed = { readonly bin: string; readonly problem: null } | { readonly problem: string };
+export interface PythonTool {
+  /** The directory of the environment's programs. */
+  readonly bin: string;
+  readonly python: string;
+  /** Runs the tool. It names the interpreter, because the path in the script's first line breaks if the cache is moved. */
+  readonly command: readonly string[];
+}
+
+export type Installed = { readonly tool: PythonTool; readonly problem: null } | { readonly problem: string };
 
 /** Creates the environment of the program `name`, and recreates it when the requirements change. */
 export async function installPythonTool(name: string, requirementsPath: string): Promise<Installed> {
   const home = join(CACHE, name);
   const bin = join(home, "bin");
+  const python = join(bin, "python");
+  const tool = { bin, python, command: [python, join(bin, name)] };
   const wanted = readFileSync(requirementsPath, "utf8");
   const markerPath = join(home, "installed.txt");
-  if (existsSync(join(bin, name)) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === wanted) return { bin, problem: null };
+  if (existsSync(join(bin, name)) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === wanted) return { tool, problem: null };
   rmSync(home, { recursive: true, force: true });
   mkdirSync(dirname(home), { recursive: true });
   const pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", requirementsPath];
   for (const command of [
     ["python3", "-m", "venv", home],
-    [join(bin, "python"), ...pip],
+    [python, ...pip],
   ]) {
     const problem = await tryRun(command);
     if (problem !== null) return { problem };
   }
   writeFileSync(markerPath, wanted);
-  return { bin, problem: null };
+  return { tool, problem: null };
 }
 
 /** Ends a suite whose program could not be installed: it is skipped, or fails if `CI` is set. Returns the exit code. */

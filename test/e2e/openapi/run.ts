@@ -54,7 +54,7 @@ async function main(): Promise<number> {
     await node.ready();
     let counts = NO_COUNTS;
     for (const target of await targetsOf(ports, Number(values.seconds))) {
-      counts = addCounts(counts, await runTarget(target, { program: join(installed.bin, "schemathesis"), directory, seed: values.seed }));
+      counts = addCounts(counts, await runTarget(target, { program: installed.tool.command, directory, seed: values.seed }));
     }
     counts = addCounts(counts, checkNode(readFileSync(logPath, "utf8"), await isAlive(ports.admin)));
     return closeSuite(counts.passed, counts.failed, counts.skipped);
@@ -103,7 +103,7 @@ async function targetsOf(ports: { readonly admin: number; readonly durableStream
 }
 
 interface Tool {
-  readonly program: string;
+  readonly program: readonly string[];
   readonly directory: string;
   readonly seed: string;
 }
@@ -112,7 +112,7 @@ interface Tool {
 async function runTarget(target: Target, { program, directory, seed }: Tool): Promise<Counts> {
   console.log(`\n== ${target.name}, seed ${seed}, ${target.seconds} s`);
   const reportPath = join(directory, `${target.name.replaceAll(" ", "-")}.xml`);
-  const command = [program, "--config-file", CONFIG, "run", ...target.filter, "--url", target.url];
+  const command = [...program, "--config-file", CONFIG, "run", ...target.filter, "--url", target.url];
   const bounds = ["--max-time", String(target.seconds), "--request-timeout", REQUEST_SECONDS, "--seed", seed];
   const output = ["--no-color", "--continue-on-failure", "--generation-database", "none", "--report-junit-path", reportPath];
   const child = Bun.spawn([...command, ...bounds, ...output], {

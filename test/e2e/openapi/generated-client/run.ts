@@ -10,7 +10,7 @@ import { delimiter, join } from "node:path";
 import { ROOT } from "../../../services/auth/secure-cluster.ts";
 import { SuiteVerdicts } from "../../../support/test-report.ts";
 import { freePorts, NodeProcess, SOURCES } from "../../cluster/node-process.ts";
-import { closeWithout, installPythonTool } from "../python-tools.ts";
+import { closeWithout, installPythonTool, type PythonTool } from "../python-tools.ts";
 
 const GENERATOR = "openapi-python-client";
 const PACKAGE = "pico_api";
@@ -61,7 +61,7 @@ async function main(): Promise<number> {
   try {
     await node.ready();
     const verdicts = new SuiteVerdicts();
-    for (const target of targets) await checkTarget(target, installed.bin, verdicts);
+    for (const target of targets) await checkTarget(target, installed.tool, verdicts);
     return verdicts.close();
   } finally {
     await node.kill();
@@ -71,16 +71,16 @@ async function main(): Promise<number> {
 
 async function checkTarget(
   { documentUrl, directory, environment, scenarios }: Target,
-  bin: string,
+  tool: PythonTool,
   verdicts: SuiteVerdicts,
 ): Promise<void> {
   const name = new URL(documentUrl).pathname;
   mkdirSync(directory);
-  const run = async (program: string, args: readonly string[]) => {
-    const child = Bun.spawn([join(bin, program), ...args], {
+  const run = async (command: readonly string[]) => {
+    const child = Bun.spawn([...command], {
       cwd: directory,
       // The generator warns unless it finds its formatter on the PATH.
-      env: { ...environment, PATH: bin + delimiter + process.env.PATH, PYTHONPATH: directory },
+      env: { ...environment, PATH: tool.bin + delimiter + process.env.PATH, PYTHONPATH: directory },
       stdio: ["ignore", "pipe", "pipe"],
       timeout: COMMAND_MS_MAX,
     });
@@ -89,14 +89,14 @@ async function checkTarget(
   };
 
   const generate = ["generate", "--url", documentUrl, "--meta", "none", "--output-path", PACKAGE, "--fail-on-warning"];
-  verdicts.judge(`${name} is generated without a warning`, await run(GENERATOR, generate));
+  verdicts.judge(`${name} is generated without a warning`, await run([...tool.command, ...generate]));
 
   const described = await countOperations(documentUrl);
   const generated = [...new Bun.Glob("*/[a-z]*.py").scanSync(join(directory, PACKAGE, "api"))].length;
   verdicts.judge(`${name} has a module for each operation`, generated === described ? [] : [`${generated} of ${described}`]);
 
   for (const scenario of scenarios) {
-    verdicts.judge(`${name}: ${scenario}`, await run("python", [join(import.meta.dir, "scenarios.py"), scenario]));
+    verdicts.judge(`${name}: ${scenario}`, await run([tool.python, join(import.meta.dir, "scenarios.py"), scenario]));
   }
 }
 
