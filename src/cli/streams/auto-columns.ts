@@ -1,4 +1,5 @@
 /** `--columns auto`: chooses columns from the latest records, and says what it has not taken and which columns no longer suit. */
+import type { DecodedRecord } from "../../client/pico/records.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
@@ -32,9 +33,12 @@ export interface AutoRequest {
   readonly isBackfill: boolean;
 }
 
+type DeclaredTypes = NonNullable<DecodedRecord["types"]>;
+
 interface Sample {
   readonly bodies: readonly Uint8Array[];
   readonly fields: readonly DeclaredField[];
+  readonly types: DeclaredTypes;
   /** What to do if no body is a JSON object. */
   readonly remedy: string;
   /** Whether it ends before the newest record. */
@@ -49,8 +53,8 @@ export async function chooseColumns(
 ): Promise<{ readonly columns: readonly TypedColumn[]; readonly notes: readonly string[] }> {
   const fail = (problem: string) => new PicoError("settings", `--columns auto ${problem}`, { flag: "--columns" });
   if (connection.protocol !== "pico") throw fail("reads records with the Pico protocol; use --protocol pico");
-  const { bodies, fields, remedy } = await readLatest(connection, name);
-  const { objectCount, columns: added, omitted } = proposeColumns(bodies, current, fields);
+  const { bodies, fields, types, remedy } = await readLatest(connection, name);
+  const { objectCount, columns: added, omitted } = proposeColumns(bodies, current, [...typeFieldsOf(types), ...fields]);
   if (objectCount === 0) throw fail(`found no JSON object among the latest records of ${name}; ${remedy}`);
   const source = objectCount === 1 ? "the latest JSON object" : `the latest ${objectCount} JSON objects`;
   const notes = [`from ${source}, chose ${added.length === 0 ? "no new column" : formatColumns(added)}`, ...describeOmitted(omitted)];
@@ -79,18 +83,27 @@ async function readLatest(connection: ClientSettings, name: string): Promise<Sam
 async function readSample(connection: ClientSettings, name: string, last: number, bytesMax: number): Promise<Sample> {
   const bodies: Uint8Array[] = [];
   const fields: DeclaredField[] = [];
+  const types: DeclaredTypes[number][] = [];
   let sizeBytes = 0;
   let remedy = "append some, or list the columns";
   for await (const record of openPicoTopic(connection, name, null).records({ from: { last }, live: "off", decode: "fields" })) {
     const body = shownPart(record, "body");
     if (body === null || record.payload !== null) continue;
-    if (sizeBytes >= bytesMax) return { bodies, fields, remedy, isCut: true };
+    if (sizeBytes >= bytesMax) return { bodies, fields, types, remedy, isCut: true };
     fields.push(...(record.decoded?.fields ?? []));
+    types.push(...(record.decoded?.types ?? []));
     if (body[0] === 0) remedy = record.decoded?.error ?? "if they are Avro or Protobuf with a schema id, add --value-format registry";
     sizeBytes += body.length;
     if (bodies.push(body) >= SAMPLE_RECORDS) break;
   }
-  return { bodies, fields, remedy, isCut: false };
+  return { bodies, fields, types, remedy, isCut: false };
+}
+
+/** A type gets a column if it can have several names, in one schema or across those of the sample. */
+function typeFieldsOf(types: DeclaredTypes): DeclaredField[] {
+  const byPath = [...Map.groupBy(types, ({ path }) => path)];
+  const varying = byPath.filter(([, declared]) => new Set(declared.flatMap(({ names }) => names)).size > 1);
+  return varying.map(([path]) => ({ path, type: "string" }));
 }
 
 function describeOmitted(omitted: OmittedFields): string[] {

@@ -24,6 +24,8 @@ export interface DecodedRecord {
   readonly error: string | undefined;
   /** With `decode: "fields"`, in the first record of each schema in a page: its fields, and the types that columns for them should have. */
   readonly fields: readonly Pick<TypedColumn, "path" | "type">[] | undefined;
+  /** Beside `fields`: the paths such as `event.@type` that tell kinds of records apart, each with up to 20 of the names that it can have. */
+  readonly types?: readonly { readonly path: string; readonly names: readonly string[] }[];
 }
 
 /**
@@ -106,7 +108,8 @@ function readDecoded(item: Readonly<Record<string, unknown>>): DecodedRecord {
   const [body, key, error] = [item.decoded, item.decoded_key, item.decode_error].map((text) =>
     typeof text === "string" ? text : undefined,
   );
-  return { body, key, error, fields: Array.isArray(item.decoded_fields) ? item.decoded_fields : undefined };
+  const fields = Array.isArray(item.decoded_fields) ? item.decoded_fields : undefined;
+  return { body, key, error, fields, ...(Array.isArray(item.decoded_types) && { types: item.decoded_types }) };
 }
 
 function readPayload(item: unknown): PayloadReference {

@@ -11,12 +11,15 @@ import { requireFeature } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
+import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
 import { isRunning, type StoredColumn } from "../../metadata/state/table-export.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
+import { framedPartsOf } from "../schemas/record-decoder.ts";
+import { isTypePath } from "../schemas/type-names.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
@@ -93,8 +96,13 @@ export class Files implements FileService {
 
   async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
     await requireCurrentView(this.deps.metadata);
-    if (isBackfill) return this.#startBackfill(name, columns);
     const current = this.columnsOf(name);
+    const filled = columns.filter(({ path }) => isBackfill || current.every((known) => known.path !== path));
+    // An older node would leave such a column null. In plain JSON, `@type` is a field like any other.
+    if (filled.some(({ path }) => isTypePath(path)) && this.#hasFramedBodies(name)) {
+      await enableFeature(this.deps.metadata, "typePaths", this.deps.clock);
+    }
+    if (isBackfill) return this.#startBackfill(name, columns);
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
       if (!columns.some((other) => other.name === column && other.type !== type)) continue;
@@ -252,6 +260,11 @@ export class Files implements FileService {
   #tableOf(name: string): Table | null {
     const scopeId = this.#findScopeId(name);
     return scopeId === null ? null : findTable(this.deps.metadata, this.deps.store, scopeId);
+  }
+
+  #hasFramedBodies(name: string): boolean {
+    const scope = tableExportOf(this.deps.metadata.view, this.#scopeIdOf(name));
+    return scope !== null && framedPartsOf(scope.settings).includes("body");
   }
 
   #storedColumnsOf(name: string): readonly StoredColumn[] {

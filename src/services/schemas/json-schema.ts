@@ -1,6 +1,6 @@
 /** Records with a JSON Schema are JSON already. The schema only gives the types of their columns. */
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
-import { isPortableJson, toJsonLine } from "../../lib/json-text.ts";
+import { isPortableJson, membersOf, toJsonLine } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { Undecodable } from "./binary-input.ts";
 import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";
@@ -50,7 +50,7 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
       const json = decodeUtf8(input.rest());
       if (json === null || !isPortableJson(json)) throw new Undecodable("it is not valid JSON");
       const line = toJsonLine(json);
-      if (output.naming === null || typeName === null || !line.startsWith("{")) return output.raw(utf8Encoder.encode(line));
+      if (output.naming === null || typeName === null || !lacksType(line)) return output.raw(utf8Encoder.encode(line));
       const members = line.slice(1).trimStart();
       output.ascii("{");
       output.typeMember(typeName);
@@ -64,6 +64,10 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
 function titleOf(schema: unknown): string | null {
   const title = memberOf(schema, "title");
   return typeof title === "string" && memberOf(memberOf(schema, "properties"), TYPE_STEP) === undefined ? title : null;
+}
+
+function lacksType(json: string): boolean {
+  return json.startsWith("{") && !(json.includes(TYPE_STEP) && membersOf(json).has(TYPE_STEP));
 }
 
 function memberOf(value: unknown, name: string): unknown {

@@ -14,15 +14,21 @@ const ESCAPES = /(?:\\u[\da-fA-F]{4}|\\["\\/bfnrt])+/g;
 const HAS_SHORT_ESCAPE = /["\\/\b\f\n\r\t]/;
 const lenientDecoder = new TextDecoder();
 
-export function compileTextSearch(text: string): (record: EncodedRecord) => Steps<boolean> {
+export interface SearchedRecord extends EncodedRecord {
+  /** The stored key or body, if its decoded form does not show all of its text. */
+  readonly hiddenKey?: Uint8Array | null;
+  readonly hiddenBody?: Uint8Array | null;
+}
+
+export function compileTextSearch(text: string): (record: SearchedRecord) => Steps<boolean> {
   const contains = compileContains(text);
   const escapeStart = HAS_SHORT_ESCAPE.test(text) ? "\\" : "\\u";
   const hasText = (part: string, marginLength: number): boolean =>
     contains(part, marginLength) || (part.includes(escapeStart) && contains(unescapeJson(part), marginLength));
   // Windows overlap, so that any match is whole in one of them.
   const windowBytes = STEP_BYTES + CHARACTER_BYTES_MAX * (fold(text).length + 2 * MARGIN_LENGTH);
-  return function* ({ key, headers, body }) {
-    for (const bytes of [body, key, ...headers.map(({ value }) => value)]) {
+  return function* ({ key, headers, body, hiddenKey = null, hiddenBody = null }) {
+    for (const bytes of [body, key, hiddenBody, hiddenKey, ...headers.map(({ value }) => value)]) {
       for (let start = 0; bytes !== null && start < bytes.length; start += STEP_BYTES) {
         if (start > 0) yield;
         const window = bytes.length > STEP_BYTES ? bytes.subarray(start, start + windowBytes) : bytes;

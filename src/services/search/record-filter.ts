@@ -4,8 +4,7 @@ import type { Steps } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
-import type { EncodedRecord } from "../schemas/record-decoder.ts";
-import { compileTextSearch, STEP_BYTES } from "./byte-search.ts";
+import { compileTextSearch, type SearchedRecord, STEP_BYTES } from "./byte-search.ts";
 import { ConditionEvaluator } from "./condition-evaluator.ts";
 import { parseConditions } from "./condition-parser.ts";
 import { compilePlainSearch, compileSearchChoice, type PieceSearch } from "./piece-search.ts";
@@ -35,8 +34,13 @@ export type UnreadableReason = "too_large" | "not_json" | "framed";
 /** A record that fails on its key or headers is a mismatch, whatever its body. */
 export type FilterResult = "match" | "mismatch" | UnreadableReason;
 
+export interface FilteredRecord extends SearchedRecord {
+  /** What conditions read instead of the body, if one of them names `@type`. */
+  readonly bodyWithTypes?: Uint8Array | undefined;
+}
+
 /** Takes a record whose key and body are already decoded. One record must be finished before the next is started. */
-export type RecordFilter = (record: EncodedRecord) => Steps<FilterResult>;
+export type RecordFilter = (record: FilteredRecord) => Steps<FilterResult>;
 
 /** Throws `bad_request`. */
 export function compileFilter({ key, text = "", header, where }: FilterTerms): RecordFilter {
@@ -54,7 +58,7 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
   const containsText = compileTextSearch(text);
   const evaluator = new ConditionEvaluator(conditions);
   return function* (record) {
-    const { body } = record;
+    const body = record.bodyWithTypes ?? record.body;
     if (keys !== null && !keys.some((accepts) => accepts(record.key))) return "mismatch";
     if (!headers.every(({ name, accepts }) => record.headers.some((each) => each.name === name && accepts(each.value)))) return "mismatch";
     const isFramed = body !== null && startsWithFrame(body, 0, body.length);

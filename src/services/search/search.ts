@@ -19,8 +19,10 @@ import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster
 import { streamsOf } from "../cluster/units.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
+import { isTypePath } from "../schemas/type-names.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
+import { decodeForFilter } from "./decoded-record.ts";
 import {
   addOmissions,
   compileOmissionTest,
@@ -29,7 +31,7 @@ import {
   type OmissionCounts,
   type OmissionReason,
 } from "./omissions.ts";
-import { compileFilter, compileQuickTest, type FilterTerms, startsWithFrame } from "./record-filter.ts";
+import { compileFilter, compileQuickTest, type FilterTerms, pathsOf, startsWithFrame } from "./record-filter.ts";
 import { decodeCursor, encodeCursor, startingState } from "./search-cursor.ts";
 
 const REQUEST_MS = 250;
@@ -94,6 +96,7 @@ export class Search {
     );
     const [first] = entries;
     if (first === undefined) throw notFound(segmentId === undefined ? name : `${name}?segment=${segmentId}`);
+    if (framedPartsOf(first.settings).includes("body") && pathsOf(terms).some(isTypePath)) requireFeature(metadata.view, "typePaths");
     const state = resumed ?? startingState(await this.#count(entries, request), entries.length);
     const matches: Match[] = [];
     let matchBytes = 0;
@@ -179,6 +182,7 @@ export class Search {
     const filter = compileFilter(terms);
     const quickTest = compileQuickTest(terms);
     const decoder = framedPartsOf(entry.settings).length === 0 ? null : this.#decoderOf(entry);
+    const needsTypes = pathsOf(terms).some(isTypePath);
     let stepBytes = 0;
     for (const slice of page.slices) {
       const cursor = slice.batch.cursorAt(slice.from);
@@ -199,17 +203,16 @@ export class Search {
         }
         const record = cursor.record();
         if (decoder?.isNew(record)) yield* waitFor(decoder.load([record]));
-        const [key, body] = [decoder?.decode(record, "key"), decoder?.decode(record, "body")];
-        const decoded = { key: key?.json ?? record.key, headers: record.headers, body: body?.json ?? record.body };
+        const decoded = decodeForFilter(record, decoder, needsTypes);
         const result = yield* filter(decoded);
         if (result === "match") {
           scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
           scan.matchBytes += cursor.sizeBytes;
         } else {
-          const hasDecodingProblem = (body?.problem ?? key?.problem) !== undefined;
-          skip(omissionOf({ ...decoded, isPayload: cursor.isReference, hasDecodingProblem }, result));
+          const { key, headers, body, hasDecodingProblem } = decoded;
+          skip(omissionOf({ key, headers, body, isPayload: cursor.isReference, hasDecodingProblem }, result));
         }
-        stepBytes += body?.json?.length ?? 0;
+        stepBytes += decoded.decodedBytes;
       } while (cursor.offset + 1 < slice.to && cursor.next());
     }
     const { nextOffset, highWatermark } = page.info;

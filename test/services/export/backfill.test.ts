@@ -1,5 +1,7 @@
 /** Backfills, and tables of records with a schema, on a manual clock. */
 import { expect, test } from "bun:test";
+import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
+import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
 import { startTableStage } from "./table-stage.ts";
@@ -221,4 +223,36 @@ test("a backfill decodes the rows from before the format was set, once the regis
   stage.registry.fault = null;
   await finish(stage);
   expect([await column(stage, "n"), await column(stage, VALUE_BINARY)]).toEqual([[1n, 100n], bodies]);
+});
+
+test("@type fills a column, also in a backfill, and leaves the value and the JSON columns as they are", async () => {
+  using stage = await startTableStage();
+  const events = ["bank.Deposit", "bank.Withdrawal"].map((name) => avroRecord(name, { amount: "long" }));
+  const id = stage.registry.add(avroRecord("Entry", { event: ["null", "long", ...events] }));
+  await useRegistry(stage);
+  await stage.append(framed(id, 2, 5), framed(id, 0), { "@type": "Person" });
+  await stage.flush();
+  await stage.setColumns("kind=event.@type:string,event:json,@type:string", true);
+  await finish(stage);
+  await stage.append(framed(id, 3, 5), framed(id, 1, 5), framed(id, 9));
+  await stage.flush();
+  expect(await column(stage, "kind")).toEqual(["bank.Deposit", null, null, "bank.Withdrawal", "long", null]);
+  expect(await column(stage, "type")).toEqual(["Entry", "Entry", "Person", "Entry", "Entry", null]);
+  expect(await column(stage, "event")).toEqual(['{"amount":5}', null, null, '{"amount":5}', "5", null]);
+  expect((await column(stage, VALUE))[0]).toBe('{"event":{"amount":5}}');
+  expect(await stage.status()).toMatchObject({ misfits: { kind: 1, event: 1, type: 1 } });
+});
+
+test("while a node of 0.4.0 is live, a column for @type is accepted only where it is a field of plain JSON", async () => {
+  using stage = await startTableStage();
+  const node = { nodeId: 2, nodeEpoch: 1 };
+  const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
+  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 10, replaces: null })]);
+  await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
+  await stage.setColumns("@type:string");
+  await useRegistry(stage);
+  await stage.setColumns("@type:string,amount:long");
+  for (const isBackfill of [false, true]) {
+    expect(await stage.setColumns("event.@type:string", isBackfill).catch(String)).toContain("node 2 runs an older version");
+  }
 });

@@ -3,8 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
-import { fieldsOf, type RecordDecoder } from "../../../services/schemas/record-decoder.ts";
-import type { Shape } from "../../../services/schemas/schema.ts";
+import { fieldsOf, type RecordDecoder, typesOf } from "../../../services/schemas/record-decoder.ts";
 import { encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
 import { base64Chunks, CHUNK_BYTES, type Chunks } from "./chunks.ts";
 import { jsonStringChunks } from "./json-string.ts";
@@ -63,7 +62,7 @@ export type PageRecord = { readonly segmentId?: number; readonly record: StoredR
 
 /** A JSON array of records that `decoder` has loaded. `mode` is the `decode` parameter of a read. */
 export function* decodedChunks(records: readonly PageRecord[], decoder: RecordDecoder, mode: "true" | "text" | "fields"): Chunks {
-  const described = new Set<Shape>();
+  const described = new Set<unknown>();
   function* member(name: string, json: Uint8Array): Chunks {
     yield utf8Encoder.encode(`,"${name}":`);
     yield* mode === "true" ? [json] : jsonStringChunks([json]);
@@ -75,9 +74,9 @@ export function* decodedChunks(records: readonly PageRecord[], decoder: RecordDe
     if (key?.json !== undefined) yield* member("decoded_key", key.json);
     if (body?.json === undefined) return;
     yield* member("decoded", body.json);
-    if (mode !== "fields" || described.has(body.shape)) return;
-    described.add(body.shape);
-    yield utf8Encoder.encode(`,"decoded_fields":${JSON.stringify(fieldsOf(body.shape))}`);
+    if (mode !== "fields" || (described.has(body.shape) && described.has(body.typeNames))) return;
+    described.add(body.shape).add(body.typeNames);
+    yield utf8Encoder.encode(`,"decoded_fields":${JSON.stringify(fieldsOf(body.shape))},"decoded_types":${JSON.stringify(typesOf(body))}`);
   }
   yield utf8Encoder.encode("[");
   for (const [index, { segmentId, record }] of records.entries()) {

@@ -2,6 +2,7 @@
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
+import { isTypePath } from "../../schemas/type-names.ts";
 import { type ColumnValue, type Converter, converterOf, isBlank } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
@@ -25,6 +26,9 @@ interface Slot {
 export class ColumnExtractor {
   readonly #finder = new FieldFinder();
   readonly #slots: readonly Slot[];
+  /** Those of them whose paths end in `@type`, and the others. */
+  readonly #typeSlots: readonly Slot[];
+  readonly #fieldSlots: readonly Slot[];
 
   constructor(columns: readonly FileColumn[]) {
     this.#slots = columns.map((column) => ({
@@ -35,6 +39,8 @@ export class ColumnExtractor {
       values: [],
       misfitCount: 0,
     }));
+    this.#typeSlots = this.#slots.filter(({ column }) => isTypePath(column.path));
+    this.#fieldSlots = this.#slots.filter(({ column }) => !isTypePath(column.path));
   }
 
   /** For all records so far. A body that is not a JSON object fits no column. An absent, null or blank field is no misfit. */
@@ -43,20 +49,26 @@ export class ColumnExtractor {
   }
 
   /** Returns the values of each column. */
-  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody">[]): (ColumnValue | null)[][] {
+  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes">[]): (ColumnValue | null)[][] {
     if (this.#slots.length === 0) return [];
     for (const slot of this.#slots) slot.values = [];
-    for (const { body, payload, decodedBody = body } of records) {
+    for (const { body, payload, decodedBody = body, bodyWithTypes } of records) {
       const hasBody = body !== null && payload === undefined;
-      const text = hasBody && decodedBody !== null ? this.#findFields(decodedBody) : null;
-      for (const slot of this.#slots) {
-        const isPresent = text !== null && hasValue(text, slot.field);
-        const value = isPresent ? valueIn(text, slot) : null;
-        if (value === null && (text === null ? hasBody : losesValue(text, slot))) slot.misfitCount += 1;
-        slot.values.push(value);
-      }
+      this.#addValues(bodyWithTypes === undefined ? this.#slots : this.#fieldSlots, hasBody, decodedBody);
+      if (bodyWithTypes !== undefined) this.#addValues(this.#typeSlots, hasBody, bodyWithTypes);
     }
     return this.#slots.map(({ values }) => values);
+  }
+
+  /** `json` is null if the body cannot be decoded. */
+  #addValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null): void {
+    const text = hasBody && json !== null ? this.#findFields(json) : null;
+    for (const slot of slots) {
+      const isPresent = text !== null && hasValue(text, slot.field);
+      const value = isPresent ? valueIn(text, slot) : null;
+      if (value === null && (text === null ? hasBody : losesValue(text, slot))) slot.misfitCount += 1;
+      slot.values.push(value);
+    }
   }
 
   /** Returns the text to which the ranges of the fields then refer, or null if the body is not an object. */

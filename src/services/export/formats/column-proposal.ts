@@ -9,6 +9,7 @@ import {
   type TypedColumn,
 } from "../../../lib/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
+import { isTypePath } from "../../schemas/type-names.ts";
 import { digitsOf, holdsExactly, isBlank, parseEpoch, unquote } from "../../values/column-values.ts";
 import { jsonOf } from "../../values/json-body.ts";
 import { visitFields } from "../../values/json-fields.ts";
@@ -118,11 +119,13 @@ export function proposeColumns(
 
 /**
  * Sorts the most frequent fields first. But in a change event, the operation and the new row come before all others, and the old row
- * comes last, because a sample's mix of inserts and deletes says nothing about their worth.
+ * comes last, because a sample's mix of inserts and deletes says nothing about their worth. The type of a record, which its
+ * JSON does not have, always comes first.
  */
 function byImportance(fields: readonly Field[], paths: ReadonlySet<string>): Field[] {
   const prefix = ENVELOPE_PREFIXES.find((each) => isEnvelope(each, [...paths]));
   const rankOf = (path: string): number => {
+    if (isTypePath(path)) return -1;
     if (prefix === undefined || path === `${prefix}op`) return 0;
     if (path.startsWith(`${prefix}after.`)) return 1;
     return path.startsWith(`${prefix}before.`) ? 3 : 2;

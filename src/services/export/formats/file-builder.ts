@@ -9,6 +9,7 @@ import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { RecordDecoder } from "../../schemas/record-decoder.ts";
 import type { LookUpSchemas, RecordPart } from "../../schemas/schema.ts";
+import { isTypePath } from "../../schemas/type-names.ts";
 import type { FilePayload, FileRecord } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
 import { loadEncoder, loadParquet } from "./load-encoder.ts";
@@ -68,6 +69,7 @@ export async function openLocalBuilder(options: FileOptions, lookUp: LookUpSchem
 
 class LocalBuilder implements FileBuilder {
   readonly #hasher = new Bun.CryptoHasher("sha256");
+  readonly #needsTypes: boolean;
   #sizeBytes = 0;
 
   constructor(
@@ -75,7 +77,9 @@ class LocalBuilder implements FileBuilder {
     private readonly options: FileOptions,
     private readonly decoder: RecordDecoder | null,
     private readonly pause: (() => Promise<void>) | undefined,
-  ) {}
+  ) {
+    this.#needsTypes = options.columns?.some(({ path }) => isTypePath(path)) ?? false;
+  }
 
   async add(page: BatchPage): Promise<AddedPage> {
     const { endMs, bytesMax, payloadPrefix } = this.options;
@@ -110,6 +114,7 @@ class LocalBuilder implements FileBuilder {
     const body = this.decoder.decode(record, "body");
     if (key !== null) record.decodedKey = key.json ?? record.decodedKey ?? null;
     if (body !== null) record.decodedBody = body.json ?? record.decodedBody ?? null;
+    if (body !== null && this.#needsTypes) record.bodyWithTypes = this.decoder.decode(record, "body", "full")?.json ?? null;
     return record;
   }
 

@@ -225,8 +225,9 @@ function headerStruct({ name, value }: RecordHeader): object {
   return { name, value: text, value_binary: binary };
 }
 
-function memoryOf({ key, headers, body, decodedKey, decodedBody }: FileRecord): number {
+function memoryOf({ key, headers, body, decodedKey, decodedBody, bodyWithTypes }: FileRecord): number {
   let bytes = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (body?.length ?? 0) + (decodedKey?.length ?? 0) + (decodedBody?.length ?? 0);
+  bytes += bodyWithTypes?.length ?? 0;
   for (const { name, value } of headers) bytes += HEADER_OVERHEAD_BYTES + name.length + (value?.length ?? 0);
   return bytes;
 }

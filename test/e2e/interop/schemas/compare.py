@@ -74,12 +74,18 @@ def compare(topic, bodies, records):
     while "backfill" in (config := json.load(urllib.request.urlopen(f"{url}/_streams/{topic}")))["filesStatus"]:
         time.sleep(0.2)
     assert not any(config["filesStatus"]["misfits"].values()), config
+    type_columns = [column for column in config["columns"] if column["path"].endswith("@type")]
+    config["columns"] = [column for column in config["columns"] if column not in type_columns]
     assert {column["path"].split(".")[0] for column in config["columns"]} == {name for record in records for name in record}
     table = load_catalog("pico", uri=f"{url}/_sys/iceberg").load_table(f"default.{topic}")
     assert all(entry["readable_metrics"]["value"]["column_size"] > 0 for entry in table.inspect.entries().to_pylist())
     results = [result.sort_by("seq").to_pylist() for result in [table.scan().to_arrow(), duckdb.sql(f"from pico.default.{topic}").to_arrow_table()]]
     for rows in results:
         assert [row["value_binary"] for row in rows] == bodies
+    # Each random message has the oneof `choice`, of `left` and `right`.
+    for column in (column for column in type_columns if column["path"] == "choice.@type"):
+        chosen = [next((name for name in ["left", "right"] if record[name] is not None), None) for record in records]
+        assert all([row[column["name"]] for row in rows] == chosen for rows in results), (topic, column)
     for column in [{"name": "value", "type": "json", "path": ""}, *config["columns"]]:
         name, path = column["name"], column["path"].split(".") if column["path"] else []
         expected = [functools.reduce(lambda value, key: (value or {}).get(key), path, record) for record in records]

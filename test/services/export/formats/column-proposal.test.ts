@@ -117,3 +117,9 @@ describe("a review", () => {
     expect(review(type, [value, "null"])).toMatchObject([{ kind: "misfit", values: [value], type: remedy }]);
   });
 });
+
+test("the type of an event gets a column even if its fields are too many", () => {
+  const body = JSON.stringify(Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`f${at}`, at])));
+  const { columns } = proposeColumns([Buffer.from(body)], [], [{ path: "@type", type: "string" }]);
+  expect(columns[0]).toEqual({ name: "type", path: "@type", type: "string" });
+});
