@@ -94,6 +94,15 @@ test("the page has the actions and places of this test", () => {
   expect([...new Set(rows.flatMap(({ places }) => places))].sort()).toEqual(Object.keys(PLACES).sort());
 });
 
+test("the client reports a missing stream as such to a token without head", async () => {
+  const scope = { ops: ["append", "create", "trim"], streams: [{ exact: "/missing" }], audiences: AUDIENCES } as const;
+  const topic = (await Caller.root(node).issue("without-head", scope)).client.topic("/missing");
+  const notFound = { code: "not_found" };
+  await expect(topic.describe()).rejects.toMatchObject(notFound);
+  await expect(topic.updateSettings({ retentionMs: 1000 })).rejects.toMatchObject(notFound);
+  await expect(topic.producer({ id: "p", claim: true }).append("record")).rejects.toMatchObject(notFound);
+});
+
 for (const row of rows) {
   const action = ACTIONS[row.action] ?? { ways: {} };
   describe(row.action, () => {
