@@ -139,7 +139,7 @@ const processes: Stage = [
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
   { ...bunTests("npm package", ["test/e2e/package"], 22, 12), ignore: [PACKED_APPLICATIONS] },
-  bunTests("NestJS example, test runners and package linters", [PACKED_APPLICATIONS], 16, 12),
+  bunTests("examples, test runners and package linters", [PACKED_APPLICATIONS], 17, 12),
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
