@@ -23,6 +23,14 @@ function runProgram(directory: string, code: string, variables: Record<string, s
   });
 }
 
+function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
+}
+
 test("nodes that start together have their own data, and serve on every address", async () => {
   const [first, second] = await Promise.all([startPico(), startPico()]);
   await using pico = first;
@@ -95,6 +103,18 @@ test("a failed start says why", async () => {
   await expect(startPico({ flags: ["--listen", address] })).rejects.toThrow(new RegExp(`did not start.*${address}.*in use`, "s"));
   await expect(startPico({ flags: ["--no-such-flag"] })).rejects.toThrow(/--no-such-flag.*exited with code 2/s);
   await expect(startPico({ timeoutMs: 1 })).rejects.toThrow("not ready after 1 ms");
+});
+
+test("stop rejects if the node has died", async () => {
+  await using folder = await makeTemporaryFolder();
+  const flags = ["--data-dir", folder.path];
+  const pico = await startPico({ flags });
+  // A second node on the same directory names the process of the first.
+  const failure = await startPico({ flags }).catch(String);
+  const pid = Number(/process (\d+) is using/.exec(String(failure))?.[1]);
+  process.kill(pid, "SIGKILL");
+  await waitUntil("the node is gone", async () => !isRunning(pid));
+  await expect(pico.stop()).rejects.toThrow(/failed before it was stopped.*exited with SIGKILL/s);
 });
 
 test.each([
