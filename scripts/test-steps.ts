@@ -60,6 +60,7 @@ const SEPARATE_DIRECTORIES = [
   "test/e2e/conformance",
   "test/e2e/interop",
   "test/e2e/kafka",
+  "test/e2e/workers",
   "test/e2e/long",
   "test/e2e/openapi",
   "test/e2e/package",
@@ -131,6 +132,7 @@ const processes: Stage = [
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
+  bunTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   bunTests("LogCompactionTester and Debezium", kafkaPrograms("compaction-tester", "debezium"), 2, 8),
   // Five clients, moto, and the script and six seeds of the differential test.

@@ -8,6 +8,7 @@
 export type { TokenLimits } from "../lib/auth/token-limits.ts";
 export type { JobEvent, JobOutcome, JobState } from "../wire/jobs.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
+export type { AbortFacts } from "./core/abort.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
 export type { ColumnType, FileFormat, FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus, TypedColumn } from "./core/files.ts";
 export type { BytesInput } from "./core/input.ts";
@@ -88,7 +89,8 @@ export {
 } from "./pico/topic.ts";
 export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { PicoClient, type PicoListOptions } from "./pico-client.ts";
-export { Producer, type ProducerLink, type ProducerOptions, type TakenBatch } from "./producer/producer.ts";
+export type { ProducerOptions, TakenBatch } from "./producer/options.ts";
+export { Producer, type ProducerLink } from "./producer/producer.ts";
 export { JobError, type JobStatus, PicoJob, type ResultOptions } from "./queue/job.ts";
 export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/message.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";

@@ -7,6 +7,7 @@ import { groupCases } from "./cases/group-cases.ts";
 import { inputCases } from "./cases/input-cases.ts";
 import { latestCases } from "./cases/latest-cases.ts";
 import { liveCases } from "./cases/live-cases.ts";
+import { outageCases } from "./cases/outage-cases.ts";
 import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
@@ -24,6 +25,7 @@ export const clientCases: readonly ClientCase[] = [
   ...latestCases,
   ...producerCases,
   ...faultCases,
+  ...outageCases,
   ...retentionCases,
   ...startCases,
   ...topicCases,

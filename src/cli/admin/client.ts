@@ -162,7 +162,7 @@ export class AdminClient {
       if (!isStreamError(error)) throw error;
       const { status } = error;
       const remedy = accessRemedyOf(error, "admin");
-      if (status !== null) throw new AdminError(this.#describeErrorResponse(status, error.message) + remedy, status, error);
+      if (status !== null) throw new AdminError(this.#describeErrorResponse(status, error.detail) + remedy, status, error);
       throw new AdminError(`${describeError(error)}${remedy}${this.#advise(error, check)}`, null, error);
     }
   }

@@ -19,10 +19,9 @@ export function describeError(error: unknown): string {
 
 function describeStreamError(error: StreamError): string {
   const { wireCode, status, facts, isOutcomeUnknown } = error;
-  // The runtime's message for a refused connection is unhelpful.
   const message = isRefusedConnection(error)
-    ? error.message.replace(/: ((connect )?ECONNREFUSED|Unable to connect|fetch failed).*$/s, ": connection refused")
-    : (missingStream(error) ?? withoutHeaderAdvice(error.message.replace(POSITION_ADVICE, "")));
+    ? error.detail.replace(" (ECONNREFUSED)", "")
+    : (missingStream(error) ?? withoutHeaderAdvice(error.detail.replace(POSITION_ADVICE, "")));
   const retryAfterSeconds = Math.ceil((facts.retryAfterMs ?? 0) / 1000);
   const code = wireCode ?? (TRANSPORT_CODES.includes(error.code) ? "transport" : error.code);
   return [
@@ -35,8 +34,8 @@ function describeStreamError(error: StreamError): string {
 }
 
 /** Returns the message and remedy for a missing stream, also for `HEAD`, whose response has no body to carry them. */
-function missingStream({ status, message }: StreamError): string | null {
-  const path = status === 404 ? /^(?:there is no stream (\S+)|HEAD (\S+): failed with status 404)$/.exec(message) : null;
+function missingStream({ status, detail }: StreamError): string | null {
+  const path = status === 404 ? /^(?:there is no stream (\S+)|HEAD (\S+): failed with status 404)$/.exec(detail) : null;
   return path === null ? null : `there is no stream ${path[1] ?? path[2]}; create it with pico create`;
 }
 

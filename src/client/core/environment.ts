@@ -14,6 +14,8 @@ export interface FetchInit {
   readonly redirect: "manual" | "follow";
   /** Set if the request keeps a lease or a session alive, so that it must not wait behind others. */
   readonly priority?: "high";
+  /** Makes Bun use a new connection. */
+  readonly keepalive?: false;
   readonly signal: AbortSignal;
 }
 
@@ -59,6 +61,12 @@ export interface ClientSeams {
 /** True in a web page or a worker. Bun and Node have neither global. */
 export const IS_BROWSER: boolean = "document" in globalThis || "importScripts" in globalThis;
 
+/**
+ * True in a Cloudflare Worker. Its requests share module variables, but no timers, connections or promises, and its global scope has
+ * neither the time nor randomness.
+ */
+export const HAS_ISOLATED_REQUESTS: boolean = "WebSocketPair" in globalThis;
+
 /** `setTimeout` fires immediately for longer delays. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
@@ -78,7 +86,20 @@ export const globalSeams: ClientSeams = {
 /** Node keeps a copy of a streamed body unless the request can be neither redirected nor repeated with credentials. */
 export const STREAMED_UPLOAD = { duplex: "half", redirect: "error", window: null } as const;
 
-export const globalUpload: Upload = (url, init) => fetch(url, { ...init, ...STREAMED_UPLOAD });
+export const globalUpload: Upload = (url, init) =>
+  HAS_ISOLATED_REQUESTS ? uploadFromWorker(url, init) : fetch(url, { ...init, ...STREAMED_UPLOAD });
+
+interface WorkerRuntime {
+  readonly FixedLengthStream: new (length: number) => TransformStream<Uint8Array, Uint8Array>;
+}
+
+/** A Worker rejects `redirect: "error"`, and takes the length of a body only from a stream of its own kind. */
+function uploadFromWorker(url: string, init: UploadInit): Promise<Response> {
+  const { FixedLengthStream } = globalThis as unknown as WorkerRuntime;
+  const length = Number(init.headers.get("content-length"));
+  const body = init.body instanceof Blob ? init.body : init.body.pipeThrough(new FixedLengthStream(length));
+  return fetch(url, { ...init, body, redirect: "manual" });
+}
 
 export interface Hasher {
   update(bytes: Uint8Array): unknown;

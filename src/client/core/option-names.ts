@@ -17,3 +17,10 @@ export function onlySignal(method: string, options: CallOptions): AbortSignal | 
   checkOptionNames(method, options, ["signal"]);
   return options.signal;
 }
+
+/** Returns the signal among `options`, if there is one. Throws `bad_request` if it is something else, such as its controller. */
+export function checkSignal(options: unknown): AbortSignal | undefined {
+  const signal = (options as CallOptions | null | undefined)?.signal ?? undefined;
+  if (signal === undefined || typeof signal.addEventListener === "function") return signal;
+  throw invalidInput(`the signal is ${describeValue(signal)}; pass an AbortSignal, such as AbortSignal.timeout(5000)`);
+}

@@ -32,6 +32,9 @@ export interface ClientOptions {
 
 /** Options that every call accepts. */
 export interface CallOptions {
-  /** Aborts the call, which rejects with the signal's reason. A request that was already sent may still take effect. */
+  /**
+   * Aborts the call, which rejects with the signal's reason. A request that was already sent may still take effect, so a reason that is
+   * an error gets the fields of `AbortFacts`.
+   */
   readonly signal?: AbortSignal;
 }

@@ -34,18 +34,22 @@ export interface RetryPause {
   readonly pauseMs: number;
 }
 
+export interface RetryDeps {
+  readonly seams: { readonly clock: ClientClock; readonly random: ClientRandom };
+  /** Returns `error`, after explaining it if it is the reason of `signal`. */
+  explainAbort(error: unknown, signal: AbortSignal | undefined, isOutcomeUnknown: boolean): unknown;
+}
+
 export class RetryBudget {
   readonly #options: RetryOptions;
-  readonly #clock: ClientClock;
-  readonly #random: ClientRandom;
+  readonly #deps: RetryDeps;
   #failures = 0;
   #firstFailureMs = 0;
   #isOutcomeUnknown = false;
 
-  constructor(options: RetryOptions, seams: { readonly clock: ClientClock; readonly random: ClientRandom }) {
+  constructor(options: RetryOptions, deps: RetryDeps) {
     this.#options = options;
-    this.#clock = seams.clock;
-    this.#random = seams.random;
+    this.#deps = deps;
   }
 
   /** True if any failed attempt since the last reset may have taken effect. */
@@ -61,18 +65,27 @@ export class RetryBudget {
 
   /** Waits until the next attempt is due. Throws the error if it is not retryable or the limits are reached. */
   async again(error: unknown, signal?: AbortSignal): Promise<void> {
-    const nowMs = this.#clock.monotonicMs();
+    try {
+      await this.#pauseAfter(error, signal);
+    } catch (failure) {
+      throw this.#deps.explainAbort(failure, signal, this.#isOutcomeUnknown);
+    }
+  }
+
+  async #pauseAfter(error: unknown, signal: AbortSignal | undefined): Promise<void> {
+    const { clock, random } = this.#deps.seams;
+    const nowMs = clock.monotonicMs();
     if (this.#failures === 0) this.#firstFailureMs = nowMs;
     this.#failures += 1;
     if (!(error instanceof StreamError)) throw error;
     this.#isOutcomeUnknown ||= error.isOutcomeUnknown;
     const { attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS } = this.#options;
     const { pauseMsMin = CLIENT_RETRY_MS_MIN, pauseMsMax = CLIENT_RETRY_MS_MAX } = this.#options;
-    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(this.#random, this.#failures, pauseMsMin, pauseMsMax));
+    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(random, this.#failures, pauseMsMin, pauseMsMax));
     const isExhausted = this.#failures >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
     if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });
-    await pause(this.#clock, pauseMs, signal);
+    await pause(clock, pauseMs, signal);
   }
 
   /** Adds the attempt count. An earlier attempt may have taken effect even if the last one was rejected. */

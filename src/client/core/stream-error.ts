@@ -1,5 +1,7 @@
 /** The client's only error class. It covers server rejections, network failures and invalid arguments. */
+
 import { brandErrorClass } from "./error-brand.ts";
+import { describeOutcome } from "./outcome-text.ts";
 
 /** Stable error codes. The server's codes are explained in `docs/reference/errors.md`. */
 export type StreamErrorCode =
@@ -39,6 +41,16 @@ export type StreamErrorCode =
   | "queue_full" // too many calls are waiting for space in a producer's queue
   | "producer_closed";
 
+/** The codes that mean trouble with the server or the network, rather than with the request. */
+const OUTAGE_CODES: readonly StreamErrorCode[] = [
+  "transport",
+  "unavailable",
+  "durability",
+  "unknown_outcome",
+  "internal",
+  "request_failed",
+];
+
 /** Details of an error. A field is absent if the server did not report it. */
 export interface StreamErrorFacts {
   /** The stream's tail: a sequence number (Pico) or an offset token (Durable Streams). */
@@ -77,6 +89,7 @@ export interface StreamErrorOptions {
   readonly isRetryable?: boolean;
   readonly isOutcomeUnknown?: boolean;
   readonly wireCode?: string;
+  readonly address?: string;
   readonly cause?: unknown;
 }
 
@@ -116,20 +129,28 @@ export class StreamError extends Error {
    * status. Null if there was no response.
    */
   readonly wireCode: string | null;
+  /** The origin of the server that the request went to, such as `http://127.0.0.1:4437`. Null if the client itself rejected the call. */
+  readonly address: string | null;
+  /** What went wrong. After an outage, `message` adds the address and whether anything may have been stored. */
+  readonly detail: string;
 
   constructor(code: StreamErrorCode, message: string, options: StreamErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    super(fullMessage(code, message, options), options.cause === undefined ? undefined : { cause: options.cause });
     this.code = code;
     this.status = options.status ?? null;
     this.facts = options.facts ?? {};
     this.isRetryable = options.isRetryable ?? false;
     this.isOutcomeUnknown = options.isOutcomeUnknown ?? false;
     this.wireCode = options.wireCode ?? null;
+    this.address = options.address ?? null;
+    this.detail = message;
   }
 
   /** Returns a copy of this error with `facts` merged in and `changes` applied. */
-  with(facts: StreamErrorFacts, changes: Pick<StreamErrorOptions, "isOutcomeUnknown" | "isRetryable"> = {}): StreamError {
-    return new StreamError(this.code, this.message, {
+  with(facts: StreamErrorFacts, changes: Pick<StreamErrorOptions, "isOutcomeUnknown" | "isRetryable" | "address"> = {}): StreamError {
+    const address = changes.address ?? this.address;
+    return new StreamError(this.code, this.detail, {
+      ...(address === null ? {} : { address }),
       ...(this.status === null ? {} : { status: this.status }),
       facts: { ...this.facts, ...facts },
       isRetryable: changes.isRetryable ?? this.isRetryable,
@@ -138,6 +159,12 @@ export class StreamError extends Error {
       cause: this.cause ?? this,
     });
   }
+}
+
+function fullMessage(code: StreamErrorCode, detail: string, { address, isOutcomeUnknown = false }: StreamErrorOptions): string {
+  if (address === undefined || !(isOutcomeUnknown || OUTAGE_CODES.includes(code))) return detail;
+  const origin = detail.includes(address) ? "" : ` (from ${address})`;
+  return `${detail}${origin}; ${describeOutcome(isOutcomeUnknown)}`;
 }
 
 /** Returns true if `error` is a `StreamError` and, when `code` is given, has that code. */

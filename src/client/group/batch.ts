@@ -1,6 +1,7 @@
 /** What the loop of a group's consumer gets: consecutive records of one unit, and the ways to report progress in them. */
 
-import { checkOptionNames } from "../core/option-names.ts";
+import { checkOptionNames, checkSignal } from "../core/option-names.ts";
+import type { CallOptions } from "../core/options.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Delivery, Member } from "./member.ts";
 import type { UnitLocation } from "./unit-name.ts";
@@ -32,12 +33,13 @@ export interface GroupBatch<Item> extends UnitLocation, AsyncIterable<Item> {
   readonly signal: AbortSignal;
   /**
    * Commits this batch and the earlier ones of its unit, and resolves once that is durable. With `upTo`, it commits only the records up
-   * to and including that one. Within `for await (const record of batch)`, the default is the current record.
+   * to and including that one. Within `for await (const record of batch)`, the default is the current record. `signal` ends the wait,
+   * but not a commit that has begun.
    *
    * Errors: `conflict` if the member no longer holds the unit; the loop can continue after that. `bad_request` if `upTo` is not one of
    * this batch's records.
    */
-  commit(options?: { readonly upTo?: Item }): Promise<void>;
+  commit(options?: CallOptions & { readonly upTo?: Item }): Promise<void>;
 }
 
 export function toGroupBatch<Item extends { readonly seq: number }>(member: Member<Item>, delivery: Delivery<Item>): GroupBatch<Item> {
@@ -57,11 +59,12 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
     get signal(): AbortSignal {
       return member.lossSignal(delivery);
     },
-    async commit(options?: { readonly upTo?: Item }): Promise<void> {
-      checkOptionNames("commit", options ?? {}, ["upTo"]);
+    async commit(options?: CallOptions & { readonly upTo?: Item }): Promise<void> {
+      checkOptionNames("commit", options ?? {}, ["upTo", "signal"]);
+      const signal = checkSignal(options);
       const upTo = options?.upTo;
-      if (upTo === undefined) return member.commit(delivery.unit, delivery.end);
-      if (records.includes(upTo)) return member.commit(delivery.unit, positionAfter(upTo));
+      if (upTo === undefined) return member.commit(delivery.unit, delivery.end, signal);
+      if (records.includes(upTo)) return member.commit(delivery.unit, positionAfter(upTo), signal);
       throw new StreamError("bad_request", `invalid upTo: expected one of the records of this batch of ${unit}`);
     },
     async *[Symbol.asyncIterator](): AsyncGenerator<Item, void, undefined> {

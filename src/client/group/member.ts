@@ -6,6 +6,7 @@
  * - A batch whose `signal` has aborted, or whose records were cut short, is never committed beyond what the loop has done.
  * - A revoked unit is released only after the loop has finished its batch and the unit's commits are acknowledged.
  */
+import { unlessAborted } from "../core/abort.ts";
 import { Deadline } from "../core/deadline.ts";
 import type { ClientTimer } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
@@ -181,7 +182,13 @@ export class Member<Item> {
   }
 
   /** Resolves once the position is durable. Throws `conflict` if the member no longer holds the unit. */
-  async commit(unit: HeldUnit, position: number): Promise<void> {
+  async commit(unit: HeldUnit, position: number, signal: AbortSignal | undefined): Promise<void> {
+    const { transport } = this.#deps;
+    if (signal?.aborted) throw transport.abortReason(signal, false);
+    await unlessAborted(this.#commit(unit, position), signal, (aborted) => transport.abortReason(aborted, true));
+  }
+
+  async #commit(unit: HeldUnit, position: number): Promise<void> {
     let cause: unknown;
     if (unit.committed < position && this.#held.get(unit.id) === unit) {
       this.#committer.add(unit, position);

@@ -85,9 +85,15 @@ export class GroupRoutes {
 
   /** Without a claim, the commit is not fenced. It is atomic unless it is too large for one request. */
   async commit(commits: readonly UnitCommit[], claim: MemberClaim | null, signal: Signal): Promise<void> {
+    let hasStored = false;
     for (const chunk of splitBySize(commits)) {
       const offsets = Object.fromEntries(chunk.map(({ unit, ...offset }) => [unit, offset]));
-      await this.#send("PUT", "/offsets", signal, { offsets, ...claim });
+      try {
+        await this.#send("PUT", "/offsets", signal, { offsets, ...claim });
+      } catch (error) {
+        throw hasStored ? this.#transport.afterEffect(error, signal) : error;
+      }
+      hasStored = true;
     }
   }
 

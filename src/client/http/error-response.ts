@@ -57,6 +57,7 @@ export function toStreamError(response: ErrorResponse, parsed: ParsedError): Str
   return new StreamError(code, message, {
     status,
     wireCode,
+    address: response.address,
     facts: retryAfterMs === undefined ? facts : { ...facts, retryAfterMs },
     isRetryable: isTransient(request.method, code, retryAfterMs) && (request.isRepeatable || !isOutcomeUnknown),
     isOutcomeUnknown,

@@ -21,7 +21,7 @@ export async function checkFilesApplied(
   } catch (error) {
     // A token that may only create cannot check.
     if (isStreamError(error, "permission_denied")) return;
-    if (!isStreamError(error, "unsupported")) throw error;
+    if (!isStreamError(error, "unsupported")) throw transport.afterEffect(error, signal);
   }
   throw new StreamError("unsupported", `the server does not support files, so ${name} exists without them; upgrade the server`);
 }

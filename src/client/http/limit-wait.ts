@@ -1,7 +1,7 @@
 /** Waits out the limits of a token. A request that a limit rejects has had no effect, so it is safe to send again whatever it does. */
 
-import { type ClientSeams, pause } from "../core/environment.ts";
-import type { RetryOptions } from "../core/retry.ts";
+import { pause } from "../core/environment.ts";
+import type { RetryDeps, RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
 
 /** Spreads the clients of one token. Much more would waste its rate, because a token saves up only one second. */
@@ -11,11 +11,12 @@ const BACKOFF_SHARE = 1 / 3;
 const BACKOFF_MS_MAX = 5000;
 
 export async function waitingForLimits<T>(
-  { retry, seams }: { readonly retry: RetryOptions; readonly seams: ClientSeams },
+  deps: RetryDeps & { readonly retry: RetryOptions },
   signal: AbortSignal | undefined,
   send: () => Promise<T>,
   backsOff = false,
 ): Promise<T> {
+  const { retry, seams } = deps;
   for (let failures = 1, waitedMs = 0; ; failures++) {
     try {
       return await send();
@@ -26,7 +27,9 @@ export async function waitingForLimits<T>(
       waitedMs += pauseMs;
       if (waitedMs > (retry.limitWaitMsMax ?? Number.POSITIVE_INFINITY)) throw error.with({}, { isRetryable: false });
       retry.onLimit?.({ error, failures, pauseMs });
-      await pause(seams.clock, pauseMs, signal);
+      await pause(seams.clock, pauseMs, signal).catch((reason: unknown) => {
+        throw deps.explainAbort(reason, signal, false);
+      });
     }
   }
 }

@@ -25,7 +25,12 @@ export const TLS_FAILURE_TEXTS: Readonly<Record<TlsFailure, string>> = {
 
 /** `error` is what `fetch` threw. Bun has the code in the error itself, and Node in its cause. */
 export function tlsFailureOf(error: unknown): TlsFailure | null {
-  return error instanceof Error ? (FAILURES.get(codeOf(error)) ?? FAILURES.get(codeOf(error.cause)) ?? null) : null;
+  return FAILURES.get(codeOf(error)) ?? FAILURES.get(codeOf(causeOf(error))) ?? null;
+}
+
+/** Does not use `instanceof`, because under Jest the errors of `fetch` come from another realm. */
+export function causeOf(error: unknown): unknown {
+  return typeof error === "object" && error !== null && "cause" in error ? error.cause : undefined;
 }
 
 export function codeOf(error: unknown): unknown {

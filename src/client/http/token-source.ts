@@ -1,4 +1,6 @@
 /** Holds the client's bearer token. A token function is called for the first request, and again only after a 401. */
+import { unlessAborted } from "../core/abort.ts";
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import type { TokenProvider } from "../core/options.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 
@@ -17,10 +19,15 @@ export class TokenSource {
   /** Throws `unauthenticated` if the function fails, or `signal` aborts first. */
   async current(signal: AbortSignal): Promise<string> {
     if (this.#token !== null) return this.#token;
+    if (HAS_ISOLATED_REQUESTS) {
+      // A call that another request has made may never end.
+      this.#token = await unlessAborted(this.#call(), signal, timedOut);
+      return this.#token;
+    }
     this.#pending ??= this.#call();
     const pending = this.#pending;
     try {
-      const token = await unlessAborted(pending, signal);
+      const token = await unlessAborted(pending, signal, timedOut);
       if (this.#pending === pending) this.#token = token;
       return token;
     } finally {
@@ -50,11 +57,6 @@ export class TokenSource {
   }
 }
 
-function unlessAborted(token: Promise<string>, signal: AbortSignal): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const abort = () => reject(new StreamError("unauthenticated", "timed out waiting for the token function", { isRetryable: true }));
-    signal.addEventListener("abort", abort, { once: true });
-    token.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
-    if (signal.aborted) abort();
-  });
+function timedOut(): StreamError {
+  return new StreamError("unauthenticated", "timed out waiting for the token function", { isRetryable: true });
 }

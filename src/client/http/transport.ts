@@ -11,16 +11,17 @@
 import { KIB } from "../../lib/limits.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
+import { explainReason } from "../core/abort.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
+import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
 import { discard, readBody, readBodyPrefix } from "./response-body.ts";
-import { codeOf, TLS_FAILURE_TEXTS, tlsFailureOf } from "./tls-failure.ts";
 import { TokenSource } from "./token-source.ts";
 import { hideUrlSecrets, removeAccessToken, withoutUrlSecrets } from "./url-secrets.ts";
 
@@ -75,12 +76,24 @@ export interface StreamingResponse {
 /** An error response, which each protocol converts to a `StreamError`. */
 export interface ErrorResponse {
   readonly request: HttpRequest;
+  /** The origin of the server that responded. */
+  readonly address: string;
   readonly status: number;
   readonly headers: Headers;
   /** The start of the body. */
   readonly text: string;
   /** The delay requested by `Retry-After`. */
   readonly retryAfterMs: number | undefined;
+}
+
+/** How far one attempt has come. */
+interface Trail {
+  /** Each URL that it has requested, or is about to. */
+  readonly urls: string[];
+  /** True once the request may have left, and false again after a response that shows that it had no effect. */
+  isSent: boolean;
+  /** True if Bun may have sent it twice. */
+  mayBeResent: boolean;
 }
 
 const REDIRECTS: readonly number[] = [307, 308];
@@ -96,14 +109,20 @@ export class Transport {
   readonly retry: RetryOptions;
   /** The timeout for one attempt. */
   readonly timeoutMs: number;
+  readonly #origin: string;
   readonly #fetch: Fetch;
   readonly #tokens: TokenSource | null;
   readonly #silenceMs: number;
   readonly #toError: (response: ErrorResponse) => StreamError;
+  /** True if a response has arrived since the last refused connection, so that a connection may have been kept alive. */
+  #isConnected = false;
+  /** Why the latest attempt found the server unusable, or null if it did not. */
+  #lastFailure: string | null = null;
 
   constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
+    this.#origin = url.origin;
     this.base = url.origin + this.prefix;
     this.seams = { ...globalSeams, fetch: defaultFetch, ...options.seams };
     this.retry = options.retry ?? {};
@@ -133,7 +152,24 @@ export class Transport {
   }
 
   budget(options: RetryOptions = {}): RetryBudget {
-    return new RetryBudget({ ...this.retry, ...options }, this.seams);
+    return new RetryBudget({ ...this.retry, ...options }, this);
+  }
+
+  /** Returns the reason of a signal that has aborted, with the address, the last failure and the outcome added to it. */
+  abortReason(signal: AbortSignal, isOutcomeUnknown: boolean): unknown {
+    explainReason(signal.reason, { address: this.#origin, lastFailure: this.#lastFailure, isOutcomeUnknown });
+    return signal.reason;
+  }
+
+  /** Like `abortReason` if `error` is the reason of `signal`. Returns any other error unchanged. */
+  explainAbort(error: unknown, signal: AbortSignal | undefined, isOutcomeUnknown: boolean): unknown {
+    return signal?.aborted && error === signal.reason ? this.abortReason(signal, isOutcomeUnknown) : error;
+  }
+
+  /** Returns the error for a call whose later request has failed with `error`, after an earlier one may have taken effect. */
+  afterEffect(error: unknown, signal: AbortSignal | undefined): unknown {
+    if (signal?.aborted && error === signal.reason) return this.abortReason(signal, true);
+    return error instanceof StreamError ? error.with({}, { isOutcomeUnknown: true }) : error;
   }
 
   /** Returns true if requests may go to this node's URL. The rules are those for the target of a redirect. */
@@ -166,14 +202,14 @@ export class Transport {
 
   async #attempt(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
-    const trail: string[] = [];
+    const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
     const { timeoutMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
     deadline.set(timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
       const body = await readBody(response, responseBytesMax, () => deadline.set(timeoutMs));
-      return { status: response.status, headers: response.headers, body, isRedirected: trail.length > 1 || response.redirected };
+      return { status: response.status, headers: response.headers, body, isRedirected: trail.urls.length > 1 || response.redirected };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
     } finally {
@@ -183,7 +219,7 @@ export class Transport {
 
   async #open(request: HttpRequest): Promise<StreamingResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
-    const trail: string[] = [];
+    const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
     deadline.set(this.timeoutMs);
     try {
       const response = await this.#send(request, deadline.signal, trail);
@@ -210,20 +246,24 @@ export class Transport {
     }
   }
 
-  /** Follows redirects and returns the final response, or throws if it is an error. Adds each requested URL to `trail`. */
-  async #send(request: HttpRequest, signal: AbortSignal, trail: string[]): Promise<Response> {
+  /** Follows redirects and returns the final response, or throws if it is an error. */
+  async #send(request: HttpRequest, signal: AbortSignal, trail: Trail): Promise<Response> {
     const hops: string[] = [];
     let url = (request.address ?? this.base) + request.path;
     let mayRenew = true;
-    trail.push(url);
+    trail.urls.push(url);
     for (;;) {
       const isOutside = hops.length > 0 && request.mayLeaveCluster === true;
       const token = this.#tokens === null || isOutside ? null : await this.#tokens.current(signal);
-      const response = await this.#sendTo(url, request, signal, token);
+      signal.throwIfAborted();
+      const response = await this.#sendTo(url, request, signal, token, trail);
+      this.#isConnected = true;
+      this.#lastFailure = response.status >= 500 ? `status ${response.status}` : null;
+      trail.isSent = response.status !== 401 && !REDIRECTS.includes(response.status);
       const next = this.#nextHop(response, url, hops, request.mayLeaveCluster === true);
       if (next === null) {
         if (response.ok) return response;
-        if (!mayRenew || !(await this.#renews(response, token, signal))) throw await this.errorOf(response, request);
+        if (!mayRenew || !(await this.#renews(response, token, signal))) throw await this.errorOf(response, request, url);
         mayRenew = false;
         continue;
       }
@@ -231,7 +271,7 @@ export class Transport {
       hops.push(url);
       if (hops.length > CLIENT_HOPS_MAX) throw redirectError(`more than ${CLIENT_HOPS_MAX} redirects`, [...hops, next]);
       url = next;
-      trail.push(url);
+      trail.urls.push(url);
     }
   }
 
@@ -246,14 +286,19 @@ export class Transport {
     return isRenewed;
   }
 
-  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, token: string | null): Promise<Response> {
+  async #sendTo(url: string, request: HttpRequest, signal: AbortSignal, token: string | null, trail: Trail): Promise<Response> {
     const headers = headersOf(request, token);
     const { method, body } = request;
+    // Bun resends these methods only on a kept-alive connection. On a new one, a refusal shows that nothing was sent.
+    const isResendable = method === "PUT" || method === "DELETE";
+    trail.mayBeResent = isResendable && this.#isConnected;
+    trail.isSent = true;
     const init = {
       method,
       headers,
       signal,
       ...(body === undefined ? {} : { body }),
+      ...(isResendable && !this.#isConnected && { keepalive: false as const }),
       ...(request.isUrgent === true && { priority: "high" as const }),
     };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });
@@ -295,43 +340,39 @@ export class Transport {
   }
 
   /** Reads an error response. */
-  async errorOf(response: Response, request: HttpRequest): Promise<StreamError> {
+  async errorOf(response: Response, request: HttpRequest, url = this.base): Promise<StreamError> {
     const text = await readBodyPrefix(response, CLIENT_ERROR_BYTES_MAX);
     const retryAfterMs = parseRetryAfter(response.headers.get("retry-after"), this.seams.clock.nowMs());
-    const error = this.#toError({ request, status: response.status, headers: response.headers, text, retryAfterMs });
+    const address = new URL(url).origin;
+    const error = this.#toError({ request, address, status: response.status, headers: response.headers, text, retryAfterMs });
     const limit = response.status === 429 ? response.headers.get(LIMIT_HEADER) : null;
     return limit === null || retryAfterMs === undefined ? error : error.with({ limit, retryAfterMs });
   }
 
   /** Converts a failure of `fetch` or of reading the body to a `StreamError`. If the caller aborted, returns the abort reason. */
-  #failure(error: unknown, request: HttpRequest, deadline: Deadline, trail: readonly string[]): unknown {
-    if (request.signal?.aborted) return request.signal.reason;
+  #failure(error: unknown, request: HttpRequest, deadline: Deadline, trail: Trail): unknown {
+    if (request.signal?.aborted) return this.abortReason(request.signal, trail.isSent && !isRead(request));
+    const url = trail.urls.at(-1) ?? this.base;
+    const address = new URL(url).origin;
     if (error instanceof StreamError) return error;
-    const hops = trail.slice(0, -1);
-    const target = hideUrlSecrets(`${request.method} ${trail.at(-1)}${describeHops(hops)}`);
-    const failure = withoutUrlSecrets(error, trail.at(-1) ?? "");
+    const target = hideUrlSecrets(`${request.method} ${url}${describeHops(trail.urls.slice(0, -1))}`);
+    const failure = withoutUrlSecrets(error, url);
     const cause = deadline.isExpired ? new TimedOut("timed out waiting for a response", { cause: failure }) : failure;
     const reason = describeFailure(cause);
-    const isSent = !isNeverSent(error, request);
+    const isSent = !isNeverSent(error, trail.mayBeResent);
+    this.#lastFailure = reason;
+    if (isNeverSent(error, false)) this.#isConnected = false;
     if (request.isRepeatable || !isSent) {
       const isOutcomeUnknown = !isRead(request) && isSent;
-      return new StreamError("transport", `${target}: ${reason}`, { isRetryable: true, isOutcomeUnknown, cause });
+      return new StreamError("transport", `${target}: ${reason}`, { isRetryable: true, isOutcomeUnknown, address, cause });
     }
     const advice = "the request may or may not have taken effect; use a producer to make retries safe";
-    return new StreamError("unknown_outcome", `${target}: ${reason}; ${advice}`, { isOutcomeUnknown: true, cause });
+    return new StreamError("unknown_outcome", `${target}: ${reason}; ${advice}`, { isOutcomeUnknown: true, address, cause });
   }
 }
 
 export function isRead(request: HttpRequest): boolean {
   return request.method === "GET" || request.method === "HEAD";
-}
-
-/** Returns the reason why `fetch` threw `error`. */
-export function describeFailure(error: unknown): string {
-  const tlsFailure = tlsFailureOf(error);
-  if (tlsFailure !== null) return TLS_FAILURE_TEXTS[tlsFailure];
-  // Bun appends advice for the author of the call.
-  return hideUrlSecrets(error instanceof Error ? error.message : String(error)).replace(/\. For more information, pass `verbose.*$/s, "");
 }
 
 function headersOf(request: HttpRequest, token: string | null): Headers {
@@ -370,17 +411,6 @@ function redirectError(message: string, hops: readonly string[]): StreamError {
 
 function describeHops(hops: readonly string[]): string {
   return hops.length === 0 ? "" : ` (via ${hops.join(", ")})`;
-}
-
-/**
- * Returns true if the connection was refused or the certificate rejected, so nothing was sent. Node reports this in `cause` and Bun in
- * the error itself; browsers do not report it. Bun's report is trusted only for POST: when a keep-alive connection breaks, Bun resends
- * idempotent requests by itself and reports only the second attempt.
- */
-function isNeverSent(error: unknown, { method }: HttpRequest): boolean {
-  if (!(error instanceof Error)) return false;
-  const isUnconnected = (one: unknown) => codeOf(one) === "ECONNREFUSED" || tlsFailureOf(one) !== null;
-  return isUnconnected(error.cause) || (method === "POST" && isUnconnected(error));
 }
 
 /** Parses seconds or a date (RFC 9110, section 10.2.3). Returns undefined if the header is absent or invalid. */

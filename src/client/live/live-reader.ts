@@ -50,6 +50,8 @@ export async function* followPages<Position extends string | number, SomePage ex
       if (reader.shouldYield(page)) yield page;
       if (isOver) return;
     }
+  } catch (error) {
+    throw transport.explainAbort(error, options.signal, false);
   } finally {
     reader.close();
   }

@@ -1,6 +1,9 @@
 /** Downloads a payload and verifies it against its record. */
+
 import { concatBytes } from "../../lib/bytes.ts";
 import { PAYLOADS_PATH, type PayloadReference } from "../../lib/claim-check.ts";
+import { eitherSignal } from "../core/abort.ts";
+import type { CallOptions } from "../core/options.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { StreamingResponse, Transport } from "../http/transport.ts";
 import { newSha256 } from "./sha256.ts";
@@ -36,25 +39,25 @@ export class PayloadDownload {
   }
 
   /** Uses bounded memory. The bytes are verified only when the stream ends without an error. */
-  stream(): ReadableStream<Uint8Array> {
-    return streamOf(this.#verified());
+  stream({ signal }: CallOptions = {}): ReadableStream<Uint8Array> {
+    return streamOf(this.#verified(signal));
   }
 
-  blob(): Promise<Blob> {
-    return collect(this.#verified(), this.#reference.contentType);
+  blob({ signal }: CallOptions = {}): Promise<Blob> {
+    return collect(this.#verified(signal), this.#reference.contentType);
   }
 
-  async bytes(): Promise<Uint8Array> {
+  async bytes({ signal }: CallOptions = {}): Promise<Uint8Array> {
     const chunks: Uint8Array[] = [];
-    for await (const chunk of this.#verified()) chunks.push(chunk);
+    for await (const chunk of this.#verified(signal)) chunks.push(chunk);
     return concatBytes(chunks);
   }
 
-  async *#verified(): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#verified(signal: AbortSignal | undefined): AsyncGenerator<Uint8Array, void, undefined> {
     const { size: totalBytes, sha256 } = this.#reference;
     const hasher = newSha256();
     let doneBytes = 0;
-    for await (const chunk of this.#received()) {
+    for await (const chunk of this.#received(eitherSignal(signal, this.#options.signal))) {
       doneBytes += chunk.length;
       if (doneBytes > totalBytes) throw mismatch(`more than ${totalBytes} bytes`);
       hasher.update(chunk);
@@ -66,9 +69,8 @@ export class PayloadDownload {
     if (found !== sha256) throw mismatch(`SHA-256 ${found}, not ${sha256}`);
   }
 
-  async *#received(): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#received(signal: AbortSignal | undefined): AsyncGenerator<Uint8Array, void, undefined> {
     const { url: path, size } = this.#reference;
-    const { signal } = this.#options;
     const budget = this.#transport.budget();
     let at = 0;
     do {

@@ -7,8 +7,9 @@ import { globalUpload, IS_BROWSER } from "../core/environment.ts";
 import { toBytes } from "../core/input.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import { parseJson } from "../core/values.ts";
+import { describeFailure } from "../http/fetch-failure.ts";
 import { discard, readBodyPrefix } from "../http/response-body.ts";
-import { describeFailure, type HttpRequest, type Transport } from "../http/transport.ts";
+import type { HttpRequest, Transport } from "../http/transport.ts";
 import { withoutUrlSecrets } from "../http/url-secrets.ts";
 import { chunksOf, type MeasuredSource, measure, type PayloadSource, type PayloadUploadOptions, streamOf } from "./source.ts";
 
@@ -31,7 +32,9 @@ export async function uploadPayload(
 ): Promise<string> {
   const { signal } = options;
   const contentType = options.contentType ?? ((source instanceof Blob && source.type) || DEFAULT_CONTENT_TYPE);
-  const measured = await measure(source, options);
+  const measured = await measure(source, options).catch((error: unknown) => {
+    throw transport.explainAbort(error, signal, false);
+  });
   const body = toBytes(JSON.stringify({ stream: name, size: measured.size, sha256: measured.sha256, contentType }));
   const request = { method: "POST", path: PAYLOADS_PATH, headers: { "content-type": "application/json" }, body, signal } as const;
   const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
@@ -120,6 +123,7 @@ async function put(transport: Transport, destination: Destination, source: Measu
     // The query has the signature.
     throw new StreamError("transport", `PUT ${url.split("?")[0]}: ${reason}${advice}`, {
       isRetryable: true,
+      address: new URL(url).origin,
       cause: withoutUrlSecrets(error, url),
     });
   } finally {

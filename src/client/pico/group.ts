@@ -93,7 +93,12 @@ export class PicoGroup {
     // A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
     const openUnit = ({ name, segment }: UnitLocation) =>
       new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), options);
-    yield* consumeBatches({ transport, routes: this.#routes, openUnit }, settings);
+    try {
+      yield* consumeBatches({ transport, routes: this.#routes, openUnit }, settings);
+    } catch (error) {
+      // A member commits in the background.
+      throw transport.explainAbort(error, options.signal, true);
+    }
   }
 
   /**

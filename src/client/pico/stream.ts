@@ -32,7 +32,8 @@ import { checkSettingsApplied, getSettings, patchSettings, toStreamSettings } fr
 import type { HttpResponse, Transport } from "../http/transport.ts";
 import { followPages, readOnePage } from "../live/live-reader.ts";
 import type { PayloadSource } from "../payload/source.ts";
-import { Producer, type ProducerOptions } from "../producer/producer.ts";
+import type { ProducerOptions } from "../producer/options.ts";
+import { Producer } from "../producer/producer.ts";
 import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
 import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
 import { PicoLiveSource } from "./live-source.ts";

@@ -1,7 +1,7 @@
 /** Chooses epochs for writers that do not store theirs, and reports an epoch that was used twice. */
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { ClientRandom, ClientSeams } from "../core/environment.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 
 /** A generated epoch is the current time, in units of 1/1024 ms. */
@@ -22,6 +22,12 @@ export function generateEpoch({ clock, random }: ClientSeams, isShared: boolean)
 export function epochAbove(epoch: number, random: ClientRandom, isShared: boolean): number | null {
   const step = isShared ? 1 + Math.floor(random.fraction() * SHARED_EPOCH_STEP_MAX) : 1;
   return epoch + step > OFFSET_MAX ? null : epoch + step;
+}
+
+/** Returns true if the request that failed with `error` may have used its stamp, so that a retry must be the same. */
+export function mayHaveWritten(error: unknown): boolean {
+  // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.
+  return isStreamError(error) && (error.isOutcomeUnknown || (error.status ?? 0) >= 500);
 }
 
 export function sequenceReusedError({ id, epoch, seq }: ProducerStamp, isOutcomeUnknown: boolean): StreamError {

@@ -8,7 +8,9 @@
  * - Queued and in-flight records are limited in bytes and count. At the limit, `write` and `append` wait.
  * - The first rejection, or an outage that outlasts the retry limits, fails the producer, so nothing is ever sent after a gap. All
  *   unacknowledged records and all later calls reject with that error.
+ * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `turns.ts`).
  */
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
   PRODUCER_BATCH_BYTES,
@@ -16,65 +18,20 @@ import {
   PRODUCER_CALLS_WAITING_MAX,
   PRODUCER_QUEUE_BYTES,
 } from "../core/limits.ts";
-import type { RetryBudget, RetryOptions } from "../core/retry.ts";
+import type { CallOptions } from "../core/options.ts";
+import type { RetryBudget } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { AppendResult, ProducerStamp } from "../core/stream-handle.ts";
+import type { ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
-import { epochAbove, generateEpoch, sequenceReusedError } from "./epochs.ts";
+import { ProducerCalls } from "./calls.ts";
+import { epochAbove, generateEpoch, mayHaveWritten, sequenceReusedError } from "./epochs.ts";
 import { checkProducerOptions } from "./option-checks.ts";
-import { ProducerQueue, type QueuedRecord } from "./queue.ts";
+import type { ProducerOptions, TakenBatch } from "./options.ts";
+import { ProducerQueue, type QueuedRecord, type Waiter } from "./queue.ts";
+import { ENDLESS_TURN, type Turn } from "./turns.ts";
 
 /** Default capacity of a producer's queue, in records. */
 const PRODUCER_QUEUE_RECORDS = 10_000;
-
-export interface ProducerOptions<Result extends TakenBatch = TakenBatch> {
-  /** Identifies the writer across restarts: 1 to 1,024 bytes. Concurrent writers need different ids. */
-  readonly id: string;
-  /**
-   * Increment this each time the writer starts: a higher epoch fences all lower ones.
-   * @default 0; derived from the clock with `claim` or `isShared`
-   */
-  readonly epoch?: number;
-  /** The sequence number of the first request: 0 in a new epoch, or the last one plus 1 to resume an epoch. @default 0 */
-  readonly firstSeq?: number;
-  /**
-   * Chooses the epoch automatically, for writers that cannot store theirs. The producer starts with an epoch derived from the
-   * clock. If its first request is `fenced`, it takes the stream's epoch plus 1 instead of failing. If two writers claim an id
-   * concurrently, the later one wins.
-   * @default false
-   */
-  readonly claim?: boolean;
-  /**
-   * Lets independent writers use this id concurrently. A writer that is `fenced` takes the id back at any request, unless a
-   * response was lost and its batch may have been written. Omit `epoch`: if others may use the same value, the writer cannot know
-   * that the epoch is its own until its first batch succeeds. Use this for many short-lived writers, because a stream remembers
-   * each id for days and holds at most 10,000.
-   * @default false
-   */
-  readonly isShared?: boolean;
-  /** How long to wait for more records before sending, in milliseconds. Trades latency for larger batches. @default 0 */
-  readonly lingerMs?: number;
-  /**
-   * Maximum batch size in bytes; a larger record is sent alone. Halved if the server rejects a batch as too large.
-   * @default 1032192
-   */
-  readonly batchBytesMax?: number;
-  /** Maximum records per batch, 1 to 10,000. @default 1000 */
-  readonly batchRecordsMax?: number;
-  /** Maximum bytes queued or in flight. A higher value uses more memory but makes callers wait less. @default 16777216 */
-  readonly queueBytesMax?: number;
-  /** Maximum records queued or in flight. @default 10000 */
-  readonly queueRecordsMax?: number;
-  /** Retry limits for each outage. @default the client's `retry` */
-  readonly retry?: RetryOptions;
-  /** Called, in order, for each request that the stream accepted, with the number of records in it. */
-  readonly onBatch?: (result: Result, count: number) => void;
-  /** Aborts the producer immediately. The batch in flight may still be written. */
-  readonly signal?: AbortSignal;
-}
-
-/** The fields of an append result that a producer needs. */
-export type TakenBatch = Pick<AppendResult<unknown>, "isClosed" | "isDuplicate" | "producerSeq">;
 
 /** The protocol-specific operations that a producer uses. */
 export interface ProducerLink<Input, Result extends TakenBatch, Ack, Fields = unknown> {
@@ -88,8 +45,7 @@ export interface ProducerLink<Input, Result extends TakenBatch, Ack, Fields = un
 
 interface FlushWaiter {
   readonly settledCount: number;
-  readonly resolve: () => void;
-  readonly reject: (reason: unknown) => void;
+  readonly waiter: Waiter<void>;
 }
 
 /**
@@ -118,8 +74,10 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   /** Reduced after the server or a gateway rejects a batch as too large. */
   #batchBytesMax: number;
   readonly #batchRecordsMax: number;
-  readonly #onAbort = () => this.#fail(this.#options.signal?.reason);
-  #epoch: number;
+  readonly #calls: ProducerCalls;
+  readonly #onAbort = () => this.#abort();
+  /** Null until a generated epoch is first needed, because a Worker's global scope has neither the time nor randomness. */
+  #epoch: number | null;
   #nextSeq: number;
   #hasSent = false;
   /** True if no other writer uses the current epoch, so any duplicate is our own request, possibly resent by a gateway. */
@@ -129,7 +87,10 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   /** Number of epoch claims since the last acknowledgement. */
   #claims = 0;
   #isRunning = false;
-  #inFlight: readonly QueuedRecord<Ack>[] = [];
+  /** Empty for a close without records, and null between batches. */
+  #inFlight: readonly QueuedRecord<Ack>[] | null = null;
+  /** True during an attempt to send that batch. */
+  #isSending = false;
   /** Running totals of the records accepted from callers and of those acknowledged. */
   #acceptedCount = 0;
   #settledCount = 0;
@@ -137,9 +98,10 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   #endLinger: (() => void) | null = null;
   #failure: { readonly reason: unknown } | null = null;
   #isClosing = false;
+  #closed: Promise<void> | null = null;
   /** True if the last batch must also close the stream. */
   #isStreamCloseDue = false;
-  #closed: Promise<void> | null = null;
+  readonly #closeWaiters: Waiter<void>[] = [];
 
   /** Use the methods of a stream handle instead of calling this constructor. */
   constructor(transport: Transport, link: ProducerLink<Input, Result, Ack, Fields>, options: ProducerOptions<Result>) {
@@ -149,7 +111,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     this.#link = link;
     this.#options = options;
     const isGenerated = options.epoch === undefined && (options.claim === true || this.#isShared);
-    this.#epoch = isGenerated ? generateEpoch(transport.seams, this.#isShared) : (options.epoch ?? 0);
+    this.#epoch = isGenerated ? null : (options.epoch ?? 0);
     this.#isEpochOurs = isGenerated || options.firstSeq !== undefined;
     this.#nextSeq = options.firstSeq ?? 0;
     this.#batchBytesMax = options.batchBytesMax ?? PRODUCER_BATCH_BYTES;
@@ -159,12 +121,14 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
       recordsMax: options.queueRecordsMax ?? PRODUCER_QUEUE_RECORDS,
       waitingMax: PRODUCER_CALLS_WAITING_MAX,
     });
-    if (options.signal?.aborted) this.#failure = { reason: options.signal.reason };
+    this.#calls = new ProducerCalls(transport, { isPending: () => this.#hasWork, run: (turn) => this.#sendNext(turn) });
+    if (options.signal?.aborted) this.#abort();
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
   /** The current epoch. With `claim`, it may change until the first acknowledgement. */
   get epoch(): number {
+    this.#epoch ??= generateEpoch(this.#transport.seams, this.#isShared);
     return this.#epoch;
   }
 
@@ -182,35 +146,54 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
    * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Records are sent in call order.
    * Rejects with `producer_closed`, `queue_full`, or the error that failed the producer. A value that cannot be stored is
    * rejected with `bad_request`, and the producer continues.
+   *
+   * A `signal` in the second argument, as in every call of a producer, ends only the wait. The producer still sends the record.
    */
-  async write(input: Input, fields?: Fields): Promise<void> {
-    await this.#enqueue({ bytes: this.#encode(input, fields), waiter: null });
-  }
-
-  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  async append(input: Input, fields?: Fields): Promise<Ack> {
+  async write(input: Input, fields?: Fields | CallOptions): Promise<void> {
     const bytes = this.#encode(input, fields);
-    return new Promise<Ack>((resolve, reject) => {
-      this.#enqueue({ bytes, waiter: { resolve, reject } }).catch(reject);
+    await this.#calls.wait<void>(fields, false, (admission) => {
+      this.#enqueue({ bytes, waiter: null }, admission);
+      // Only a request that waits sends anything. A failure is reported by the next call.
+      if (HAS_ISOLATED_REQUESTS) this.flush().catch(() => undefined);
     });
   }
 
+  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
+  async append(input: Input, fields?: Fields | CallOptions): Promise<Ack> {
+    const bytes = this.#encode(input, fields);
+    return this.#calls.wait<Ack>(fields, false, (waiter) => this.#enqueue({ bytes, waiter }, null));
+  }
+
   /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */
-  flush(): Promise<void> {
-    if (this.#failure !== null) return Promise.reject(this.#failure.reason);
-    if (this.#settledCount >= this.#acceptedCount) return Promise.resolve();
-    const flushed = new Promise<void>((resolve, reject) => this.#flushWaiters.push({ settledCount: this.#acceptedCount, resolve, reject }));
-    this.#endLinger?.();
-    return flushed;
+  async flush(options: CallOptions = {}): Promise<void> {
+    await this.#calls.wait<void>(options, this.pendingCount > 0, (waiter) => {
+      if (this.#failure !== null) return waiter.reject(this.#failure.reason);
+      if (this.pendingCount === 0) return waiter.resolve();
+      this.#flushWaiters.push({ settledCount: this.#acceptedCount, waiter });
+      this.#endLinger?.();
+    });
   }
 
   /**
    * Stops accepting records and resolves once all are durable. With `closeStream`, the last batch also closes the stream,
    * atomically and idempotently. Later calls return the first call's result.
    */
-  close({ closeStream = false }: { readonly closeStream?: boolean } = {}): Promise<void> {
-    this.#closed ??= this.#finish(closeStream);
+  close(options: CallOptions & { readonly closeStream?: boolean } = {}): Promise<void> {
+    // A call with a signal has a wait of its own, and so has each request of a Worker.
+    if (options.signal !== undefined || HAS_ISOLATED_REQUESTS) return this.#close(options);
+    this.#closed ??= this.#close(options);
     return this.#closed;
+  }
+
+  async #close(options: CallOptions & { readonly closeStream?: boolean }): Promise<void> {
+    await this.#calls.wait<void>(options, this.#hasWork, (waiter) => {
+      if (!this.#isClosing) this.#isStreamCloseDue = options.closeStream ?? false;
+      this.#isClosing = true;
+      this.#closeWaiters.push(waiter);
+      this.#endLinger?.();
+      this.#start();
+      this.#notifyCloseWaiters();
+    });
   }
 
   /** Calls `close` without closing the stream. Supports `await using`. */
@@ -218,57 +201,56 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     return this.close();
   }
 
-  async #finish(closeStream: boolean): Promise<void> {
-    this.#isClosing = true;
-    this.#isStreamCloseDue = closeStream;
-    try {
-      await this.flush();
-      // No batch closed the stream, so send the close on its own.
-      if (this.#isStreamCloseDue) await this.#sendBatch([], true);
-    } catch (error) {
-      this.#fail(error);
-      throw error;
-    } finally {
-      this.#options.signal?.removeEventListener("abort", this.#onAbort);
-    }
-  }
-
-  #encode(input: Input, fields: Fields | undefined): Uint8Array {
+  #encode(input: Input, fields: Fields | CallOptions | undefined): Uint8Array {
     if (this.#failure !== null) throw this.#failure.reason;
     if (this.#isClosing) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
-    return this.#link.encode(input, fields);
+    return this.#link.encode(input, fields as Fields | undefined);
   }
 
-  #enqueue(record: QueuedRecord<Ack>): Promise<void> {
-    const admitted = this.#queue.add(record);
+  #enqueue(record: QueuedRecord<Ack>, admission: Waiter<void> | null): void {
+    this.#queue.add(record, admission);
     this.#acceptedCount += 1;
     if (this.#isBatchFull()) this.#endLinger?.();
-    if (!this.#isRunning) {
-      this.#isRunning = true;
-      void this.#run();
-    }
-    return admitted;
+    this.#start();
+  }
+
+  get #hasWork(): boolean {
+    return this.#failure === null && (this.#inFlight !== null || this.#queue.count > 0 || this.#isStreamCloseDue);
+  }
+
+  #start(): void {
+    if (!this.#isRunning && !HAS_ISOLATED_REQUESTS) void this.#run();
   }
 
   async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#hasWork) {
+      await this.#linger();
+      if (this.#hasWork) await this.#sendNext(ENDLESS_TURN);
+    }
+    this.#isRunning = false;
+  }
+
+  /** Sends the batch that an earlier turn has left, or else the next one. If no batch has closed the stream, an empty one does. */
+  async #sendNext(turn: Turn): Promise<void> {
+    if (this.#inFlight === null) {
+      this.#inFlight = this.#queue.take(this.#batchBytesMax, this.#batchRecordsMax);
+      // When resuming an epoch, the first batch may repeat one whose outcome a previous producer never learned.
+      this.#mayBeWritten = this.#options.firstSeq !== undefined && !this.#hasSent;
+    } else this.#mayBeWritten ||= this.#isSending;
+    const isLast = this.#queue.count === 0 && this.#queue.waitingCount === 0;
     try {
-      while (this.#queue.count > 0) {
-        await this.#linger();
-        const batch = this.#queue.take(this.#batchBytesMax, this.#batchRecordsMax);
-        const isLast = this.#queue.count === 0 && this.#queue.waitingCount === 0;
-        if (batch.length > 0) await this.#sendBatch(batch, isLast && this.#isStreamCloseDue);
-      }
+      await this.#sendBatch(this.#inFlight, isLast && this.#isStreamCloseDue, turn);
     } catch (error) {
       this.#fail(error);
-    } finally {
-      this.#isRunning = false;
     }
+    this.#notifyCloseWaiters();
   }
 
   /** Waits for more records to join the batch, at least until the caller's synchronous code has finished. */
   async #linger(): Promise<void> {
     const { lingerMs = 0 } = this.#options;
-    if (lingerMs === 0 || this.#isBatchFull() || this.#flushWaiters.length > 0) return;
+    if (lingerMs === 0 || this.#isBatchFull() || this.#flushWaiters.length > 0 || this.#isClosing) return;
     await new Promise<void>((resolve) => {
       const timer = this.#transport.seams.clock.schedule(lingerMs, resolve);
       this.#endLinger = () => {
@@ -284,16 +266,15 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     return this.#queue.count >= this.#batchRecordsMax || this.#queue.heldBytes >= this.#batchBytesMax;
   }
 
-  async #sendBatch(batch: readonly QueuedRecord<Ack>[], close: boolean): Promise<void> {
-    this.#inFlight = batch;
-    // When resuming an epoch, the first batch may repeat one whose outcome a previous producer never learned.
-    this.#mayBeWritten = this.#options.firstSeq !== undefined && !this.#hasSent;
+  async #sendBatch(batch: readonly QueuedRecord<Ack>[], close: boolean, turn: Turn): Promise<void> {
     const budget = this.#transport.budget(this.#options.retry);
     const bodies = batch.map(({ bytes }) => bytes);
     for (;;) {
-      const stamp = { id: this.id, epoch: this.#epoch, seq: this.#nextSeq };
+      const stamp = { id: this.id, epoch: this.epoch, seq: this.#nextSeq };
       try {
-        const result = await this.#link.send(bodies, stamp, close, this.#options.signal);
+        this.#isSending = true;
+        const result = await turn.guard(this.#link.send(bodies, stamp, close, this.#options.signal));
+        this.#isSending = false;
         // A close without records is never reported as a duplicate. If the stream is still open, another request used this sequence
         // number.
         const isFromOtherWriter = batch.length === 0 ? !result.isClosed : this.#isFromOtherWriter(result, stamp, budget);
@@ -309,12 +290,12 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
         if (result.isClosed) this.#isStreamCloseDue = false;
         return;
       } catch (error) {
+        this.#isSending = false;
         if (isStreamError(error) && error.facts.isPartial === true) throw error;
         if (this.#claim(error) || this.#restartIfForgotten(error)) continue;
         if (this.#halve(error, batch)) return;
-        // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.
-        this.#mayBeWritten ||= isStreamError(error) && (error.isOutcomeUnknown || (error.status ?? 0) >= 500);
-        await budget.again(error, this.#options.signal);
+        this.#mayBeWritten ||= mayHaveWritten(error);
+        await turn.guard(budget.again(error, this.#options.signal));
       }
     }
   }
@@ -337,7 +318,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   #halve(error: unknown, batch: readonly QueuedRecord<Ack>[]): boolean {
     if (!isStreamError(error, "payload_too_large") || batch.length < 2 || this.#mayBeWritten || this.#failure !== null) return false;
     this.#batchBytesMax = Math.ceil(batch.reduce((sum, { bytes }) => sum + bytes.length, 0) / 2);
-    this.#inFlight = [];
+    this.#inFlight = null;
     this.#queue.putBack(batch);
     return true;
   }
@@ -354,7 +335,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   #restartIfForgotten(error: unknown): boolean {
     if (!isStreamError(error) || error.facts.isProducerForgotten !== true) return false;
     if (!this.#hasSent || this.#mayBeWritten || this.#nextSeq === 0) return false;
-    if (this.#isShared || this.#options.claim === true) return this.#raiseEpoch(this.#epoch);
+    if (this.#isShared || this.#options.claim === true) return this.#raiseEpoch(this.epoch);
     // The caller may be storing the epoch, and would use the next one again at its next start.
     this.#isEpochOurs = false;
     this.#nextSeq = 0;
@@ -381,7 +362,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
   #settle(batch: readonly QueuedRecord<Ack>[], result: Result, stamp: ProducerStamp): void {
     // The producer was aborted during the request, and its callers have already been rejected.
     if (this.#failure !== null) return;
-    this.#inFlight = [];
+    this.#inFlight = null;
     this.#hasSent = true;
     this.#isEpochOurs ||= !result.isDuplicate;
     this.#claims = 0;
@@ -391,17 +372,33 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     this.#queue.release(batch);
     const flushed = this.#flushWaiters.filter(({ settledCount }) => settledCount <= this.#settledCount);
     this.#flushWaiters = this.#flushWaiters.filter(({ settledCount }) => settledCount > this.#settledCount);
-    for (const { resolve } of flushed) resolve();
+    for (const { waiter } of flushed) waiter.resolve();
     this.#options.onBatch?.(result, batch.length);
+  }
+
+  #notifyCloseWaiters(): void {
+    if (!this.#isClosing || this.#hasWork) return;
+    this.#options.signal?.removeEventListener("abort", this.#onAbort);
+    for (const waiter of this.#closeWaiters.splice(0)) {
+      if (this.#failure === null) waiter.resolve();
+      else waiter.reject(this.#failure.reason);
+    }
+  }
+
+  #abort(): void {
+    const { signal } = this.#options;
+    const mayBeStored = this.#inFlight !== null && (this.#isSending || this.#mayBeWritten);
+    this.#fail(this.#transport.explainAbort(signal?.reason, signal, mayBeStored));
   }
 
   #fail(reason: unknown): void {
     if (this.#failure !== null) return;
     this.#failure = { reason };
-    for (const { waiter } of this.#inFlight) waiter?.reject(reason);
+    for (const { waiter } of this.#inFlight ?? []) waiter?.reject(reason);
     this.#queue.fail(reason);
-    for (const { reject } of this.#flushWaiters) reject(reason);
+    for (const { waiter } of this.#flushWaiters) waiter.reject(reason);
     this.#flushWaiters = [];
+    this.#notifyCloseWaiters();
     this.#endLinger?.();
   }
 }

@@ -4,16 +4,20 @@
  */
 import { StreamError } from "../core/stream-error.ts";
 
+export interface Waiter<Value> {
+  resolve(value: Value): void;
+  reject(reason: unknown): void;
+}
+
 export interface QueuedRecord<Ack> {
   readonly bytes: Uint8Array;
   /** The caller waiting for this record's acknowledgement, if any. */
-  readonly waiter: { resolve(ack: Ack): void; reject(reason: unknown): void } | null;
+  readonly waiter: Waiter<Ack> | null;
 }
 
 interface Waiting<Item> {
   readonly record: Item;
-  readonly resolve: () => void;
-  readonly reject: (reason: unknown) => void;
+  readonly admission: Waiter<void> | null;
 }
 
 export interface QueueLimits {
@@ -51,13 +55,14 @@ export class ProducerQueue<Item extends QueuedRecord<never>> {
   }
 
   /**
-   * Resolves once the record is queued. A record larger than the whole queue is accepted when nothing else is held. Throws
+   * Resolves `admission` once the record is queued. A record larger than the whole queue is accepted when nothing else is held. Throws
    * `queue_full` if too many calls are already waiting.
    */
-  add(record: Item): Promise<void> {
+  add(record: Item, admission: Waiter<void> | null): void {
     if (this.#waiting.length === 0 && this.#hasCapacity(record)) {
       this.#push(record);
-      return Promise.resolve();
+      admission?.resolve();
+      return;
     }
     const { waitingMax } = this.#limits;
     if (this.#waiting.length >= waitingMax) {
@@ -66,7 +71,7 @@ export class ProducerQueue<Item extends QueuedRecord<never>> {
         `the producer's queue is full and ${waitingMax} calls are waiting; await each call before making the next`,
       );
     }
-    return new Promise((resolve, reject) => this.#waiting.push({ record, resolve, reject }));
+    this.#waiting.push({ record, admission });
   }
 
   /** Takes a batch from the front: at least one record, then as many as fit. */
@@ -97,10 +102,10 @@ export class ProducerQueue<Item extends QueuedRecord<never>> {
     for (const { bytes } of batch) this.#heldBytes -= bytes.length;
     this.#heldCount -= batch.length;
     let queuedCount = 0;
-    for (const { record, resolve } of this.#waiting) {
+    for (const { record, admission } of this.#waiting) {
       if (!this.#hasCapacity(record)) break;
       this.#push(record);
-      resolve();
+      admission?.resolve();
       queuedCount += 1;
     }
     this.#waiting.splice(0, queuedCount);
@@ -116,7 +121,7 @@ export class ProducerQueue<Item extends QueuedRecord<never>> {
     this.#heldCount = 0;
     this.#waiting = [];
     for (const { waiter } of records) waiter?.reject(reason);
-    for (const { reject } of waiting) reject(reason);
+    for (const { record, admission } of waiting) (admission ?? record.waiter)?.reject(reason);
   }
 
   #hasCapacity({ bytes }: Item): boolean {

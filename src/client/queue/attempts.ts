@@ -105,7 +105,7 @@ export class Attempts {
 
   /** Returns `finished` if an earlier delivery has stored a result. Only a later one waits to learn that. */
   async #begin(message: QueueMessage, output: JobOutput): Promise<"running" | "finished"> {
-    message.report = (value) => output.report(value);
+    message.report = (value, options) => output.report(value, options);
     if (message.attempt === 1 && !message.isRedelivered) {
       output.startSoon();
       return "running";

@@ -5,10 +5,15 @@
  * - A request is retried like an acknowledgement, unless the server rejects it for a reason that no retry changes.
  * - The first request also reports the start, so a short job needs only one.
  */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { MIB } from "../../lib/limits.ts";
+import { unlessAborted } from "../core/abort.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import { checkSignal } from "../core/option-names.ts";
+import type { CallOptions } from "../core/options.ts";
 import { isStreamError, StreamError, type StreamErrorCode } from "../core/stream-error.ts";
+import type { Transport } from "../http/transport.ts";
 import { endsWithin } from "./ends-within.ts";
 import { errorText, withBigInts } from "./error-text.ts";
 import { JobWarning, type QueueMessage } from "./message.ts";
@@ -54,6 +59,7 @@ interface Batch {
 
 export interface JobOutputDeps {
   readonly clock: ClientClock;
+  readonly transport: Pick<Transport, "abortReason">;
   readonly routes: QueueRoutes;
   readonly outages: Outages;
   readonly onWarning: (warning: JobWarning) => void;
@@ -104,11 +110,15 @@ export class JobOutput {
     return status === "finished" || status === "stale" ? status : "running";
   }
 
-  async report(value: unknown): Promise<void> {
+  async report(value: unknown, options?: CallOptions): Promise<void> {
+    const { transport } = this.deps;
+    const signal = checkSignal(options);
+    if (signal?.aborted) throw transport.abortReason(signal, false);
     const text = this.#takesReports ? this.#encode(value, "goes on") : null;
     if (text === null) return;
     this.#batchFor(text.bytes).progress.push(text.json);
-    await (this.#unwrittenBytes > UNWRITTEN_BYTES_MAX ? this.#written : this.flush());
+    const waited: Promise<unknown> = this.#unwrittenBytes > UNWRITTEN_BYTES_MAX ? this.#written : this.flush();
+    await unlessAborted(waited, signal, (aborted) => transport.abortReason(aborted, true));
   }
 
   /** Writes the result after the reports. It lasts as long as any outage. */

@@ -5,6 +5,7 @@ import { JOB_HEADERS } from "../../wire/jobs.ts";
 import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
 import { brandErrorClass } from "../core/error-brand.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
+import type { CallOptions } from "../core/options.ts";
 import { PicoRecord } from "../pico/records.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
@@ -73,9 +74,9 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
   /**
    * In `work`, appends a value to the job's output if it has one, encoded as by `JSON.stringify`. Resolves once that is durable or has
-   * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later.
+   * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later. So it is if `signal` aborts.
    */
-  async report(_value: unknown): Promise<void> {}
+  async report(_value: unknown, _options?: CallOptions): Promise<void> {}
 
   /** Used by `work`. */
   static abort(message: QueueMessage, reason: Error): void {

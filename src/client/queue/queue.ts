@@ -4,8 +4,9 @@ import { type JobState, LISTED_STATES } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { checkQueueSettings } from "../core/create-options.ts";
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
-import { checkOptionNames, onlySignal } from "../core/option-names.ts";
+import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";
@@ -16,7 +17,8 @@ import type { DeadLetter, QueueMessage } from "./message.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
 import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./schedules.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
-import { QueueSender } from "./sender.ts";
+import { type MessageSender, QueueSender } from "./sender.ts";
+import { SenderPool } from "./sender-pool.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
 import { QueueWorker } from "./worker.ts";
 
@@ -35,7 +37,7 @@ export interface ReceiveOptions extends CallOptions {
 }
 
 /** Kept per client and name, so that `client.queue(name).send(…)` in a request handler shares requests too. */
-export type QueueSenders = Map<string, QueueSender>;
+export type QueueSenders = Map<string, MessageSender>;
 const SENDERS_MAX = 1000;
 
 /**
@@ -107,11 +109,13 @@ export class PicoQueue<Value = unknown> {
    * Sends one message, and resolves once it is durable. Bytes are sent as they are, and any other value as JSON. Concurrent calls share
    * requests and keep their order. A request whose response is lost is retried without creating a duplicate. Returns the job's reference.
    *
+   * `signal` aborts only this call. Unless the error then has `isOutcomeUnknown`, the message is not stored and never will be.
+   *
    * Errors: `bad_request` for a value that JSON cannot represent, or an invalid option; `payload_too_large`.
    */
   async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<string> {
     const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs());
-    return this.#sender().send(encodePicoNewRecord(record), record.key);
+    return this.#sender().send(encodePicoNewRecord(record), record.key, checkSignal(options));
   }
 
   /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */
@@ -185,8 +189,13 @@ export class PicoQueue<Value = unknown> {
     const { snooze = [], ...others } = settlement;
     if (snooze.length === 0) return { stale: await send(others) };
     // During an upgrade, the server rejects a request with `snooze` as a whole.
-    const stale = Object.keys(others).length === 0 ? [] : await send(others);
-    return { stale: [...stale, ...(await send({ snooze }))] };
+    if (Object.keys(others).length === 0) return { stale: await send({ snooze }) };
+    const stale = await send(others);
+    try {
+      return { stale: [...stale, ...(await send({ snooze }))] };
+    } catch (error) {
+      throw this.#transport.afterEffect(error, signal);
+    }
   }
 
   /** Yields the dead letters, oldest first. Pages are fetched on demand. */
@@ -233,11 +242,11 @@ export class PicoQueue<Value = unknown> {
     }
   }
 
-  #sender(): QueueSender {
+  #sender(): MessageSender {
     let sender = this.#senders.get(this.name);
     if (sender !== undefined) return sender;
     if (this.#senders.size >= SENDERS_MAX) for (const [name, { isIdle }] of this.#senders) if (isIdle) this.#senders.delete(name);
-    sender = new QueueSender(this.#transport, this.#routes);
+    sender = HAS_ISOLATED_REQUESTS ? new SenderPool(this.#transport, this.#routes) : new QueueSender(this.#transport, this.#routes);
     this.#senders.set(this.name, sender);
     return sender;
   }

@@ -1,4 +1,5 @@
 /** Turns the arguments of `send` into a record. */
+
 import type { NewRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { JOB_HEADERS } from "../../wire/jobs.ts";
@@ -6,10 +7,11 @@ import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_
 import { binaryOf, invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
+import type { CallOptions } from "../core/options.ts";
 import { checkInteger } from "../group/options.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
 
-export interface SendOptions extends PicoRecordFields {
+export interface SendOptions extends PicoRecordFields, CallOptions {
   /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */
   readonly delayMs?: number;
   /** Delays the message until this time, a date or milliseconds since 1970. A time in the past means no delay. */
@@ -24,7 +26,17 @@ export interface SendOptions extends PicoRecordFields {
   readonly output?: boolean;
 }
 
-const OPTION_NAMES = ["key", "headers", "delayMs", "deliverAt", "id", "unique", "attemptsMax", "output"] satisfies (keyof SendOptions)[];
+const OPTION_NAMES = [
+  "key",
+  "headers",
+  "delayMs",
+  "deliverAt",
+  "id",
+  "unique",
+  "attemptsMax",
+  "output",
+  "signal",
+] satisfies (keyof SendOptions)[];
 
 /** Throws `bad_request`. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {

@@ -6,11 +6,15 @@
  *   the retry, because another sender took the id or the topic grew, the batch is sent under a new stamp: a queue prefers a duplicate
  *   to a loss.
  * - Unlike a `Producer`, it survives a failure. Messages are independent, so one that is rejected fails only its own call.
+ * - An aborted message is left out of every later request, unless its batch may be stored and so must be resent unchanged. A batch is
+ *   given up once all its calls are aborted.
  */
 
 import { hashKey, hashKeyless } from "../../lib/key-hash.ts";
 import { formatRef, UNKNOWN_ORIGIN } from "../../wire/jobs.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
+import { unlessAborted } from "../core/abort.ts";
+import { afterMicrotasks } from "../core/after-microtasks.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
   PRODUCER_BATCH_BYTES,
@@ -22,10 +26,9 @@ import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } fr
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import { pathOf } from "../core/stream-path.ts";
 import type { Transport } from "../http/transport.ts";
-import { epochAbove, generateEpoch } from "../producer/epochs.ts";
-import { ProducerQueue } from "../producer/queue.ts";
+import { epochAbove, generateEpoch, mayHaveWritten } from "../producer/epochs.ts";
+import { ProducerQueue, type Waiter } from "../producer/queue.ts";
 import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
-import { afterMicrotasks } from "./after-microtasks.ts";
 import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus } from "./routes.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
@@ -38,38 +41,65 @@ const MESSAGE_ERRORS: readonly StreamErrorCode[] = ["payload_too_large", "schema
 interface Outgoing {
   readonly bytes: Uint8Array;
   readonly keyHash: number | null;
-  readonly waiter: { resolve(ref: string): void; reject(reason: unknown): void };
+  readonly waiter: Waiter<string>;
+  isAborted: boolean;
+  /** True while a request has it in flight, and after one that may have stored it. */
+  mayBeStored: boolean;
 }
 
-export class QueueSender {
+interface Appended {
+  /** The messages that the request had. */
+  readonly batch: readonly Outgoing[];
+  readonly stamp: ProducerStamp;
+  readonly result: TopicAppendResult;
+}
+
+export interface MessageSender {
+  readonly isIdle: boolean;
+  /** Makes the next batch look the source up again. */
+  forgetSource(): void;
+  /** Takes an encoded record, and resolves with its reference once it is durable. */
+  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string>;
+}
+
+export class QueueSender implements MessageSender {
   readonly #transport: Transport;
   readonly #routes: QueueRoutes;
+  readonly #nextProducerNumber: () => number;
   readonly #queue = new ProducerQueue<Outgoing>({ bytesMax: PRODUCER_QUEUE_BYTES, recordsMax: MESSAGES_MAX, waitingMax: MESSAGES_MAX });
   /** Both are forgotten after a failure, because the queue may have been recreated. */
   #source: Pick<QueueStatus, "source" | "refPrefix"> | null = null;
   #stamp: ProducerStamp | null = null;
   #isRunning = false;
+  #current: { readonly batch: readonly Outgoing[]; readonly givenUp: AbortController } | null = null;
   #layout: { readonly version: number | null; readonly partitions: number } | null = null;
 
-  constructor(transport: Transport, routes: QueueRoutes) {
+  constructor(transport: Transport, routes: QueueRoutes, nextProducerNumber = () => randomProducerNumber(transport)) {
     this.#transport = transport;
     this.#routes = routes;
+    this.#nextProducerNumber = nextProducerNumber;
   }
 
   get isIdle(): boolean {
     return !this.#isRunning;
   }
 
-  /** Makes the next batch look the source up again. */
   forgetSource(): void {
     this.#source = null;
   }
 
-  /** Takes an encoded record, and resolves with its reference once it is durable. */
-  send(bytes: Uint8Array, key: Uint8Array | null): Promise<string> {
-    return new Promise((resolve, reject) => {
-      void this.#queue.add({ bytes, keyHash: key && hashKey(key), waiter: { resolve, reject } });
+  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string> {
+    if (signal?.aborted) return Promise.reject(this.#transport.abortReason(signal, false));
+    let message: Outgoing;
+    const stored = new Promise<string>((resolve, reject) => {
+      message = { bytes, keyHash: key && hashKey(key), waiter: { resolve, reject }, isAborted: false, mayBeStored: false };
+      this.#queue.add(message, null);
       if (!this.#isRunning) void this.#run();
+    });
+    return unlessAborted(stored, signal, (aborted) => {
+      message.isAborted = true;
+      if (this.#current?.batch.every(({ isAborted }) => isAborted)) this.#current.givenUp.abort();
+      return this.#transport.abortReason(aborted, message.mayBeStored);
     });
   }
 
@@ -80,20 +110,25 @@ export class QueueSender {
       await afterMicrotasks();
       const batch = this.#queue.take(PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS);
       await this.#store(batch);
+      this.#current = null;
       this.#queue.release(batch);
     }
     this.#isRunning = false;
   }
 
   /** Settles the call of every message. Halves a rejected batch until the cause is alone. */
-  async #store(batch: readonly Outgoing[]): Promise<void> {
+  async #store(messages: readonly Outgoing[]): Promise<void> {
+    const batch = withoutAborted(messages);
+    if (batch.length === 0) return;
+    this.#current = { batch, givenUp: new AbortController() };
+    const { signal } = this.#current.givenUp;
     try {
-      this.#source ??= await this.#transport.repeat(() => this.#routes.describe(undefined), undefined);
+      this.#source ??= await this.#transport.repeat(() => this.#routes.describe(signal), signal);
       const { source, refPrefix = "0" } = this.#source;
-      const [stamp, result] = await this.#append(source, joinPicoBinaryAppend(batch.map(({ bytes }) => bytes)));
+      const appended = await this.#append(source, batch, signal);
       // The messages are stored, so a failure to find them must not make their callers send them again.
-      const refs = await this.#refsOf(batch, refPrefix, stamp, result).catch(() => []);
-      for (const [at, { waiter }] of batch.entries()) waiter.resolve(refs[at] ?? formatRef(refPrefix, UNKNOWN_ORIGIN));
+      const refs = await this.#refsOf(appended, refPrefix, signal).catch(() => []);
+      for (const [at, { waiter }] of appended.batch.entries()) waiter.resolve(refs[at] ?? formatRef(refPrefix, UNKNOWN_ORIGIN));
     } catch (error) {
       if (this.#source !== null && isStreamError(error) && !error.isOutcomeUnknown && MESSAGE_ERRORS.includes(error.code)) {
         if (batch.length === 1) return batch[0]?.waiter.reject(error);
@@ -107,7 +142,7 @@ export class QueueSender {
   }
 
   /** The response to a retry has no offsets, and one from several partitions does not say how many there are. The server then finds them. */
-  async #refsOf(batch: readonly Outgoing[], prefix: string, stamp: ProducerStamp, result: TopicAppendResult): Promise<string[]> {
+  async #refsOf({ batch, stamp, result }: Appended, prefix: string, signal: AbortSignal): Promise<string[]> {
     const { parts, version } = result;
     // A topic that was created again has the same versions, but makes the sender start a new epoch.
     if (stamp.seq === 0) this.#layout = null;
@@ -118,32 +153,39 @@ export class QueueSender {
       offset === null || timestampMs === null ? [] : formatRef(prefix, { segmentId, offset, timestampMs }),
     );
     if (refs.length === batch.length) return refs;
-    const found = await this.#routes.repeat("POST", "/locate", undefined, { ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) });
+    const found = await this.#routes.repeat("POST", "/locate", signal, { ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) });
     this.#layout = { version, partitions: Number(found.partitions) };
     return found.refs as string[];
   }
 
-  async #append(source: string, body: Uint8Array<ArrayBuffer>): Promise<[ProducerStamp, TopicAppendResult]> {
+  async #append(source: string, messages: readonly Outgoing[], signal: AbortSignal): Promise<Appended> {
     const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry });
+    let batch = messages;
+    let mayBeStored = false;
     for (let restamps = 0; ; ) {
+      signal.throwIfAborted();
+      if (!mayBeStored) batch = withoutAborted(batch);
       const stamp = this.#stamp ?? this.#newStamp();
       this.#stamp = stamp;
+      for (const message of batch) message.mayBeStored = true;
       try {
         const headers = appendHeaders(stamp, null);
-        const response = await this.#transport.attempt({ method: "POST", path: pathOf(source), headers, body, isRepeatable: true });
+        const body = joinPicoBinaryAppend(batch.map(({ bytes }) => bytes));
+        const response = await this.#transport.attempt({ method: "POST", path: pathOf(source), headers, body, isRepeatable: true, signal });
         const result = readOutcome(() => readTopicAppend(response));
         this.#stamp = { ...stamp, seq: stamp.seq + 1 };
-        return [stamp, result];
+        return { batch, stamp, result };
       } catch (error) {
+        mayBeStored ||= mayHaveWritten(error);
+        for (const message of batch) message.mayBeStored = mayBeStored;
         if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) this.#stamp = this.#replace(stamp, error);
-        else await budget.again(error);
+        else await budget.again(error, signal);
       }
     }
   }
 
   #newStamp(): ProducerStamp {
-    const { seams } = this.#transport;
-    return { id: `queue-sender-${Math.floor(seams.random.fraction() * PRODUCER_IDS)}`, epoch: generateEpoch(seams, true), seq: 0 };
+    return { id: `queue-sender-${this.#nextProducerNumber() % PRODUCER_IDS}`, epoch: generateEpoch(this.#transport.seams, true), seq: 0 };
   }
 
   /** A new sender takes its id over. One that has lost its id moves on, so that two do not fence each other in turn. */
@@ -151,6 +193,14 @@ export class QueueSender {
     const epoch = seq === 0 && producerEpoch !== undefined ? epochAbove(producerEpoch, this.#transport.seams.random, true) : null;
     return epoch === null ? this.#newStamp() : { id, epoch, seq: 0 };
   }
+}
+
+export function randomProducerNumber({ seams }: Transport): number {
+  return Math.floor(seams.random.fraction() * PRODUCER_IDS);
+}
+
+function withoutAborted(messages: readonly Outgoing[]): readonly Outgoing[] {
+  return messages.filter(({ isAborted }) => !isAborted);
 }
 
 /** A stream that was recreated, or that has forgotten an idle producer, expects sequence 0. */

@@ -4,8 +4,9 @@
  * While that fails, the worker keeps the lease and tries again. It releases the message once the delay is over, or if it is stopping. A
  * release does not count as an attempt either.
  */
+
+import { afterMicrotasks } from "../core/after-microtasks.ts";
 import { type ClientClock, pause } from "../core/environment.ts";
-import { afterMicrotasks } from "./after-microtasks.ts";
 import { errorText } from "./error-text.ts";
 import type { Leases } from "./leases.ts";
 import { JobWarning, type QueueMessage } from "./message.ts";

@@ -10,9 +10,9 @@
  */
 
 import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
+import { afterMicrotasks } from "../core/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import type { Transport } from "../http/transport.ts";
-import { afterMicrotasks } from "./after-microtasks.ts";
 import { Attempts } from "./attempts.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
@@ -283,6 +283,7 @@ export class QueueWorker {
   #openOutput(message: QueueMessage): JobOutput {
     const deps = {
       clock: this.#clock,
+      transport: this.#transport,
       routes: "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes,
       outages: this.#outputOutages,
       onWarning: (warning: Error) => this.#report(warning, message),

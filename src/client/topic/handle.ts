@@ -175,7 +175,9 @@ export class TopicHandle {
     } catch (error) {
       if (!isStreamError(error, "conflict") || !error.isOutcomeUnknown) throw error;
       // An attempt whose response was lost may have sealed the parents.
-      const layout = await this.#requestLayout({ method: "GET", path, isRepeatable: true, signal });
+      const layout = await this.#requestLayout({ method: "GET", path, isRepeatable: true, signal }).catch((failure: unknown) => {
+        throw this.#transport.afterEffect(failure, signal);
+      });
       const isChild = (ids: readonly number[]) => ids.length === parents.length && parents.every((id) => ids.includes(id));
       if (layout.segments.some((segment) => isChild(segment.parents))) return layout;
       throw error;

@@ -4,6 +4,7 @@
  * - A batch that is or may be stored, even in part, is only ever resent with the same stamp, bytes and partition count.
  * - A batch takes the free lane with the lowest number. Segments remember every id, so lanes open only when they are needed.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { hashKeyless } from "../../lib/key-hash.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
@@ -12,7 +13,8 @@ import type { RetryOptions } from "../core/retry.ts";
 import { isStreamError, readOutcome } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
-import { epochAbove, generateEpoch, sequenceReusedError } from "../producer/epochs.ts";
+import { epochAbove, generateEpoch, mayHaveWritten, sequenceReusedError } from "../producer/epochs.ts";
+import type { Turn } from "../producer/turns.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "./append.ts";
 import type { BacklogRecord } from "./backlog.ts";
 import type { TopicRouter } from "./router.ts";
@@ -35,7 +37,10 @@ interface Lane {
   readonly id: string;
   epoch: number;
   nextSeq: number;
-  isBusy: boolean;
+  /** The batch in flight, or null if the lane is free. */
+  records: readonly BacklogRecord[] | null;
+  /** True during an attempt to send that batch, and after one that may have stored it. */
+  mayBeStored: boolean;
 }
 
 export class ProducerLanes {
@@ -43,49 +48,61 @@ export class ProducerLanes {
   readonly #router: TopicRouter;
   readonly #options: LaneOptions;
   readonly #lanes: Lane[] = [];
-  /** The epoch of new requests. Requests in flight keep theirs. */
-  #epoch: number;
+  /** The epoch of new requests. Requests in flight keep theirs. It is generated on first use, as in a stream's producer. */
+  #epoch: number | null;
   #hasStored = false;
 
   constructor(transport: Transport, router: TopicRouter, options: LaneOptions) {
     this.#transport = transport;
     this.#router = router;
     this.#options = options;
-    this.#epoch = options.epoch ?? generateEpoch(transport.seams, options.isShared === true);
+    this.#epoch = options.epoch ?? null;
   }
 
   get epoch(): number {
+    this.#epoch ??= generateEpoch(this.#transport.seams, this.#options.isShared === true);
     return this.#epoch;
   }
 
-  /** Resolves once the records are durable. Returns null if the batch is too large, can be cut smaller, and nothing of it is stored. */
-  async send(records: readonly BacklogRecord[], partitions: number | null): Promise<StoredBatch | null> {
-    const lane = this.#lanes.find(({ isBusy }) => !isBusy) ?? this.#open();
-    lane.isBusy = true;
+  /** True if any batch in flight may be stored. */
+  get mayHaveStored(): boolean {
+    return this.#lanes.some(({ mayBeStored }) => mayBeStored);
+  }
+
+  /**
+   * Resolves once the records are durable. Returns null if the batch is too large, can be cut smaller, and nothing of it is stored.
+   * A batch that an earlier turn has left keeps its lane.
+   */
+  async send(records: readonly BacklogRecord[], partitions: number | null, turn: Turn): Promise<StoredBatch | null> {
+    const own = this.#lanes.find((candidate) => candidate.records === records);
+    const lane = own ?? this.#lanes.find((candidate) => candidate.records === null) ?? this.#open();
+    lane.records = records;
     try {
-      return await this.#sendThrough(lane, records, partitions);
+      return await this.#sendThrough(lane, records, partitions, turn);
     } finally {
-      lane.isBusy = false;
+      lane.records = null;
+      lane.mayBeStored = false;
     }
   }
 
   #open(): Lane {
-    const lane = { id: `${this.#options.id}#${this.#lanes.length}`, epoch: this.#epoch, nextSeq: 0, isBusy: false };
+    const lane = { id: `${this.#options.id}#${this.#lanes.length}`, epoch: this.epoch, nextSeq: 0, records: null, mayBeStored: false };
     this.#lanes.push(lane);
     return lane;
   }
 
-  async #sendThrough(lane: Lane, records: readonly BacklogRecord[], partitions: number | null): Promise<StoredBatch | null> {
+  async #sendThrough(lane: Lane, records: readonly BacklogRecord[], partitions: number | null, turn: Turn): Promise<StoredBatch | null> {
     const { signal, retry } = this.#options;
     const budget = this.#transport.budget(retry);
     const body = joinPicoBinaryAppend(records.map(({ bytes }) => bytes));
-    let stamp = this.#stamp(lane);
-    let mayBeStored = false;
+    let { mayBeStored } = lane;
+    let stamp = mayBeStored ? { id: lane.id, epoch: lane.epoch, seq: lane.nextSeq } : this.#stamp(lane);
     for (let claims = 0; ; ) {
       const keylessHash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
       try {
         const headers = appendHeaders(stamp, partitions);
-        const response = await this.#router.append(records[0]?.hash ?? keylessHash, { headers, body, signal });
+        lane.mayBeStored = true;
+        const response = await turn.guard(this.#router.append(records[0]?.hash ?? keylessHash, { headers, body, signal }));
         const result = readOutcome(() => readTopicAppend(response));
         if (!mayBeStored && this.#isEpochReused(result)) throw sequenceReusedError(stamp, true);
         lane.nextSeq = stamp.seq + 1;
@@ -94,22 +111,23 @@ export class ProducerLanes {
         return { result, keylessHash };
       } catch (error) {
         if (!isStreamError(error)) throw error;
-        // A server that is forced to stop also returns 503, and a WAL entry that it had started to write may survive.
-        mayBeStored ||= error.isOutcomeUnknown || (error.status ?? 0) >= 500;
+        mayBeStored ||= mayHaveWritten(error);
+        lane.mayBeStored = mayBeStored;
         if (!mayBeStored && error.code === "payload_too_large" && records.length > 1) return null;
         if (!mayBeStored && error.code === "fenced" && claims++ < CLIENT_ATTEMPTS_MAX && this.#claim(error.facts.producerEpoch)) {
           stamp = this.#stamp(lane);
           continue;
         }
-        await budget.again(mayBeStored && error.code === "fenced" ? error.with({}, { isOutcomeUnknown: true }) : error, signal);
+        const failure = mayBeStored && error.code === "fenced" ? error.with({}, { isOutcomeUnknown: true }) : error;
+        await turn.guard(budget.again(failure, signal));
       }
     }
   }
 
   #stamp(lane: Lane): ProducerStamp {
-    assert(lane.epoch <= this.#epoch, "the epoch never decreases");
-    if (lane.epoch < this.#epoch) lane.nextSeq = 0;
-    lane.epoch = this.#epoch;
+    assert(lane.epoch <= this.epoch, "the epoch never decreases");
+    if (lane.epoch < this.epoch) lane.nextSeq = 0;
+    lane.epoch = this.epoch;
     return { id: lane.id, epoch: lane.epoch, seq: lane.nextSeq };
   }
 
@@ -122,7 +140,7 @@ export class ProducerLanes {
   #claim(fencingEpoch: number | undefined): boolean {
     if (fencingEpoch === undefined) return false;
     // Another lane has claimed the id since this request was stamped.
-    if (fencingEpoch < this.#epoch) return true;
+    if (fencingEpoch < this.epoch) return true;
     const { epoch: supplied, isShared = false } = this.#options;
     if (!isShared && (supplied !== undefined || this.#hasStored)) return false;
     const epoch = epochAbove(fencingEpoch, this.#transport.seams.random, isShared);

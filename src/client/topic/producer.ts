@@ -5,19 +5,24 @@
  * - The first rejection, or an outage that outlasts the retry limits, fails the producer. No further batch starts, and those in
  *   flight have other keys, so no record is ever stored after a missing one of its key.
  * - `flush` and `close` report a failure only after the batches in flight have ended, so a successor cannot overtake them.
+ * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `producer/turns.ts`).
  */
 
 import type { NewRecord } from "../../engine/records/record.ts";
 import { hashKey } from "../../lib/key-hash.ts";
 import { PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
-import type { ClientTimer } from "../core/environment.ts";
+import { eitherSignal } from "../core/abort.ts";
+import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
-import { readOutcome, StreamError } from "../core/stream-error.ts";
+import type { CallOptions } from "../core/options.ts";
+import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
+import { ProducerCalls } from "../producer/calls.ts";
 import { checkProducerOptions, invalidOption, isIntegerIn } from "../producer/option-checks.ts";
-import type { ProducerOptions } from "../producer/producer.ts";
-import { ProducerQueue, type QueuedRecord } from "../producer/queue.ts";
+import type { ProducerOptions } from "../producer/options.ts";
+import { ProducerQueue, type QueuedRecord, type Waiter } from "../producer/queue.ts";
+import { ENDLESS_TURN, type Turn } from "../producer/turns.ts";
 import { acksOf, type TopicAck, type TopicAppendResult } from "./append.ts";
 import { type BacklogRecord, type Batch, TopicBacklog } from "./backlog.ts";
 import type { TopicHandle } from "./handle.ts";
@@ -54,8 +59,7 @@ type PendingRecord = QueuedRecord<TopicAck> & BacklogRecord;
 
 interface FlushWaiter {
   readonly count: number;
-  readonly resolve: () => void;
-  readonly reject: (reason: unknown) => void;
+  readonly waiter: Waiter<void>;
 }
 
 /**
@@ -83,10 +87,12 @@ export class TopicProducer<Input, Fields = unknown> {
   readonly #queue: ProducerQueue<PendingRecord>;
   readonly #router: TopicRouter;
   readonly #lanes: ProducerLanes;
-  readonly #onAbort = () => this.#fail(this.#options.signal?.reason);
+  readonly #calls: ProducerCalls;
+  readonly #onAbort = () => this.#abort();
   /** Null until the first layout has arrived. */
   #backlog: TopicBacklog<PendingRecord> | null = null;
-  #inFlightCount = 0;
+  /** The batches in flight, each with the partition count by which it is routed. */
+  readonly #inFlight = new Map<Batch<PendingRecord>, number | null>();
   /** Running totals of the records accepted from callers and of those acknowledged. */
   #acceptedCount = 0;
   #settledCount = 0;
@@ -98,7 +104,9 @@ export class TopicProducer<Input, Fields = unknown> {
   /** While this runs, only full batches are sent. */
   #lingerTimer: ClientTimer | null = null;
   #failure: { readonly reason: unknown } | null = null;
+  #isClosing = false;
   #closed: Promise<void> | null = null;
+  #isTopicCloseDue = false;
 
   /** Use `PicoTopic.producer` instead of calling this constructor. */
   constructor(
@@ -120,7 +128,8 @@ export class TopicProducer<Input, Fields = unknown> {
     });
     this.#router = new TopicRouter(transport, topic.name, { onLayout: (map) => this.#remap(map), onGone: (error) => this.#fail(error) });
     this.#lanes = new ProducerLanes(transport, this.#router, options);
-    if (options.signal?.aborted) this.#failure = { reason: options.signal.reason };
+    this.#calls = new ProducerCalls(transport, { isPending: () => this.#hasWork, run: (turn) => this.#takeTurn(turn) });
+    if (options.signal?.aborted) this.#abort();
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
@@ -144,31 +153,48 @@ export class TopicProducer<Input, Fields = unknown> {
    * Queues a record. Resolves once it is queued, not when it is durable; use `flush` for that. Rejects with `producer_closed`,
    * `queue_full`, or the error that failed the producer. A value that cannot be stored is rejected with `bad_request`, and the
    * producer continues.
+   *
+   * A `signal` in the second argument, as in every call of a producer, ends only the wait. The producer still sends the record.
    */
-  async write(input: Input, fields?: Fields): Promise<void> {
-    await this.#enqueue(input, fields, null);
-  }
-
-  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
-  append(input: Input, fields?: Fields): Promise<TopicAck> {
-    return new Promise((resolve, reject) => {
-      this.#enqueue(input, fields, { resolve, reject }).catch(reject);
+  async write(input: Input, fields?: Fields | CallOptions): Promise<void> {
+    await this.#calls.wait<void>(fields, false, (admission) => {
+      this.#enqueue(input, fields, null, admission);
+      // Only a request that waits sends anything. A failure is reported by the next call.
+      if (HAS_ISOLATED_REQUESTS) this.flush().catch(() => undefined);
     });
   }
 
+  /** Queues a record and resolves once it is durable. Rejects like `write`, or with the error of its batch. */
+  async append(input: Input, fields?: Fields | CallOptions): Promise<TopicAck> {
+    return this.#calls.wait<TopicAck>(fields, false, (waiter) => this.#enqueue(input, fields, waiter, null));
+  }
+
   /** Resolves once all earlier records are durable, without waiting for `lingerMs`. Rejects with the error that failed the producer. */
-  flush(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#flushWaiters.push({ count: this.#acceptedCount, resolve, reject });
+  async flush(options: CallOptions = {}): Promise<void> {
+    await this.#calls.wait<void>(options, this.pendingCount > 0, (waiter) => {
+      this.#flushWaiters.push({ count: this.#acceptedCount, waiter });
       this.#dispatch();
       this.#notifyFlushWaiters();
     });
   }
 
-  /** Stops accepting records and resolves once all are durable. With `closeTopic`, then closes the topic. Later calls return the same. */
-  close({ closeTopic = false }: { readonly closeTopic?: boolean } = {}): Promise<void> {
-    this.#closed ??= this.#finish(closeTopic);
+  /** Stops accepting records and resolves once all are durable. With the first call's `closeTopic`, then closes the topic. */
+  close(options: CallOptions & { readonly closeTopic?: boolean } = {}): Promise<void> {
+    // A call with a signal has a wait of its own, and so has each request of a Worker.
+    if (options.signal !== undefined || HAS_ISOLATED_REQUESTS) return this.#close(options);
+    this.#closed ??= this.#close(options);
     return this.#closed;
+  }
+
+  async #close(options: CallOptions & { readonly closeTopic?: boolean }): Promise<void> {
+    if (!this.#isClosing) this.#isTopicCloseDue = options.closeTopic ?? false;
+    this.#isClosing = true;
+    await this.flush(options);
+    this.#stopBackgroundWork();
+    if (!this.#isTopicCloseDue) return;
+    const signal = eitherSignal(options.signal, this.#options.signal);
+    await this.#topic.close(signal === undefined ? {} : { signal });
+    this.#isTopicCloseDue = false;
   }
 
   /** Calls `close` without closing the topic. Supports `await using`. */
@@ -176,26 +202,34 @@ export class TopicProducer<Input, Fields = unknown> {
     return this.close();
   }
 
-  async #finish(closeTopic: boolean): Promise<void> {
-    const { signal } = this.#options;
-    try {
-      await this.flush();
-      if (closeTopic) await this.#topic.close(signal === undefined ? {} : { signal });
-    } finally {
-      this.#stopBackgroundWork();
-    }
+  #enqueue(input: Input, fields: Fields | CallOptions | undefined, waiter: Waiter<TopicAck> | null, admission: Waiter<void> | null): void {
+    if (this.#failure !== null) throw this.#failure.reason;
+    if (this.#isClosing) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
+    const record = this.#toRecord(input, fields as Fields | undefined);
+    const hash = record.key === null ? null : hashKey(record.key);
+    this.#queue.add({ bytes: encodePicoNewRecord(record), hash, ordinal: this.#acceptedCount, waiter }, admission);
+    this.#acceptedCount += 1;
+    if (HAS_ISOLATED_REQUESTS) return;
+    if (this.#acceptedCount === 1) void this.#loadLayout(ENDLESS_TURN);
+    this.#scheduleDispatch();
   }
 
-  #enqueue(input: Input, fields: Fields | undefined, waiter: PendingRecord["waiter"]): Promise<void> {
-    if (this.#failure !== null) throw this.#failure.reason;
-    if (this.#closed !== null) throw new StreamError("producer_closed", `producer ${this.id} was closed and accepts no more records`);
-    const record = this.#toRecord(input, fields);
-    const hash = record.key === null ? null : hashKey(record.key);
-    const queued = this.#queue.add({ bytes: encodePicoNewRecord(record), hash, ordinal: this.#acceptedCount, waiter });
-    this.#acceptedCount += 1;
-    if (this.#acceptedCount === 1) this.#router.load(this.#options.retry).catch((error: unknown) => this.#fail(error));
-    this.#scheduleDispatch();
-    return queued;
+  async #loadLayout(turn: Turn): Promise<void> {
+    const { retry, signal } = this.#options;
+    await turn.guard(this.#router.load(retry, signal)).catch((error: unknown) => this.#fail(error));
+  }
+
+  get #hasWork(): boolean {
+    return this.#inFlight.size > 0 || (this.#failure === null && this.pendingCount > 0);
+  }
+
+  /** Sends the batches that an earlier turn has left, and those that are ready. */
+  async #takeTurn(turn: Turn): Promise<void> {
+    if (this.#backlog === null) await this.#loadLayout(turn);
+    const backlog = this.#backlog;
+    if (backlog === null) return;
+    this.#cutBatches(backlog);
+    await Promise.all([...this.#inFlight.keys()].map((batch) => this.#send(backlog, batch, turn)));
   }
 
   /** Lets more records join the batch, at least until the caller's synchronous code has finished. */
@@ -208,7 +242,7 @@ export class TopicProducer<Input, Fields = unknown> {
       });
     }
     // If every lane is busy, the next response dispatches.
-    if (this.#isDispatchDue || this.#inFlightCount === lanesMax) return;
+    if (this.#isDispatchDue || this.#inFlight.size === lanesMax) return;
     this.#isDispatchDue = true;
     void Promise.resolve().then(() => {
       this.#isDispatchDue = false;
@@ -225,23 +259,31 @@ export class TopicProducer<Input, Fields = unknown> {
 
   #dispatch(): void {
     const backlog = this.#backlog;
-    if (backlog === null || this.#failure !== null) return;
+    if (backlog === null || HAS_ISOLATED_REQUESTS) return;
+    for (const batch of this.#cutBatches(backlog)) void this.#send(backlog, batch, ENDLESS_TURN);
+  }
+
+  /** Returns a batch for each free lane, as far as there are any, and counts them as in flight. */
+  #cutBatches(backlog: TopicBacklog<PendingRecord>): Batch<PendingRecord>[] {
+    const batches: Batch<PendingRecord>[] = [];
+    if (this.#failure !== null) return batches;
     for (const record of this.#queue.take(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) backlog.add(record);
     const { lanesMax = LANES_DEFAULT, isShared = false } = this.#options;
     const isLingering = this.#lingerTimer !== null && this.#flushWaiters.length === 0 && this.#queue.waitingCount === 0;
-    while (this.#inFlightCount < lanesMax) {
+    while (this.#inFlight.size < lanesMax) {
       // Each segment fences by itself. A batch that only some of its segments reject could not be resent in a higher epoch.
-      const batch = backlog.take(isShared ? Number.POSITIVE_INFINITY : lanesMax - this.#inFlightCount, isLingering);
-      if (batch === null) return;
-      void this.#send(backlog, batch);
+      const batch = backlog.take(isShared ? Number.POSITIVE_INFINITY : lanesMax - this.#inFlight.size, isLingering);
+      if (batch === null) break;
+      this.#inFlight.set(batch, backlog.map.partitions);
+      batches.push(batch);
     }
+    return batches;
   }
 
-  async #send(backlog: TopicBacklog<PendingRecord>, batch: Batch<PendingRecord>): Promise<void> {
-    const { partitions } = backlog.map;
-    this.#inFlightCount += 1;
+  async #send(backlog: TopicBacklog<PendingRecord>, batch: Batch<PendingRecord>, turn: Turn): Promise<void> {
+    const partitions = this.#inFlight.get(batch) ?? null;
     try {
-      const stored = await this.#lanes.send(batch.records, partitions);
+      const stored = await this.#lanes.send(batch.records, partitions, turn);
       if (stored === null && this.#failure !== null) throw this.#failure.reason;
       if (stored === null) backlog.halve(batch);
       else this.#settle(backlog, batch, stored, partitions);
@@ -249,8 +291,9 @@ export class TopicProducer<Input, Fields = unknown> {
       // The batch stays in the backlog, where it keeps its keys locked.
       for (const { waiter } of batch.records) waiter?.reject(error);
       this.#fail(error);
+      if (isStreamError(error) && error.isOutcomeUnknown) this.#noteUnknownOutcome();
     }
-    this.#inFlightCount -= 1;
+    this.#inFlight.delete(batch);
     this.#dispatch();
     this.#notifyFlushWaiters();
   }
@@ -271,12 +314,23 @@ export class TopicProducer<Input, Fields = unknown> {
   #notifyFlushWaiters(): void {
     if (this.#flushWaiters.length === 0) return;
     if (this.#failure !== null) {
-      if (this.#inFlightCount === 0) for (const { reject } of this.#flushWaiters.splice(0)) reject(this.#failure.reason);
+      if (this.#inFlight.size === 0) for (const { waiter } of this.#flushWaiters.splice(0)) waiter.reject(this.#failure.reason);
       return;
     }
     const { durableCount } = this;
     const flushedCount = this.#flushWaiters.filter(({ count }) => count <= durableCount).length;
-    for (const { resolve } of this.#flushWaiters.splice(0, flushedCount)) resolve();
+    for (const { waiter } of this.#flushWaiters.splice(0, flushedCount)) waiter.resolve();
+  }
+
+  /** The failure that `flush` reports stands for every lane, although it is that of the first. */
+  #noteUnknownOutcome(): void {
+    const reason = this.#failure?.reason;
+    if (isStreamError(reason) && !reason.isOutcomeUnknown) this.#failure = { reason: reason.with({}, { isOutcomeUnknown: true }) };
+  }
+
+  #abort(): void {
+    const { signal } = this.#options;
+    this.#fail(this.#transport.explainAbort(signal?.reason, signal, this.#lanes.mayHaveStored));
   }
 
   #fail(reason: unknown): void {

@@ -3,6 +3,7 @@
  * stale layout costs a hop and nothing else.
  */
 
+import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { pathOf } from "../core/stream-path.ts";
@@ -31,7 +32,8 @@ export class TopicRouter {
   readonly #name: string;
   readonly #path: string;
   readonly #listener: RouterListener;
-  readonly #stopped = new AbortController();
+  /** A Worker needs none, because it ends a `fetch` with the request that made it. */
+  readonly #stopped = HAS_ISOLATED_REQUESTS ? null : new AbortController();
   #map = SINGLE_STREAM;
   #topicId: number | null = null;
   /** The usable addresses in the layout. */
@@ -44,6 +46,8 @@ export class TopicRouter {
   /** When each address last gave no response. */
   readonly #failedMs = new Map<Address, number>();
   #isRefreshing = false;
+  /** True from the start of a refresh to its end. In a Worker, that end may never come. */
+  #isRefreshUnfinished = false;
   #refreshedMs = Number.NEGATIVE_INFINITY;
   /** The highest version that has caused a refresh. */
   #requestedVersion = -1;
@@ -56,8 +60,7 @@ export class TopicRouter {
   }
 
   /** Fetches the first layout, with retries. Throws `not_found` if the topic does not exist. */
-  async load(retry: RetryOptions | undefined): Promise<void> {
-    const { signal } = this.#stopped;
+  async load(retry: RetryOptions | undefined, signal: AbortSignal | undefined): Promise<void> {
     const budget = this.#transport.budget(retry);
     for (;;) {
       try {
@@ -70,6 +73,7 @@ export class TopicRouter {
 
   /** Makes one attempt to append, at the owner of `hash` if possible. */
   async append(hash: number, request: Pick<HttpRequest, "headers" | "body" | "signal">): Promise<HttpResponse> {
+    if (this.#isRefreshUnfinished) this.#refresh();
     const owner = this.#map.owners[this.#map.indexOf(hash)]?.address ?? undefined;
     try {
       const response = await this.#attempt({ ...request, method: "POST", path: this.#path, isRepeatable: true }, owner);
@@ -97,12 +101,12 @@ export class TopicRouter {
 
   /** Aborts any request for the layout. */
   stop(): void {
-    this.#stopped.abort();
+    this.#stopped?.abort();
   }
 
-  async #fetchFirstLayout(signal: AbortSignal): Promise<void> {
+  async #fetchFirstLayout(signal: AbortSignal | undefined): Promise<void> {
     try {
-      this.#adopt(await this.#fetchLayout());
+      this.#adopt(await this.#fetchLayout(signal));
     } catch (error) {
       if (!isStreamError(error, "not_found")) throw error;
       // A server without topics also responds with 404. If it is the name that is missing, this request reports that.
@@ -112,20 +116,23 @@ export class TopicRouter {
     }
   }
 
-  async #fetchLayout(): Promise<TopicLayout> {
-    const request = { method: "GET", path: layoutPath(this.#path, true), isRepeatable: true, signal: this.#stopped.signal } as const;
+  async #fetchLayout(signal: AbortSignal | undefined): Promise<TopicLayout> {
+    const request = { method: "GET", path: layoutPath(this.#path, true), isRepeatable: true, signal } as const;
     return readLayout((await this.#attempt(request, undefined)).body);
   }
 
   #refresh(): void {
     if (this.#isRefreshing || this.#nowMs() - this.#refreshedMs < REFRESH_INTERVAL_MS) return;
-    this.#isRefreshing = true;
-    void this.#fetchLayout()
+    this.#isRefreshing = !HAS_ISOLATED_REQUESTS;
+    this.#isRefreshUnfinished = true;
+    this.#refreshedMs = this.#nowMs();
+    void this.#fetchLayout(this.#stopped?.signal)
       .then((layout) => this.#adopt(layout))
       // Appends work with the old layout, report any lasting failure themselves, and cause the next refresh.
       .catch(() => undefined)
       .finally(() => {
         this.#isRefreshing = false;
+        this.#isRefreshUnfinished = false;
         this.#refreshedMs = this.#nowMs();
       });
   }

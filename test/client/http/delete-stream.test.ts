@@ -1,9 +1,14 @@
 import { expect, test } from "bun:test";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
-import { PicoClient } from "../../../src/client/index.ts";
+import { PicoClient, type PicoStream } from "../../../src/client/index.ts";
 
-test("delete returns true if Bun's own retry is refused after the first request may have succeeded", async () => {
+test.each<[string, RegExp, (stream: PicoStream, url: string) => Promise<unknown>]>([
+  // Bun sends the request again by itself, and reports only that the second connection was refused.
+  ["the client", /ECONNREFUSED/, (stream) => stream.head()],
+  // The client has had no response yet, so it asks for a new connection.
+  ["the program", /closed|ECONNRESET/, (_stream, url) => fetch(url, { method: "HEAD" })],
+])("delete returns true if the server goes down during it, after %s has kept a connection alive", async (_owner, failure, connect) => {
   const methods: string[] = [];
   // A keep-alive server that shuts down instead of responding to the first DELETE, and returns 404 to later ones.
   const server = createServer((socket) => {
@@ -15,7 +20,9 @@ test("delete returns true if Bun's own retry is refused after the first request 
         socket.destroy();
         return;
       }
-      socket.write(`HTTP/1.1 ${method === "HEAD" ? "200 OK" : "404 Not Found"}\r\ncache-control: no-store\r\ncontent-length: 0\r\n\r\n`);
+      socket.write(
+        `HTTP/1.1 ${method === "HEAD" ? "200 OK" : "404 Not Found"}\r\ncache-control: no-store\r\npico-next-seq: 0\r\npico-start-seq: 0\r\ncontent-length: 0\r\n\r\n`,
+      );
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -27,10 +34,11 @@ test("delete returns true if Bun's own retry is refused after the first request 
     if (!server.listening) server.listen(port, "127.0.0.1");
   };
   try {
-    await fetch(`${url}/orders`, { method: "HEAD" });
-    expect(await new PicoClient({ url, retry: { onPause } }).stream("/orders").delete()).toBe(true);
+    const stream = new PicoClient({ url, retry: { onPause } }).stream("/orders");
+    await connect(stream, `${url}/orders`);
+    expect(await stream.delete()).toBe(true);
     expect(methods).toEqual(["HEAD", "DELETE", "DELETE"]);
-    expect(failures[0]).toContain("ECONNREFUSED");
+    expect(failures[0]).toMatch(failure);
   } finally {
     server.close();
   }

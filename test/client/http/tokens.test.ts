@@ -180,7 +180,7 @@ test("a rejected certificate means that an append was not sent", async () => {
     const { client } = scripted("t", () => {
       throw error;
     });
-    const message = "POST https://a.test/s: the server's certificate is not trusted";
+    const message = "POST https://a.test/s: the server's certificate is not trusted; nothing was stored by this request";
     expect(await failureOf(client.stream("/s").append("a"))).toMatchObject({ code: "transport", isOutcomeUnknown: false, message });
   }
 });

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { RetryBudget, type RetryOptions } from "../../../src/client/core/retry.ts";
 import { StreamError } from "../../../src/client/core/stream-error.ts";
 import type { Page } from "../../../src/client/core/stream-handle.ts";
-import type { Transport } from "../../../src/client/http/transport.ts";
+import { Transport } from "../../../src/client/http/transport.ts";
 import { followPages, type LiveSource } from "../../../src/client/live/live-reader.ts";
+import { picoError } from "../../../src/client/pico/errors.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 
 const TOTAL_MS = 60_000;
@@ -11,7 +11,7 @@ const TOTAL_MS = 60_000;
 test("an event stream that stays open without data resets the retry budget for the next outage", async () => {
   const clock = new ManualClock();
   const seams = { clock, random: { fraction: () => 0.5 } };
-  const budget = (options: RetryOptions = {}) => new RetryBudget({ totalMs: TOTAL_MS, ...options }, seams);
+  const transport = new Transport({ url: "http://127.0.0.1:1", seams, retry: { totalMs: TOTAL_MS } }, picoError);
   const empty: Page<number> = { next: 0, isUpToDate: true, isEnd: false, streamTag: null };
   let isDown = false;
   let opened = 0;
@@ -32,7 +32,7 @@ test("an event stream that stays open without data resets the retry budget for t
   };
   let end: unknown = null;
   const reading = (async () => {
-    for await (const _ of followPages({ seams, budget } as unknown as Transport, source, { live: "sse", retry: { attemptsMax: 1000 } }));
+    for await (const _ of followPages(transport, source, { live: "sse", retry: { attemptsMax: 1000 } }));
   })().catch((error: unknown) => {
     end = error;
   });

@@ -1,0 +1,50 @@
+/**
+ * Takes the place of a queue's one sender in a Cloudflare Worker, where a request cannot rely on another to finish its work. The sends
+ * of one burst share a sender, and so their requests and their order. Nothing else uses that sender until it is idle again.
+ */
+import { Burst } from "../core/burst.ts";
+import type { Transport } from "../http/transport.ts";
+import type { QueueRoutes } from "./routes.ts";
+import { type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";
+
+/** A sender whose request was cancelled never becomes idle, so the least recently used ones are forgotten. */
+const SENDERS_MAX = 256;
+
+export class SenderPool implements MessageSender {
+  readonly #burst = new Burst(() => this.#take());
+  /** The least recently used comes first. */
+  readonly #senders = new Set<QueueSender>();
+  #producerNumber: number | null = null;
+
+  constructor(
+    private readonly transport: Transport,
+    private readonly routes: QueueRoutes,
+  ) {}
+
+  get isIdle(): boolean {
+    return [...this.#senders].every(({ isIdle }) => isIdle);
+  }
+
+  forgetSource(): void {
+    for (const sender of this.#senders) sender.forgetSource();
+  }
+
+  send(bytes: Uint8Array, key: Uint8Array | null, signal: AbortSignal | undefined): Promise<string> {
+    return this.#burst.join().send(bytes, key, signal);
+  }
+
+  #take(): QueueSender {
+    const senders = [...this.#senders];
+    const sender = senders.find(({ isIdle }) => isIdle) ?? new QueueSender(this.transport, this.routes, () => this.#nextProducerNumber());
+    this.#senders.delete(sender);
+    this.#senders.add(sender);
+    if (this.#senders.size > SENDERS_MAX && senders[0] !== undefined) this.#senders.delete(senders[0]);
+    return sender;
+  }
+
+  /** Consecutive numbers keep the senders from taking each other's ids, after which a retry would store its batch twice. */
+  #nextProducerNumber(): number {
+    this.#producerNumber = (this.#producerNumber ?? randomProducerNumber(this.transport)) + 1;
+    return this.#producerNumber;
+  }
+}

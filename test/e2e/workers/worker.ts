@@ -1,0 +1,64 @@
+/** The Worker under test. Every handle is made in global scope and shared by all requests. */
+import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
+
+/** The bundler replaces these. */
+declare const PICO_URL: string;
+declare const DURABLE_STREAMS_URL: string;
+declare const TOKEN_URL: string;
+
+const token = async () => (await fetch(TOKEN_URL)).text();
+const client = new PicoClient({ url: PICO_URL, token });
+const queue = client.queue<string>("jobs");
+const stream = client.stream("/stream");
+const topic = client.topic("/topic");
+const durable = new DurableStreamsClient({ url: DURABLE_STREAMS_URL, token }).stream("/stream");
+const streamProducer = stream.producer({ id: "worker", isShared: true, lingerMs: 5, queueRecordsMax: 8 });
+const topicProducer = topic.producer({ id: "worker", isShared: true, lingerMs: 5, queueRecordsMax: 8 });
+
+function numbered(value: string): string[] {
+  return Array.from({ length: 20 }, (_, index) => `${value}.${index}`);
+}
+
+async function writeAll(producer: typeof streamProducer | typeof topicProducer, value: string): Promise<void> {
+  for (const body of numbered(value)) await producer.write({ key: value, body });
+  await producer.flush();
+}
+
+const ACTIONS = {
+  send: (value, signal) => queue.send(value, { signal }),
+  sendMany: (value) => Promise.all(numbered(value).map((one) => client.queue("jobs").send(one))),
+  result: async (value) => queue.job(await queue.send(value, { output: true })).result(),
+  streamAppend: (value) => stream.append(value),
+  durableAppend: (value) => durable.append(value),
+  topicAppend: (value) => topic.append({ key: value, body: value }),
+  streamProducer: (value) => streamProducer.append(value),
+  topicProducer: (value) => topicProducer.append({ key: value, body: value }),
+  streamWrite: (value) => writeAll(streamProducer, value),
+  topicWrite: (value) => writeAll(topicProducer, value),
+  close: () => Promise.all([streamProducer.close({ closeStream: true }), topicProducer.close({ closeTopic: true })]),
+  epochs: async () => [streamProducer.epoch, topicProducer.epoch],
+  async payload(value) {
+    const { start } = await stream.appendPayload(new Blob([value]));
+    const payload = (await stream.read({ from: start ?? 0 })).records[0]?.payload;
+    return payload && (await client.payload(payload).blob()).text();
+  },
+} satisfies Record<string, (value: string, signal: AbortSignal) => Promise<unknown>>;
+
+export type Action = keyof typeof ACTIONS;
+
+export default {
+  /** With `until`, the request ends as soon as that URL responds, and leaves its action unfinished. `abort` aborts the action then. */
+  async fetch(request: Request): Promise<Response> {
+    const { pathname, searchParams } = new URL(request.url);
+    const controller = new AbortController();
+    const action = ACTIONS[pathname.slice(1) as Action](searchParams.get("value") ?? "", controller.signal);
+    const until = searchParams.get("until");
+    const abort = searchParams.get("abort");
+    if (abort !== null) void fetch(abort).then(() => controller.abort());
+    try {
+      return Response.json((await (until === null ? action : Promise.race([action, fetch(until).then(() => "left")]))) ?? null);
+    } catch (error) {
+      return new Response(String(error), { status: 500 });
+    }
+  },
+};

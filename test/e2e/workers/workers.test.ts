@@ -1,0 +1,130 @@
+/** The client in module variables of a Cloudflare Worker, run by the real `workerd`. */
+import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import type { Action } from "./worker.ts";
+import { installWorkerd, WorkerStage } from "./worker-stage.ts";
+
+setDefaultTimeout(120_000);
+
+const VALUES = Array.from({ length: 10 }, (_, index) => `v${index}`);
+
+let workerd: string;
+
+beforeAll(async () => {
+  workerd = await installWorkerd();
+}, 480_000);
+
+/** Returns what the action has stored, in order. */
+async function storedBy({ client }: WorkerStage, action: Action): Promise<string[]> {
+  if (action.startsWith("send")) return Array.fromAsync(client.queue<string>("jobs").jobs(), ({ message }) => message?.json() ?? "");
+  const records = client.topic(action.startsWith("topic") ? "/topic" : "/stream").records({ live: "off" });
+  return Array.fromAsync(records, (record) => record.text() ?? "");
+}
+
+function callWithEach(stage: WorkerStage, action: Action, values = VALUES): Promise<unknown[]> {
+  return Promise.all(values.map((value) => stage.call(action, { value })));
+}
+
+describe("concurrent requests", () => {
+  test.each<Action>(["send", "streamAppend", "durableAppend", "topicAppend", "streamProducer", "topicProducer"])(
+    "each store their value once with %s, and so does a later one",
+    async (action) => {
+      await using stage = await WorkerStage.start(workerd);
+      await callWithEach(stage, action);
+      await stage.call(action, { value: "w" });
+      expect((await storedBy(stage, action)).sort()).toEqual([...VALUES, "w"]);
+    },
+  );
+
+  test.each<Action>(["sendMany", "streamWrite", "topicWrite"])("each store many values in order with %s", async (action) => {
+    await using stage = await WorkerStage.start(workerd);
+    await callWithEach(stage, action);
+    const stored = await storedBy(stage, action);
+    for (const value of VALUES) {
+      expect(stored.filter((one) => one.startsWith(value))).toEqual(Array.from({ length: 20 }, (_, index) => `${value}.${index}`));
+    }
+  });
+
+  test("each get the result of their own job", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    const stop = new AbortController();
+    const working = stage.client.queue<string>("jobs").work((message) => message.json().toUpperCase(), { signal: stop.signal });
+    const results = await callWithEach(stage, "result").finally(() => stop.abort());
+    await working;
+    expect(results).toEqual(VALUES.map((value) => value.toUpperCase()));
+  });
+
+  test("each upload and download a payload", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    expect(await callWithEach(stage, "payload")).toEqual(VALUES);
+  });
+
+  test("all close the producers", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    await callWithEach(stage, "close");
+    for (const name of ["/stream", "/topic"]) expect((await stage.client.topic(name).head()).isClosed).toBe(true);
+  });
+});
+
+test("the sends of one request share a batch, and later requests reuse the token and the queue's source", async () => {
+  await using stage = await WorkerStage.start(workerd);
+  for (const value of ["a", "b"]) await stage.call("sendMany", { value });
+  expect(stage.requests.map((line) => line.split(" ")[0])).toEqual(["GET", "GET", "POST", "POST"]);
+});
+
+test("a producer made in global scope, where the clock reads 0, takes its epoch from the time of its use", async () => {
+  await using stage = await WorkerStage.start(workerd);
+  for (const epoch of (await stage.call("epochs")) as number[]) expect(epoch / 1024).toBeGreaterThan(Date.UTC(2020, 0));
+});
+
+describe.each<[Action, RegExp]>([
+  ["send", /GET \/token/],
+  ["send", /GET \/_sys\/queues/],
+  ["send", /POST/],
+  ["streamProducer", /POST/],
+  ["topicProducer", /GET \/_sys\/topics/],
+  ["topicProducer", /POST/],
+])("while %s waits for %p", (action, pattern) => {
+  async function expectOthersStoredOnce(stage: WorkerStage): Promise<void> {
+    // A send that has not left its request ends with it. A producer keeps what it was given.
+    const isLost = action === "send" && !pattern.test("POST");
+    expect((await storedBy(stage, action)).sort()).toEqual(isLost ? VALUES : ["first", ...VALUES]);
+  }
+
+  test("a request that ends does not harm the later ones", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    expect(await stage.call(action, { value: "first", until: stage.hold(pattern).url })).toBe("left");
+    await callWithEach(stage, action);
+    await expectOthersStoredOnce(stage);
+  });
+
+  test("a request that is cancelled does not harm the concurrent ones", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    const { reached } = stage.hold(pattern);
+    const controller = new AbortController();
+    const cancelled = stage.call(action, { value: "first" }, controller.signal).catch(() => "cancelled");
+    await reached;
+    const others = callWithEach(stage, action);
+    await stage.call("epochs");
+    controller.abort();
+    expect(await cancelled).toBe("cancelled");
+    await others;
+    await expectOthersStoredOnce(stage);
+  });
+});
+
+test("an aborted send says that it may have been stored", async () => {
+  await using stage = await WorkerStage.start(workerd);
+  const call = stage.call("send", { value: "a", abort: stage.hold(/POST/).url });
+  await expect(call).rejects.toThrow(/AbortError: .* http:\/\/127.0.0.1:\d+; something may have been stored/);
+});
+
+test("a topic's producer follows a topic that grows, although each request ends with its append", async () => {
+  await using stage = await WorkerStage.start(workerd);
+  await stage.call("topicProducer", { value: "first" });
+  await stage.client.topic("/topic").updateSettings({ partitions: 64 });
+  for (let count = 0; ; count++) {
+    const { segment } = (await stage.call("topicProducer", { value: `v${count}` })) as { segment: number };
+    if (segment >= 4) break;
+    expect(count).toBeLessThan(1000);
+  }
+});
