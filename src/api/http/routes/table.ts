@@ -85,6 +85,13 @@ function findPath(listener: ListenerKind | null, exchange: Exchange, context: Pr
   return null;
 }
 
+/** Whether the Pico listener has a route with this method and path. */
+export function isPicoRoute(method: string, rawPath: string): boolean {
+  return PATHS.filter(({ family }) => family.listeners.includes("pico"))
+    .flatMap(({ paths }) => paths)
+    .some(({ pattern, routes }) => pattern.test(rawPath) && routes.some((route) => route.method === method));
+}
+
 /** The `Allow` header for the request's path. It is the same on every listener. */
 export function allowedMethods(exchange: Exchange): string {
   const match = findPath(null, exchange, null);

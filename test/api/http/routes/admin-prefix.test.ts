@@ -18,13 +18,11 @@ describe.each([
     return { status: response.status, text: await response.text() };
   }
 
-  test.each(["/_sys/queues/mail", "/_streams/orders", "/_groups/billing/offsets"])("/pico%s creates no stream", async (route) => {
+  test.each(["/_sys/queues/mail", "/_groups/billing/offsets"])("/pico%s creates no stream", async (route) => {
     const path = `/pico${route}`;
     const remedy = expect.stringContaining("/openapi/pico.json");
     expect(await send("PUT", path)).toEqual({ status: 400, text: remedy });
     expect(await send("PUT", path, { [`${headerPrefix}-Partitions`]: "2" })).toEqual({ status: 400, text: remedy });
-    expect(await send("POST", path, { [`${headerPrefix}-Create`]: "true" })).toEqual({ status: 400, text: remedy });
-    expect(await send("POST", path)).toEqual({ status: 404, text: remedy });
     expect(await send("GET", path)).toEqual({ status: 404, text: expect.stringContaining("the prefix /pico") });
     expect((await fetch(`${node.admin}/admin/streams${path}`)).status).toBe(404);
   });
@@ -38,9 +36,19 @@ describe.each([
     expect((await send("DELETE", path)).status).toBe(204);
   });
 
-  test.each(["/pico/orders", "/pico/_system", "/picos/_sys"])("%s is an ordinary name", async (path) => {
-    expect((await send("PUT", `${path}/${listener}`)).status).toBe(201);
+  test("a job that is sent there gets the remedy", async () => {
+    expect(await send("POST", "/pico/_sys/queues/mail/messages")).toEqual({
+      status: 404,
+      text: expect.stringContaining("the prefix /pico"),
+    });
   });
+
+  test.each(["/pico/orders", "/pico/_system", "/picos/_sys", "/pico/_sys/other", "/pico/_streams"])(
+    "%s is an ordinary name",
+    async (path) => {
+      expect((await send("PUT", `${path}/${listener}`)).status).toBe(201);
+    },
+  );
 });
 
 test("the admin listener creates the queue", async () => {
