@@ -16,7 +16,6 @@ const CODE = /^(?:\+|0\d)/;
 const YEAR = /^\d{4}$/;
 const STARTS_LIKE_DATE = /^\d{4}-\d\d/;
 const INDEX = /^(?:0|[1-9]\d{0,8})$/;
-const lenientDecoder = new TextDecoder();
 
 /** Takes the JSON of a string, number, boolean or null. */
 type Test = (json: string) => boolean;
@@ -43,14 +42,14 @@ export class ConditionEvaluator {
     this.tests = conditions.map((condition) => {
       const fields = spellingsOf(condition.steps).map((steps) => this.#finder.addSteps(steps));
       const test = compileTest(condition);
-      const isMet = (): boolean => fields.some((field) => hasValue(this.#text, field, test));
-      return condition.operator === "!=" ? () => fields.some((field) => hasValue(this.#text, field, null)) && !isMet() : isMet;
+      if (condition.operator === "!=") return () => hasValue(this.#text, fields, null) && !hasValue(this.#text, fields, test);
+      return () => hasValue(this.#text, fields, test);
     });
   }
 
-  /** Returns false if the body is not JSON. A byte that is not UTF-8 spoils only the string that has it. */
-  read(body: Uint8Array): boolean {
-    this.#text = lenientDecoder.decode(body);
+  /** Returns false if the body is not JSON. */
+  read(body: string): boolean {
+    this.#text = body;
     return this.#finder.find(this.#text);
   }
 }
@@ -62,10 +61,12 @@ function spellingsOf(steps: readonly PathStep[]): (readonly PathStep[])[] {
   return [steps, ...others];
 }
 
-/** Whether any of the field's values passes the test. An object passes none, and counts only if the test is null. */
-function hasValue(text: string, { start, end, itemBounds, itemBoundCount }: FieldValues, test: Test | null): boolean {
-  if (start < end && passes(text, start, end, test)) return true;
-  for (let at = 0; at < itemBoundCount; at += 2) if (passes(text, itemBounds[at] ?? 0, itemBounds[at + 1] ?? 0, test)) return true;
+/** Whether any value of the fields passes the test. An object passes none, and counts only if the test is null. */
+function hasValue(text: string, fields: readonly FieldValues[], test: Test | null): boolean {
+  for (const { start, end, itemBounds, itemBoundCount } of fields) {
+    if (start < end && passes(text, start, end, test)) return true;
+    for (let at = 0; at < itemBoundCount; at += 2) if (passes(text, itemBounds[at] ?? 0, itemBounds[at + 1] ?? 0, test)) return true;
+  }
   return false;
 }
 

@@ -1,4 +1,5 @@
 /** Rules out most bytes without decoding them, by looking for a piece of ASCII that every match must have, in any case. */
+import { isAscii } from "node:buffer";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { escapeUnit, fold, SPELLINGS_OF_ASCII } from "./text-folding.ts";
 
@@ -18,9 +19,29 @@ export function compilePlainSearch(text: string): PieceSearch {
   const last = wanted.length - 1;
   const shifts = new Uint8Array(256).fill(wanted.length);
   for (const [at, byte] of wanted.subarray(0, -1).entries()) shifts[byte] = last - at;
+  const endsAt = (bytes: Uint8Array, at: number): boolean => {
+    for (let back = 1; back <= last; back++) if (((bytes[at - back] ?? 0) | CASE_BIT) !== wanted[last - back]) return false;
+    return true;
+  };
+  const lastByte = wanted[last];
   return (bytes, start, end) => {
-    for (let at = start + last; at < end; at += shifts[(bytes[at] ?? 0) | CASE_BIT] ?? 1) {
-      for (let back = 0; ((bytes[at - back] ?? 0) | CASE_BIT) === wanted[last - back]; back++) if (back === last) return true;
+    if (end - start <= last) return false;
+    // Each step waits for the one before it, so the processor can search two halves in the time of one.
+    const middle = (start + last + end) >>> 1;
+    let left = start + last;
+    let right = middle;
+    while (left < middle && right < end) {
+      const leftByte = (bytes[left] ?? 0) | CASE_BIT;
+      const rightByte = (bytes[right] ?? 0) | CASE_BIT;
+      if ((leftByte === lastByte && endsAt(bytes, left)) || (rightByte === lastByte && endsAt(bytes, right))) return true;
+      left += shifts[leftByte] ?? 1;
+      right += shifts[rightByte] ?? 1;
+    }
+    const restEnd = left < middle ? middle : end;
+    for (let at = left < middle ? left : right; at < restEnd; ) {
+      const byte = (bytes[at] ?? 0) | CASE_BIT;
+      if (byte === lastByte && endsAt(bytes, at)) return true;
+      at += shifts[byte] ?? 1;
     }
     return false;
   };
@@ -28,25 +49,51 @@ export function compilePlainSearch(text: string): PieceSearch {
 
 /**
  * The piece of a text may also be spelled with `\u` escapes, or with letters such as ß that fold to ASCII. That is rare, and slower to
- * look for. So this returns a function that chooses the search for some bytes, such as a whole batch, by whether they have any.
+ * look for. So this returns a function that looks at a long range once, and chooses the search for its parts.
  */
-export function compileSearchChoice(text: string): (bytes: Uint8Array) => PieceSearch {
+export function compileSearchChoice(text: string): (bytes: Uint8Array, start: number, end: number) => PieceSearch {
   const piece = pieceOf(fold(text));
   const plainSearch = compilePlainSearch(piece);
   if (piece === "") return () => plainSearch;
-  const pattern = new RegExp(patternOf(piece), "i");
-  const anySearch: PieceSearch = (bytes, start, end) => pattern.test(bufferOf(bytes, start, end).toString("latin1"));
-  const letters = [...new Set(piece)].flatMap((character) => SPELLINGS_OF_ASCII[character] ?? []);
-  const signs = [...new Set(["\\u", ...letters.map((letter) => letter.slice(-1))])].map((sign) => Buffer.from(sign));
-  return (bytes) => {
-    const buffer = bufferOf(bytes, 0, bytes.length);
-    return signs.some((sign) => buffer.includes(sign)) ? anySearch : plainSearch;
+  let anySearch: PieceSearch | undefined;
+  const characters = [...new Set(piece + piece.toUpperCase())];
+  const letters = characters.flatMap((character) => SPELLINGS_OF_ASCII[character] ?? []).map((letter) => letter.slice(-1));
+  // Without their last digit, few escapes have to be looked for, and those of most other letters still differ.
+  const escapes = [...characters, ...letters].map((character) => escapeUnit(character).slice("\\u".length, -1));
+  const hasLetter = compileIncludes(letters);
+  // The native search is many times faster, but cannot ignore case.
+  const hasCaselessRun = compileIncludes([longestOf(piece.split(/[a-z]/))]);
+  const hasAnyEscape = compileIncludes(["\\u"]);
+  const hasEscape = compileIncludes(escapes.flatMap((digits) => [`\\u${digits}`, `\\u${digits.toUpperCase()}`]));
+  return (bytes, start, end) => {
+    const buffer = bufferOf(bytes, start, end);
+    const isPlain = (isAscii(buffer) || !hasLetter(buffer)) && !(hasAnyEscape(buffer) && hasEscape(buffer));
+    if (isPlain) return hasCaselessRun(buffer) && plainSearch(bytes, start, end) ? plainSearch : findsNothing;
+    anySearch ??= compileAnySearch(piece);
+    return anySearch;
   };
 }
 
+function findsNothing(): boolean {
+  return false;
+}
+
+function compileIncludes(texts: readonly string[]): (buffer: Buffer) => boolean {
+  const distinct = Array.from(new Set(texts), (text) => Buffer.from(text));
+  return (buffer) => distinct.some((bytes) => buffer.includes(bytes));
+}
+
+function compileAnySearch(piece: string): PieceSearch {
+  const pattern = new RegExp(patternOf(piece), "i");
+  return (bytes, start, end) => pattern.test(bufferOf(bytes, start, end).toString("latin1"));
+}
+
 function pieceOf(text: string): string {
-  const longestRun = text.split(NOT_IN_PIECE).reduce((longest, run) => (run.length > longest.length ? run : longest));
-  return longestRun.slice(0, PIECE_LENGTH_MAX);
+  return longestOf(text.split(NOT_IN_PIECE)).slice(0, PIECE_LENGTH_MAX);
+}
+
+function longestOf(runs: readonly string[]): string {
+  return runs.reduce((longest, run) => (run.length > longest.length ? run : longest));
 }
 
 function bufferOf(bytes: Uint8Array, start: number, end: number): Buffer {

@@ -1,4 +1,5 @@
 /** Decides whether a record matches a search. A filter is only ever compared, never run as code, and no character of it has a special meaning in a pattern. */
+import { isAscii } from "node:buffer";
 import type { RecordBatchView, RecordCursor } from "../../engine/records/record-batch-view.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
@@ -7,7 +8,7 @@ import { MIB } from "../../lib/limits.ts";
 import { compileTextSearch, type SearchedRecord, STEP_BYTES } from "./byte-search.ts";
 import { ConditionEvaluator } from "./condition-evaluator.ts";
 import { parseConditions } from "./condition-parser.ts";
-import { compilePlainSearch, compileSearchChoice, type PieceSearch } from "./piece-search.ts";
+import { compilePlainSearch, compileSearchChoice } from "./piece-search.ts";
 
 const TERMS_MAX = 16;
 const TERM_CHARACTERS_MAX = 1024;
@@ -15,6 +16,8 @@ const TERM_CHARACTERS_MAX = 1024;
 const PARSED_BYTES_MAX = MIB;
 const ID_FRAME_BYTES = 5;
 const GUID_FRAME_BYTES = 17;
+/** A byte that is not UTF-8 spoils only the string that has it. */
+const lenientDecoder = new TextDecoder();
 
 /** A record must match all of them. */
 export interface FilterTerms {
@@ -67,7 +70,7 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     if (body === null || body.length === 0) return "mismatch";
     if (isFramed) return "framed";
     if (body.length > PARSED_BYTES_MAX) return "too_large";
-    if (!evaluator.read(body)) return "not_json";
+    if (!evaluator.read(lenientDecoder.decode(body))) return "not_json";
     for (const holds of evaluator.tests) {
       if (body.length > STEP_BYTES) yield;
       if (!holds()) return "mismatch";
@@ -88,12 +91,15 @@ export function compileQuickTest({
 }: FilterTerms): (cursor: RecordCursor) => Exclude<FilterResult, "match"> | null {
   const mayHaveKeyOrHeader = compilePlainSearch(key || header[0]?.split("=").at(-1) || "");
   const chooseSearch = compileSearchChoice(text);
-  let chosen: { readonly batch: RecordBatchView; readonly search: PieceSearch } | null = null;
+  const searchesOf = oncePerBatch(({ bytes, metaStart, bodiesStart, end }) => ({
+    inMeta: chooseSearch(bytes, metaStart, bodiesStart),
+    inBody: chooseSearch(bytes, bodiesStart, end),
+  }));
   const mayHaveText = ({ batch, extrasStart, metaEnd, bodyStart, bodyLength }: RecordCursor): boolean => {
-    const { bytes } = batch;
-    if (chosen?.batch !== batch) chosen = { batch, search: chooseSearch(bytes.subarray(batch.start, batch.end)) };
-    return chosen.search(bytes, extrasStart, metaEnd) || chosen.search(bytes, bodyStart, bodyStart + bodyLength);
+    const { inMeta, inBody } = searchesOf(batch);
+    return inMeta(batch.bytes, extrasStart, metaEnd) || inBody(batch.bytes, bodyStart, bodyStart + bodyLength);
   };
+  const bodyTextOf = makeBodyDecoder();
   const evaluator = new ConditionEvaluator(where.flatMap(parseConditions));
   // A piece does not prove that the record has the key, header or text, without which it is a mismatch.
   const hasKeyOrHeader = key !== undefined || header.length > 0;
@@ -109,8 +115,32 @@ export function compileQuickTest({
     if (where.length === 0) return null;
     if (bodyLength <= 0) return "mismatch";
     if (startsWithFrame(bytes, bodyStart, bodyEnd)) return framed;
-    if (!evaluator.read(bytes.subarray(bodyStart, bodyEnd))) return notJson;
+    if (!evaluator.read(bodyTextOf(cursor))) return notJson;
     return evaluator.tests.every((holds) => holds()) ? null : "mismatch";
+  };
+}
+
+/** Decoding the bodies of a batch at once is faster than one by one. Only ASCII keeps their positions. */
+function makeBodyDecoder(): (cursor: RecordCursor) => string {
+  const asciiBodiesOf = oncePerBatch(({ bytes, bodiesStart, end }) => {
+    const bodies = bytes.subarray(bodiesStart, end);
+    return bodies.length <= PARSED_BYTES_MAX && isAscii(bodies) ? lenientDecoder.decode(bodies) : null;
+  });
+  return ({ batch, bodyStart, bodyLength }) => {
+    const start = bodyStart - batch.bodiesStart;
+    return (
+      asciiBodiesOf(batch)?.slice(start, start + bodyLength) ??
+      lenientDecoder.decode(batch.bytes.subarray(bodyStart, bodyStart + bodyLength))
+    );
+  };
+}
+
+/** Remembers the result for the latest batch. */
+function oncePerBatch<T>(compute: (batch: RecordBatchView) => T): (batch: RecordBatchView) => T {
+  let latest: { readonly batch: RecordBatchView; readonly result: T } | null = null;
+  return (batch) => {
+    if (latest?.batch !== batch) latest = { batch, result: compute(batch) };
+    return latest.result;
   };
 }
 

@@ -52,9 +52,15 @@ export function compileContains(text: string): (part: string, marginLength?: num
     const units = [unit, ...swaps.filter(([, folded]) => folded === unit).map(([letter]) => letter)];
     return `[${units.map(escapeUnit).join("")}]`;
   };
-  const pattern = new RegExp(wanted.split("").map(classOf).join(""), "g");
+  let pattern: RegExp | undefined;
   return (part, marginLength = 0) => {
+    const isAscii = Buffer.byteLength(part) === part.length;
+    if (isAscii) {
+      const at = part.toLowerCase().indexOf(wanted);
+      return at >= 0 && at + wanted.length <= part.length - marginLength;
+    }
     const prepared = foldWith(replacements, part);
+    pattern ??= new RegExp(wanted.split("").map(classOf).join(""), "g");
     pattern.lastIndex = 0;
     return pattern.test(prepared) && pattern.lastIndex <= prepared.length - marginLength;
   };

@@ -15,7 +15,7 @@ const NOT_FINITE = /NaN|-?Infinity/y;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON allows none in a string.
 const END_OF_PLAIN_TEXT = /["\\\0-\x1f]/g;
 /** A loop is faster for this many characters of a string, and a regular expression for more. */
-const LOOP_LENGTH = 24;
+const LOOP_LENGTH = 8;
 /** In place of a position, if the text is not valid. In place of a character, past its end. */
 const NONE = -1;
 

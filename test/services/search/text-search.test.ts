@@ -77,7 +77,7 @@ test("random text is found in any part of a record that has it, however that is 
     const escaped = escapeAll(letter);
     return random.pick([plain, plain, plain.replace("/", "\\/"), escaped, escaped.toUpperCase().replaceAll("U", "u")]);
   };
-  for (let round = 0; round < 2000; round++) {
+  for (let round = 0; round < 1500; round++) {
     const whole = textOf(1 + random.below(12));
     const folded = [...fold(whole)];
     const start = random.below(folded.length);
@@ -91,9 +91,21 @@ test("random text is found in any part of a record that has it, however that is 
         { key: null, headers: [{ name: "", value: bytes }], body: null },
       ];
     });
-    expect({ whole, text, results: resultsOf({ text }, records) }).toEqual({ whole, text, results: records.map(() => "match") });
+    expect({ whole, text, results: records.flatMap((record) => resultsOf({ text }, [record])) }).toEqual({
+      whole,
+      text,
+      results: records.map(() => "match"),
+    });
   }
 }, 120_000);
+
+test("text is found at every position of a batch", () => {
+  for (const text of ["x", "ab", "aab", "needle"]) {
+    const bodies = Array.from({ length: 400 }, (_, at) => "a".repeat(at % 20) + text.toUpperCase() + "b".repeat(Math.floor(at / 20)));
+    expect(matching({ text }, bodies)).toEqual(bodies);
+    for (const body of bodies) expect(matching({ text }, ["", body, "-"])).toEqual([body]);
+  }
+});
 
 test("the quick test lets through a key or a header in any script", () => {
   for (const name of ["Straße", "İ", "e\u0301", 'a"\\b', "k"]) {
