@@ -38,6 +38,21 @@ const MISTAKES: readonly { readonly pattern: RegExp; readonly isOnlyInOrder?: tr
     pattern: /^[^"=<>~]*(?:[\s,;&]\.[\p{L}_@][^\s=<>~]*\s*[=<>~]|(?:\sand\s|&&)\s*(?:!?[=<>~]|not\s+\S+\s*[=<>~]|\(\.))/iu,
     remedy: `join whole conditions with "and", as in .total > 5 and .total < 10, ${OR_QUOTE}`,
   },
+  {
+    pattern: /^(?:-?[\d.]+|true|false),?\s+[\p{L}_@][^\s=<>~]*\s*[=<>~]/u,
+    remedy: `join conditions with "and", and start each with a dot, ${OR_QUOTE}`,
+  },
+  {
+    pattern: /^-?[\d.]+\s+(?:and|or)\b/i,
+    isOnlyInOrder: true,
+    remedy: `a whole condition must follow, as in .total > 5 and .paid = true, ${OR_QUOTE}`,
+  },
+  {
+    pattern: /^(?:now|today|yesterday)(?:\(\))?(?:$|\s*[-+])|^\d+\s*[a-z]+ ago$/i,
+    isOnlyInOrder: true,
+    remedy: `write a time as in 2030-01-31T12:00:00Z, ${OR_QUOTE}`,
+  },
+  { pattern: /^[\d-]{10}T[\d:.]+ \d\d:?\d\d$/, remedy: `an offset needs its sign, and in a URL + is written as %2B; add it, ${OR_QUOTE}` },
   { pattern: /^\.[\p{L}_@]/u, isOnlyInOrder: true, remedy: `a field cannot be compared with another; give a value, ${OR_QUOTE}` },
   {
     pattern: /^(?:[$€£]\s?-?[\d.,]+|-?[\d.,]+\s?[$€£%;]|-?\d+(?:,\d+)+(?:\.\d+)?)$/,

@@ -31,7 +31,7 @@ export const SPELLINGS_OF_ASCII: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Sorting a run of accents takes quadratic time, so a long text is normalized in parts. */
-const PART_LENGTH = 1024;
+const PART_LENGTH = 256;
 /** What belongs to the letter before it: accents, and the vowels and finals of Korean. */
 const REST_OF_LETTER = /[\p{M}\u1160-\u11ff]{0,30}/uy;
 

@@ -125,6 +125,10 @@ describe("the syntax", () => {
     [".a = “Lyon”", "straight double quotes"],
     [".net < .gross", "compared with another"],
     [".a > 1,000", "1000.50"],
+    [".a = 1 paid = true", 'with "and"'],
+    [".a > 5 and paid", "a whole condition"],
+    [".at > now-1h", "2030-01-31T12:00:00Z"],
+    [".at > 2030-01-31T12:00:00 01:00", "%2B"],
     [".a > $5", "1000.50"],
   ])("%s is rejected with what to type", (term, remedy) => {
     expect(compile(term)).toThrow(remedy);
