@@ -87,6 +87,11 @@ export function remedyFor(value: unknown, otherwise: string): string {
   return isLazy ? "read it first, as with await blob.arrayBuffer(), or use appendPayload() of the Pico client" : otherwise;
 }
 
+/** Unlike `instanceof`, this also holds for an error from another realm, such as one of Node's own under Jest. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || tagOf(value) === "Error";
+}
+
 function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }

@@ -1,6 +1,6 @@
 /** Serializes values as JSON, and rejects those that `JSON.stringify` would silently turn into `null` or `{}`. */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { describeValue, invalidInput, isPlainObject, remedyFor } from "./input.ts";
+import { describeValue, invalidInput, isError, isPlainObject, remedyFor } from "./input.ts";
 import { isStreamError, StreamError } from "./stream-error.ts";
 
 /** Follows `toJSON`, and leaves out members that are undefined. Throws `bad_request`. */
@@ -62,6 +62,6 @@ function findInstanceRemedy(holder: object, name: string, value: object): string
   if (value instanceof Set) return "convert it with Array.from()";
   if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return "convert it with Array.from() or to base64, or append() the bytes";
   // These keep their content where `JSON.stringify` does not look.
-  const isOpaque = value instanceof Error || value instanceof Blob || Object.keys(value).length === 0;
+  const isOpaque = isError(value) || value instanceof Blob || Object.keys(value).length === 0;
   return isOpaque ? remedyFor(value, "copy its data into a plain object, or give it a toJSON method") : null;
 }

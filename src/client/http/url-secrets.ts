@@ -1,4 +1,5 @@
 /** Credentials in URLs: a signed token, and the signature of an object store's presigned URL. */
+import { isError } from "../core/input.ts";
 
 const SECRET_PARAMETER = /([?&](?:access_token|X-Amz-(?:Signature|Credential|Security-Token))=)[^&#\s"']+/gi;
 
@@ -8,7 +9,7 @@ export function hideUrlSecrets(text: string): string {
 
 /** Runtimes quote the URL in the error of a failed request, and Bun also keeps it in `path`. Returns a copy without its secrets. */
 export function withoutUrlSecrets(error: unknown, url: string): unknown {
-  if (!(error instanceof Error) || hideUrlSecrets(url) === url) return error;
+  if (!isError(error) || hideUrlSecrets(url) === url) return error;
   const copy = new Error(hideUrlSecrets(error.message), error.cause === undefined ? {} : { cause: withoutUrlSecrets(error.cause, url) });
   return Object.assign(copy, "code" in error ? { code: error.code } : {});
 }

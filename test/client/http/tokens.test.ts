@@ -1,6 +1,7 @@
 /** Tests where the token goes and when it is renewed, against scripted responses. */
 import { expect, test } from "bun:test";
 import { inspect } from "node:util";
+import { runInNewContext } from "node:vm";
 import { type ClientOptions, DurableStreamsClient, PicoClient, StreamError } from "../../../src/client/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
@@ -111,7 +112,12 @@ test.each([["t"], [undefined]])("errors do not show the token of a redirect (cli
     if (url.startsWith("https://a.test")) return redirect(location);
     throw Object.assign(new Error(`failed fetching "${url}"`), { path: url, code: "ECONNRESET" });
   };
-  for (const respond of [broken, () => redirect(location), () => redirect(location.replace("https", "http"))]) {
+  // Under Jest, the errors of `fetch` come from another realm.
+  const foreign = (url: string) => {
+    if (url.startsWith("https://a.test")) return redirect(location);
+    throw runInNewContext("new Error(message)", { message: `failed fetching "${url}"` });
+  };
+  for (const respond of [broken, foreign, () => redirect(location), () => redirect(location.replace("https", "http"))]) {
     const error = await failureOf(scripted(token, respond).client.stream("/s").head());
     expect(inspect(error, { depth: 9 })).toMatch(/^(?!.*hop-token).*b\.test/s);
   }
