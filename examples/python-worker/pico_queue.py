@@ -22,6 +22,17 @@ class PicoError(Exception):
     """The node rejected a request, or could not be reached in time."""
 
 
+class Rejected(PicoError):
+    """Repeating the request would not help."""
+
+
+def is_final(status, body):
+    """A gateway can respond with 404 while the node restarts. The node's own errors are JSON."""
+    if status >= 500 or status in (408, 429):
+        return False
+    return status != 404 or body.startswith('{"error"')
+
+
 class Queue:
     def __init__(self, name, url, token=None):
         self.url = f"{url.rstrip('/')}/_sys/queues/{urllib.parse.quote(name, safe='')}"
@@ -78,10 +89,11 @@ class Queue:
                 with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS) as response:
                     return json.load(response)
             except urllib.error.HTTPError as error:
-                problem = f"{error.code} {error.read().decode(errors='replace')}"
-                if error.code < 500 and error.code != 429:
-                    raise PicoError(f"{method} {request.full_url}: {problem}") from None
-            except (OSError, http.client.HTTPException) as error:
+                text = error.read().decode(errors="replace")
+                problem = f"{error.code} {text}"
+                if is_final(error.code, text):
+                    raise Rejected(f"{method} {request.full_url}: {problem}") from None
+            except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
                 problem = str(error)
 
             if time.monotonic() - started > self.patience_seconds:

@@ -1,5 +1,7 @@
 """Runs worker.py against a real node. PICO_COMMAND names the `pico` command, if that is not on the PATH."""
 
+import datetime
+import http.server
 import os
 import random
 import shlex
@@ -8,12 +10,14 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import unittest
 import uuid
 from pathlib import Path
 
 from pico_queue import Queue
+from worker import Worker
 
 HERE = Path(__file__).parent
 PICO_COMMAND = shlex.split(os.environ.get("PICO_COMMAND", "pico"))
@@ -132,6 +136,38 @@ class WorkerTest(unittest.TestCase):
         ref = self.queue.request("POST", "/messages", {"body": '{"pages": 1, "secondsPerPage": 0}'})["ref"]
         self.assertEqual(self.wait_for_state(ref, "done")["outcome"], "succeeded")
         self.assertNotIn("result", [event["type"] for event in self.events(ref)])
+
+    def test_a_job_succeeds_once_although_its_output_cannot_be_stored(self):
+        for value in (float("nan"), datetime.date.today(), "x" * 5_000_000):
+
+            def handler(_body, report_progress, value=value):
+                report_progress(value)
+                return value
+
+            ref = self.send()
+            [message] = self.queue.receive(10_000, lambda: False)
+            with self.assertLogs("worker", "WARNING"):
+                Worker(self.queue, handler).work_on(message)
+            job = self.job(ref)
+            self.assertEqual((job["state"], job.get("outcome"), job["attempts"]), ("done", "succeeded", 1))
+
+    def test_an_error_of_a_gateway_is_retried(self):
+        responses = [(404, b"404 page not found"), (200, b"<html>Back soon</html>"), (200, b'{"messages": []}')]
+
+        class Gateway(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                status, body = responses.pop(0)
+                self.send_response_only(status)
+                self.end_headers()
+                self.wfile.write(body)
+
+        gateway = http.server.HTTPServer(("127.0.0.1", 0), Gateway)
+        self.addCleanup(gateway.server_close)
+        threading.Thread(target=gateway.serve_forever, daemon=True).start()
+        self.addCleanup(gateway.shutdown)
+        with self.assertLogs("queue", "WARNING"):
+            page = Queue("reports", f"http://127.0.0.1:{gateway.server_port}").request("GET", "")
+        self.assertEqual(page, {"messages": []})
 
     def test_a_failure_is_retried_and_an_invalid_job_is_not(self):
         self.start_worker()

@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 
-from pico_queue import PicoError, Queue
+from pico_queue import PicoError, Queue, Rejected
 
 # An idle worker notices a signal when its receive returns.
 RECEIVE_WAIT_MS = 2000
@@ -55,7 +55,13 @@ class Output:
             return False
         # The number lets the node drop a report that is repeated because its response was lost.
         self.seq += 1
-        status = self.queue.report(self.message["ref"], receipt=self.message["receipt"], seq=self.seq, **output)
+        ref = self.message["ref"]
+        try:
+            status = self.queue.report(ref, receipt=self.message["receipt"], seq=self.seq, **output)
+        except (Rejected, TypeError, ValueError) as error:
+            # The token lacks the right, or the value is too large or not JSON. Doing the work again would not change that.
+            log.warning("job %s: its output was not stored: %s", ref, error)
+            return False
         if status == "stale":
             raise LeaseLost
         return status == "finished"

@@ -45,7 +45,7 @@ test("the NestJS example compiles and passes its tests", async () => {
 });
 
 test("the Python worker passes its tests against the installed pico", async () => {
-  expect(await testPythonWorker(machine, project)).toMatch(/Ran 9 tests .*\s+OK\n/);
+  expect(await testPythonWorker(machine, project)).toMatch(/Ran 11 tests .*\s+OK\n/);
 });
 
 test("picomq-client installs alone in under 2 MB, with types that need no other package", async () => {
