@@ -226,6 +226,7 @@ export class TopicProducer<Input, Fields = unknown> {
   /** Sends the batches that an earlier turn has left, and those that are ready. */
   async #takeTurn(turn: Turn): Promise<void> {
     if (this.#backlog === null) await this.#loadLayout(turn);
+    else await turn.guard(this.#router.refreshIfDue(this.#options.signal));
     const backlog = this.#backlog;
     if (backlog === null) return;
     this.#cutBatches(backlog);

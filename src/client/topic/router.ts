@@ -1,6 +1,6 @@
 /**
  * Keeps a topic producer's copy of the layout current, and chooses the node for each request. Any node accepts any append, so a
- * stale layout costs a hop and nothing else.
+ * stale layout costs a hop, or leaves new partitions unused, and nothing else.
  */
 
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
@@ -46,8 +46,7 @@ export class TopicRouter {
   /** When each address last gave no response. */
   readonly #failedMs = new Map<Address, number>();
   #isRefreshing = false;
-  /** True from the start of a refresh to its end. In a Worker, that end may never come. */
-  #isRefreshUnfinished = false;
+  #isRefreshDue = false;
   #refreshedMs = Number.NEGATIVE_INFINITY;
   /** The highest version that has caused a refresh. */
   #requestedVersion = -1;
@@ -73,7 +72,6 @@ export class TopicRouter {
 
   /** Makes one attempt to append, at the owner of `hash` if possible. */
   async append(hash: number, request: Pick<HttpRequest, "headers" | "body" | "signal">): Promise<HttpResponse> {
-    if (this.#isRefreshUnfinished) this.#refresh();
     const owner = this.#map.owners[this.#map.indexOf(hash)]?.address ?? undefined;
     try {
       const response = await this.#attempt({ ...request, method: "POST", path: this.#path, isRepeatable: true }, owner);
@@ -81,22 +79,35 @@ export class TopicRouter {
         this.#isCluster = true;
         // Either the owner is reachable again, or the segment has moved.
         if (owner !== undefined) this.#failedMs.delete(owner);
-        this.#refresh();
+        this.#requestRefresh();
       }
       return response;
     } catch (error) {
       // The segment may have moved to another node.
-      if (isStreamError(error) && error.isRetryable) this.#refresh();
+      if (isStreamError(error) && error.isRetryable) this.#requestRefresh();
       throw error;
     }
   }
 
-  /** Fetches the layout in the background if a response shows another version. */
+  /** Requests a refresh if a response shows another version. */
   noteVersion(version: number | null): void {
     if (version === this.#map.version || this.#isRefreshing) return;
     if ((version ?? -1) > this.#requestedVersion) this.#refreshedMs = Number.NEGATIVE_INFINITY;
     this.#requestedVersion = Math.max(this.#requestedVersion, version ?? -1);
-    this.#refresh();
+    this.#requestRefresh();
+  }
+
+  /** Makes one attempt to fetch the layout, if a refresh was requested and none has ended since. Never rejects. */
+  async refreshIfDue(signal: AbortSignal | undefined): Promise<void> {
+    if (!this.#isRefreshDue) return;
+    try {
+      this.#adopt(await this.#fetchLayout(signal));
+    } catch {
+      // Appends work with the old layout, report any lasting failure themselves, and cause the next refresh.
+    }
+    this.#isRefreshing = false;
+    this.#isRefreshDue = false;
+    this.#refreshedMs = this.#nowMs();
   }
 
   /** Aborts any request for the layout. */
@@ -121,20 +132,13 @@ export class TopicRouter {
     return readLayout((await this.#attempt(request, undefined)).body);
   }
 
-  #refresh(): void {
+  #requestRefresh(): void {
     if (this.#isRefreshing || this.#nowMs() - this.#refreshedMs < REFRESH_INTERVAL_MS) return;
-    this.#isRefreshing = !HAS_ISOLATED_REQUESTS;
-    this.#isRefreshUnfinished = true;
-    this.#refreshedMs = this.#nowMs();
-    void this.#fetchLayout(this.#stopped?.signal)
-      .then((layout) => this.#adopt(layout))
-      // Appends work with the old layout, report any lasting failure themselves, and cause the next refresh.
-      .catch(() => undefined)
-      .finally(() => {
-        this.#isRefreshing = false;
-        this.#isRefreshUnfinished = false;
-        this.#refreshedMs = this.#nowMs();
-      });
+    this.#isRefreshDue = true;
+    // A Worker would drop a fetch in the background when its request ends, so there the producer's next turn waits for it.
+    if (HAS_ISOLATED_REQUESTS) return;
+    this.#isRefreshing = true;
+    void this.refreshIfDue(this.#stopped?.signal);
   }
 
   #adopt(layout: TopicLayout): void {

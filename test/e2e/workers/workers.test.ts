@@ -1,5 +1,6 @@
 /** The client in module variables of a Cloudflare Worker, run by the real `workerd`. */
 import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
 import type { Action } from "./worker.ts";
 import { installWorkerd, WorkerStage } from "./worker-stage.ts";
 
@@ -118,13 +119,35 @@ test("an aborted send says that it may have been stored", async () => {
   await expect(call).rejects.toThrow(/AbortError: .* http:\/\/127.0.0.1:\d+; something may have been stored/);
 });
 
-test("a topic's producer follows a topic that grows, although each request ends with its append", async () => {
-  await using stage = await WorkerStage.start(workerd);
-  await stage.call("topicProducer", { value: "first" });
-  await stage.client.topic("/topic").updateSettings({ partitions: 64 });
-  for (let count = 0; ; count++) {
-    const { segment } = (await stage.call("topicProducer", { value: `v${count}` })) as { segment: number };
-    if (segment >= 4) break;
-    expect(count).toBeLessThan(1000);
+describe("a topic that grows", () => {
+  const PARTITIONS = 64;
+  const LAYOUT = /GET \/_sys\/topics/;
+
+  /** The response to the last append tells the producer that its layout is out of date. */
+  async function grow(stage: WorkerStage): Promise<void> {
+    await stage.call("topicProducer", { value: "before" });
+    await stage.client.topic("/topic").updateSettings({ partitions: PARTITIONS });
+    await stage.call("topicProducer", { value: "after" });
   }
+
+  async function expectNewLayout(stage: WorkerStage): Promise<void> {
+    for (const value of VALUES) {
+      const segment = partitionOf(hashKey(Buffer.from(value)), PARTITIONS);
+      expect(await stage.call("topicProducer", { value })).toMatchObject({ segment });
+    }
+  }
+
+  test("is followed by its producer from the next request on, with one more fetch of the layout", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    await grow(stage);
+    await expectNewLayout(stage);
+    expect(stage.requests.filter((line) => LAYOUT.test(line))).toHaveLength(2);
+  });
+
+  test("is followed even if the request that fetches the layout ends", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    await grow(stage);
+    expect(await stage.call("topicProducer", { value: "left", until: stage.hold(LAYOUT).url })).toBe("left");
+    await expectNewLayout(stage);
+  });
 });
