@@ -3,7 +3,6 @@ import protobuf from "protobufjs";
 import api from "protobufjs/google/protobuf/api.json";
 import plugin from "protobufjs/google/protobuf/compiler/plugin.json";
 import descriptor from "protobufjs/google/protobuf/descriptor.json";
-import sourceContext from "protobufjs/google/protobuf/source_context.json";
 import type from "protobufjs/google/protobuf/type.json";
 
 const numbered = (items: readonly string[], first: number): string => items.map((item, at) => `${item} = ${first + at};`).join(" ");
@@ -47,10 +46,13 @@ export function addBuiltInTypes(root: protobuf.Root, imports: readonly string[])
   const isImported = (prefix: string): boolean => imports.some((path) => path.startsWith(prefix));
   if (isImported("google/")) {
     const files: protobuf.INamespace[] = Object.keys(protobuf.common).flatMap((path) => protobuf.common.get(path) ?? []);
-    files.push(sourceContext, type, api);
+    // The types of `api`, which has `SourceContext`, and of `descriptor` keep the library's camel case, because tables have columns with
+    // those paths. Each precedes the file that repeats some of its types.
+    files.push(api, withWrittenNames(type));
     // These are larger than all others together.
-    if (isImported("google/protobuf/descriptor") || isImported("google/protobuf/compiler/")) files.push(descriptor, plugin);
-    for (const file of files) addMissing(root, new protobuf.Root().addJSON(withWrittenNames(file).nested ?? {}));
+    if (isImported("google/protobuf/descriptor") || isImported("google/protobuf/compiler/"))
+      files.push(descriptor, withWrittenNames(plugin));
+    for (const file of files) addMissing(root, new protobuf.Root().addJSON(file.nested ?? {}));
   }
   for (const [name, types] of Object.entries(PACKAGES)) {
     if (!isImported(name.replace(".", "/"))) continue;

@@ -8,6 +8,7 @@ import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { addBuiltInTypes } from "./protobuf-imports.ts";
+import { hasRepeatedKey, presumedMapsIn } from "./protobuf-maps.ts";
 import { LENGTH, MessageFields, SCALARS, signed, VARINT, type WireDecoder } from "./protobuf-wire.ts";
 import type { CompiledSchema, SchemaSource, Shape } from "./schema.ts";
 import { type TypeName, typeNameOf } from "./type-names.ts";
@@ -21,7 +22,6 @@ interface FieldsDecoder {
 const DECIMAL_NAME = ".confluent.type.Decimal";
 /** The messages that stand for their only field. */
 const WRAPPER_NAME = /^\.google\.protobuf\.(?:Struct|(?:Double|Float|U?Int(?:32|64)|Bool|String|Bytes|List)Value)$/;
-const MAP_KEY_TYPE = /^(?:string|bool|(?:[su]?int|s?fixed)(?:32|64))$/;
 const WELL_KNOWN: Readonly<Record<string, FieldsDecoder>> = {
   ".google.protobuf.Timestamp": {
     shape: "timestamp",
@@ -53,7 +53,8 @@ export function compileProtobuf({ text, references }: SchemaSource): CompiledSch
   // Extensions of unknown messages declare options, which do not affect records.
   root.deferred = [];
   root.resolveAll();
-  const types = new ProtobufTypes(outermostOf(messages));
+  const presumedMaps = new Set([text, ...references.map((reference) => reference.text)].flatMap(presumedMapsIn));
+  const types = new ProtobufTypes(outermostOf(messages), presumedMaps);
   return (frame) => types.message(selectMessage(messages, frame));
 }
 
@@ -83,7 +84,11 @@ function selectMessage(messages: readonly protobuf.Type[], frame: BinaryInput): 
 class ProtobufTypes {
   readonly #messages = new Map<protobuf.Type, WireDecoder>();
 
-  constructor(private readonly outermost: readonly protobuf.Type[]) {}
+  constructor(
+    private readonly outermost: readonly protobuf.Type[],
+    /** The full names of fields. */
+    private readonly presumedMaps: ReadonlySet<string>,
+  ) {}
 
   message(type: protobuf.Type): WireDecoder {
     const known = this.#messages.get(type);
@@ -135,10 +140,8 @@ class ProtobufTypes {
     const { id, resolvedType } = field;
     const isMessage = resolvedType instanceof protobuf.Type;
     if (field instanceof protobuf.MapField) return map(id, field.keyType, this.#value(field));
-    const entry = mapEntryOf(field);
-    if (entry !== null) return map(id, entry.key.type, this.#value(entry.value));
     const value = this.#value(field);
-    if (field.repeated) return repeated(id, value, "[", "]");
+    if (field.repeated) return this.#list(field, value);
     const isNullable = isMessage || Boolean(field.hasPresence);
     return {
       shape: resolvedType?.fullName === DECIMAL_NAME ? decimalShapeOf(field) : value.shape,
@@ -147,6 +150,19 @@ class ProtobufTypes {
         else value.write(isMessage ? fields.merged(id) : fields.last(id, value.wireType), output);
       },
     };
+  }
+
+  /** A registry that was given a compiled schema may spell a map out as a list of entries. */
+  #list({ id, fullName, resolvedType }: protobuf.Field, item: WireDecoder): FieldsDecoder {
+    const asList = repeated(id, item, "[", "]");
+    if (!(resolvedType instanceof protobuf.Type)) return asList;
+    const isDeclared = Boolean(resolvedType.getOption("map_entry"));
+    const { 1: key, 2: value } = resolvedType.fieldsById;
+    if (key === undefined || value === undefined || !(isDeclared || this.presumedMaps.has(fullName))) return asList;
+    const asMap = map(id, key.type, this.#value(value));
+    if (isDeclared) return asMap;
+    const { wireType } = scalar(key.type);
+    return { shape: "json", write: (fields, output) => (hasRepeatedKey(fields, id, wireType) ? asList : asMap).write(fields, output) };
   }
 
   #value({ type, resolvedType }: protobuf.FieldBase): WireDecoder {
@@ -182,21 +198,6 @@ function typesWriter(type: protobuf.Type): FieldsDecoder["write"] {
 function packedTypeOf(fields: MessageFields): TypeName | null {
   const name = decodeUtf8(fields.last(1, LENGTH).rest())?.split("/").at(-1);
   return name ? typeNameOf(name) : null;
-}
-
-/**
- * A registry that was given a compiled schema spells a map out as a list of entries. Karapace also drops the option `map_entry`, which
- * leaves only the form that the compiler gives them: `unit_prices` is a list of the nested `UnitPricesEntry`, with a key and a value.
- */
-function mapEntryOf({ name, parent, repeated, resolvedType: entry }: protobuf.Field): Record<"key" | "value", protobuf.Field> | null {
-  if (!repeated || !(entry instanceof protobuf.Type)) return null;
-  const { 1: key, 2: value } = entry.fieldsById;
-  if (key === undefined || value === undefined) return null;
-  const entryName = `${name.replace(/(?:^_*|_+)(.?)/g, (_, letter: string) => letter.toUpperCase())}Entry`;
-  const hasNames = entry.parent === parent && entry.name === entryName && key.name === "key" && value.name === "value";
-  const isPair = entry.fieldsArray.length === 2 && entry.fieldsArray.every((field) => !field.repeated && !field.map);
-  const isMap = entry.getOption("map_entry") ?? (hasNames && isPair && MAP_KEY_TYPE.test(key.type));
-  return isMap ? { key, value } : null;
 }
 
 /** Of the fields of a `oneof`, only the last in the message counts. */

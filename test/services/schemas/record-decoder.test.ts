@@ -159,31 +159,66 @@ describe("Protobuf", () => {
 
   test.each([
     ["repeated .M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; int32 value = 2; }", '{"k":5}'],
-    ["repeated Pair unit_counts = 1; message Pair { string key = 1; int32 value = 2; }", '[{"key":"k","value":5}]'],
-    ["repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string name = 1; int32 value = 2; }", '[{"name":"k","value":5}]'],
-    ["repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { bytes key = 1; int32 value = 2; }", '[{"key":"aw==","value":5}]'],
+    ["repeated .M.Pair unit_counts = 1; message Pair { string key = 1; int32 value = 2; }", '[{"key":"k","value":5}]'],
     [
-      "repeated UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; repeated int32 value = 2; }",
+      "repeated .M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string name = 1; int32 value = 2; }",
+      '[{"name":"k","value":5}]',
+    ],
+    [
+      "repeated .M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { bytes key = 1; int32 value = 2; }",
+      '[{"key":"aw==","value":5}]',
+    ],
+    [
+      "repeated .M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; repeated int32 value = 2; }",
       '[{"key":"k","value":[5]}]',
     ],
-    ["UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; int32 value = 2; }", '{"key":"k","value":5}'],
+    [".M.UnitCountsEntry unit_counts = 1; message UnitCountsEntry { string key = 1; int32 value = 2; }", '{"key":"k","value":5}'],
   ])("without the option map_entry, only the compiler's form is a map: %s", async (body, json) => {
     expect(await decodeProto3(`message M { ${body} }`, nested(1, nested(1, [0x6b]), number(2, 5n)))).toBe(`{"unit_counts":${json}}`);
+  });
+
+  const TAGS_ENTRY = "message TagsEntry { string key = 1; int32 value = 2; }";
+  const CONVERTED_TAGS = `message M { repeated .M.TagsEntry tags = 1; ${TAGS_ENTRY} }`;
+  const tag = (value: bigint): number[] => nested(1, nested(1, [0x6b]), number(2, value));
+
+  test.each([
+    `message M { repeated TagsEntry tags = 1; ${TAGS_ENTRY} }`,
+    `${CONVERTED_TAGS} message Other { M m = 1; }`,
+    `${CONVERTED_TAGS} message Other { map<string, int32> counts = 1; }`,
+    `${CONVERTED_TAGS} message Other { message E { option map_entry = true; string key = 1; int32 value = 2; } }`,
+  ])("a list stays a list in a text that Karapace's converter cannot have written: %s", async (schema) => {
+    expect(await decodeProto3(schema, tag(5n))).toBe('{"tags":[{"key":"k","value":5}]}');
+  });
+
+  test("a converted file has its maps also if a handwritten one imports it", async () => {
+    registry.add(`syntax = "proto3"; ${CONVERTED_TAGS}`, { subject: "tags.proto" });
+    const references = [{ name: "tags.proto", subject: "tags.proto", version: 1 }];
+    const id = registry.add('syntax = "proto3"; import "tags.proto"; message N { M m = 1; map<string, int32> n = 2; }', { references });
+    expect((await decode(framed(id, 0, nested(1, tag(5n)))))[0]).toBe('{"m":{"tags":{"k":5}},"n":{}}');
+  });
+
+  test("a presumed map whose keys repeat keeps all its items", async () => {
+    expect(await decodeProto3(CONVERTED_TAGS, tag(5n), tag(6n))).toBe('{"tags":[{"key":"k","value":5},{"key":"k","value":6}]}');
+    const numbered = CONVERTED_TAGS.replace("string key", "int64 key");
+    const [absentKey, zero, one] = [nested(1), nested(1, number(1, 0n)), nested(1, number(1, 1n))];
+    expect(await decodeProto3(numbered, absentKey, zero)).toBe('{"tags":[{"key":0,"value":0},{"key":0,"value":0}]}');
+    expect(await decodeProto3(numbered, absentKey, one)).toBe('{"tags":{"0":0,"1":0}}');
   });
 
   test.each([
     ["google/protobuf/type", "google.protobuf.Enum", '"source_context":null'],
     ["google/protobuf/type", "google.protobuf.Type", '"oneofs":[]'],
     ["google/protobuf/type", "google.protobuf.Field", '"kind":"TYPE_UNKNOWN"'],
-    ["google/protobuf/api", "google.protobuf.Method", '"request_type_url":""'],
-    ["google/protobuf/source_context", "google.protobuf.SourceContext", '"file_name":""'],
+    ["google/protobuf/api", "google.protobuf.Method", '"requestTypeUrl":""'],
+    ["google/protobuf/source_context", "google.protobuf.SourceContext", '"fileName":""'],
     ["google/protobuf/descriptor", "google.protobuf.DescriptorProto.ReservedRange", '"start":null'],
-    ["google/protobuf/descriptor", "google.protobuf.FileDescriptorProto", '"message_type":[]'],
+    ["google/protobuf/descriptor", "google.protobuf.FileDescriptorProto", '"messageType":[]'],
     ["google/protobuf/compiler/plugin", "google.protobuf.compiler.CodeGeneratorRequest", '"file_to_generate":[]'],
+    ["google/protobuf/api", "google.protobuf.Api", '"sourceContext":null'],
     ["google/protobuf/field_mask", "google.protobuf.FieldMask", '"paths":[]'],
     ["google/type/phone_number", "google.type.PhoneNumber.ShortCode", '"region_code":""'],
     ["confluent/meta", "confluent.Meta", '"params":{}'],
-  ])("%s.proto has %s, with the names of its fields as written", async (file, type, member) => {
+  ])("%s.proto has %s, whose fields keep the names that columns refer to", async (file, type, member) => {
     expect(await decodeProto3(`import "${file}.proto"; message M { ${type} a = 1; }`, nested(1))).toContain(member);
   });
 });
