@@ -62,6 +62,17 @@ export function commonNumberType(types: readonly ColumnType[]): ColumnType | nul
   return precision - scale >= Math.min(whole, LONG_DIGITS) ? decimalType(precision, scale) : null;
 }
 
+/** Whether a column of the number type `wider` holds every value of the number type `type` with all its digits. */
+export function holdsEveryNumber(wider: ColumnType, type: ColumnType): boolean {
+  if (wider === type) return true;
+  if (type === "double") return false;
+  const { precision, scale } = type === "long" ? { precision: LONG_DIGITS, scale: 0 } : decimalDigitsOf(type);
+  if (wider === "double") return precision <= DOUBLE_DIGITS;
+  if (wider === "long") return scale === 0 && precision < LONG_DIGITS;
+  const room = decimalDigitsOf(wider);
+  return room.scale >= scale && room.precision - room.scale >= precision - scale;
+}
+
 /** Both are 0 unless the text is a decimal type. */
 export function decimalDigitsOf(type: string): { readonly precision: number; readonly scale: number } {
   const [, precision = 0, scale = 0] = /^decimal\( *(\d+) *(?:, *(\d+) *)?\)$/.exec(type) ?? [];

@@ -21,6 +21,7 @@ const OMISSIONS: readonly { readonly kind: keyof OmittedFields; readonly reason:
   { kind: "overLimit", reason: `the limit is ${TYPED_COLUMNS_MAX} columns`, remedy: "--drop-columns makes room" },
   { kind: "onlyNull", reason: "the sample has only null there", remedy: "--columns FIELD:TYPE adds one" },
   { kind: "invalidPath", reason: "a column cannot have such a path", remedy: "the bodies keep them" },
+  { kind: "repeatedPath", reason: "a later field of the same body has the same path", remedy: "the bodies keep them" },
 ];
 
 export interface AutoRequest {
@@ -62,13 +63,14 @@ export async function chooseColumns(
   const widened: TypedColumn[] = [];
   for (const finding of reviewColumns(bodies, all, fields)) {
     const column = widened.find((other) => other.name === finding.column.name) ?? finding.column;
-    if (finding.kind === "narrow" && isTable && isBackfill) {
+    if (finding.kind === "narrow" && finding.risk === null && isTable && isBackfill) {
       widened.push({ ...column, type: finding.type });
       notes.push(`widened the column ${column.name} from ${column.type} to ${finding.type}`);
     } else {
       const better = { ...column, name: isTable ? column.name : unusedName(column.name, all), type: finding.type };
       const flags = `--columns '${formatColumns([better])}'${isTable ? " --backfill" : ""}`;
-      notes.push(`the column ${column.name} (${column.type}) ${describeProblem(finding)}; pass ${flags}`);
+      const risk = isTable && finding.risk !== null ? `, which ${finding.risk}` : "";
+      notes.push(`the column ${column.name} (${column.type}) ${describeProblem(finding)}; pass ${flags}${risk}`);
     }
   }
   return { columns: [...widened, ...added], notes };
@@ -118,8 +120,13 @@ function describeOmitted(omitted: OmittedFields): string[] {
 
 function describeProblem(finding: Finding): string {
   if (finding.kind === "narrow") return "is too narrow now";
-  if (finding.kind === "numbersAsText") return "has only numbers, which sort as text";
-  return `does not hold ${countOf(finding.values, "value")}, such as ${boundedText(finding.values[0] ?? "", EXAMPLE_CHARACTERS_MAX)}`;
+  if (finding.kind === "misfit") return `does not hold ${describeValues(finding.values, "value")}`;
+  if (finding.others.length === 0) return "has only numbers, which sort as text";
+  return `has numbers, which sort as text, and ${describeValues(finding.others, "other value")}`;
+}
+
+function describeValues(values: readonly string[], noun: string): string {
+  return `${countOf(values, noun)}, such as ${boundedText(values[0] ?? "", EXAMPLE_CHARACTERS_MAX)}`;
 }
 
 function unusedName(stem: string, columns: readonly TypedColumn[]): string {

@@ -26,7 +26,7 @@ async function misfitsOf(name: string): Promise<unknown> {
   return (await topic.settings()).filesStatus?.misfits;
 }
 
-test("after a schema has widened, auto names the columns, and with a backfill widens them", async () => {
+test("after a schema has widened, auto names the columns, and with a backfill widens those that lose nothing", async () => {
   const first = registry.add(avroRecord("Order", { weight: "int", price: decimal(6, 2), total: decimal(64, 2) }));
   const second = registry.add(avroRecord("Order", { weight: "double", price: decimal(12, 2), total: decimal(64, 2) }));
   await succeed("create /orders --value-format registry");
@@ -37,27 +37,51 @@ test("after a schema has widened, auto names the columns, and with a backfill wi
   expect(await misfitsOf("/orders")).toEqual({ weight: 1, price: 1, total: 0 });
 
   const named = await succeed("topic set /orders --columns auto");
-  expect(named.errors).toContain("column weight (long) is too narrow now; pass --columns 'weight:double' --backfill\n");
+  expect(named.errors).toContain("column price (decimal(6,2)) is too narrow now; pass --columns 'price:decimal(12,2)' --backfill\n");
   expect(named.output).toContain("columns=weight:long,price:decimal(6,2),");
   const widened = await succeed("topic set /orders --columns auto --backfill");
   expect(widened.errors).toContain("widened the column price from decimal(6,2) to decimal(12,2)\n");
-  expect(widened.output).toContain("columns=weight:double,price:decimal(12,2),total:decimal(38,2)\n");
+  expect(widened.errors).toContain("pass --columns 'weight:double' --backfill, which rounds any earlier integer above 2^53\n");
+  expect(widened.output).toContain("columns=weight:long,price:decimal(12,2),total:decimal(38,2)\n");
+  await succeed("topic set /orders --columns weight:double --backfill");
   expect(await misfitsOf("/orders")).toEqual({ weight: 0, price: 0, total: 0 });
+});
+
+test("a backfill keeps a decimal whose stored values might not fit the wider one", async () => {
+  await succeed("create /huge --files iceberg --columns v:decimal");
+  await append("/huge", `{"v":${10n ** 22n}}`, ...Array.from({ length: 1000 }, () => '{"v":0.30000000000000004}'));
+  const { output, errors } = await succeed("topic set /huge --columns auto --backfill");
+  expect(output).toContain("columns=v:decimal(38,9)\n");
+  expect(errors).toContain(
+    "'v:decimal(38,17)' --backfill, which turns any earlier value with more than 21 digits before the point into null\n",
+  );
+});
+
+test("a stray text among imported prices keeps the hint about decimals", async () => {
+  write("stray.csv", "total\n9.50\nn/a\n100.00\n");
+  await succeed("create /stray");
+  await succeed("import /stray stray.csv");
+  const { errors } = await succeed("topic set /stray --files iceberg --columns auto");
+  expect(errors).toContain(
+    `has numbers, which sort as text, and 1 other value, such as "n/a"; pass --columns 'total:decimal(38,9)' --backfill`,
+  );
 });
 
 test("a stray text makes no column of numbers a string, and a dropped column stays dropped", async () => {
   await succeed("create /prices --files iceberg --columns cost=price:long,gone:long");
   await append("/prices", '{"price":10,"gone":0.5}', '{"price":19.99}', '{"price":"n/a"}');
   const { output, errors } = await succeed("topic set /prices --columns auto --drop-columns gone --backfill");
-  expect(output).toContain("columns=cost=price:double\n");
-  expect(errors).toContain(`column cost (double) does not hold 1 value, such as "n/a"; pass --columns 'cost=price:string' --backfill\n`);
+  expect(output).toContain("columns=cost=price:decimal(38,9)\n");
+  expect(errors).toContain(
+    `column cost (decimal(38,9)) does not hold 1 value, such as "n/a"; pass --columns 'cost=price:string' --backfill\n`,
+  );
 });
 
 test("for plain files the remedy is a second column, which ends the note", async () => {
   await succeed("create /plain --files parquet --columns price:long");
   await append("/plain", '{"price":19.99}');
-  expect((await succeed("topic set /plain --columns auto")).errors).toContain("pass --columns 'price_2=price:double'\n");
-  await succeed("topic set /plain --columns price_2=price:double");
+  expect((await succeed("topic set /plain --columns auto")).errors).toContain("pass --columns 'price_2=price:decimal(38,9)'\n");
+  await succeed("topic set /plain --columns price_2=price:decimal");
   expect((await succeed("topic set /plain --columns auto")).errors).toBe("pico: from the latest JSON object, chose no new column\n");
 });
 
@@ -88,6 +112,14 @@ test("every field that is left out is named, with the reason", async () => {
   expect(errors).toContain("left out 1 field, because the limit is 100 columns: rare;");
   expect(errors).toContain("left out 1 field, because the sample has only null there: none;");
   expect(errors).toContain("left out 1 field, because a column cannot have such a path: a[0];");
+});
+
+test("a field that another one hides is named", async () => {
+  await succeed("create /twice");
+  await append("/twice", '{"a.b":1,"a":{"b":2}}');
+  expect((await succeed("topic set /twice --columns auto")).errors).toContain(
+    "because a later field of the same body has the same path: a.b;",
+  );
 });
 
 test("HTTP says where auto is", async () => {

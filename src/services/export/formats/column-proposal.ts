@@ -5,6 +5,7 @@ import {
   DECIMAL_PRECISION_MAX,
   DEFAULT_DECIMAL,
   decimalType,
+  isNumberType,
   TYPED_COLUMNS_MAX,
   type TypedColumn,
 } from "../../../lib/typed-column.ts";
@@ -48,6 +49,8 @@ export interface OmittedFields {
   readonly overLimit: readonly string[];
   readonly onlyNull: readonly string[];
   readonly invalidPath: readonly string[];
+  /** One body has the path twice, as in `{"a.b":1,"a":{"b":2}}`, and a column takes only the last value. */
+  readonly repeatedPath: readonly string[];
 }
 
 /** A path with its values other than null. */
@@ -69,9 +72,7 @@ export function scaleOf(values: readonly string[]): number {
   return numbers.reduce((most, { digits, point }) => Math.max(most, digits.length - point), 0);
 }
 
-/**
- * Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas, oldest first.
- */
+/** Leaves out the fields of the `existing` columns. `schemaFields` are those of the bodies' schemas. */
 export function proposeColumns(
   bodies: readonly Uint8Array[],
   existing: readonly TypedColumn[],
@@ -79,7 +80,8 @@ export function proposeColumns(
 ): ColumnProposal {
   const texts = objectsOf(bodies);
   const declared = Map.groupBy(schemaFields, ({ path }) => path);
-  const all = [...declared.keys().map((path): Field => [path, []]), ...fieldsOf(texts, "", 1, declared)];
+  const sampled = fieldsOf(texts, "", 1, declared);
+  const all = [...declared.keys().map((path): Field => [path, []]), ...sampled];
   // A path is there twice if some bodies have `{"a":{"b":1}}` and others `{"a.b":1}`.
   const newFields = [...Map.groupBy(all, ([path]) => path)]
     .map(([path, found]): Field => [path, found.flatMap(([, values]) => values)])
@@ -113,6 +115,7 @@ export function proposeColumns(
     overLimit: fields.filter((field) => !chosen.has(field)).map(([path]) => path),
     onlyNull: onlyNull.map(([path]) => path).filter((path) => !knownPaths.some((known) => known.startsWith(`${path}.`))),
     invalidPath: invalidPath.map(([path]) => path),
+    repeatedPath: repeatedPathsOf(sampled).length === 0 ? [] : pathsRepeatedInOneBody(texts, declared),
   };
   return { objectCount: texts.length, columns, omitted };
 }
@@ -161,17 +164,39 @@ function fieldsOf(objects: readonly string[], prefix: string, depth: number, dec
   });
 }
 
+function repeatedPathsOf(fields: readonly Field[]): string[] {
+  return [...Map.groupBy(fields, ([path]) => path)].flatMap(([path, found]) => (found.length > 1 ? [path] : []));
+}
+
+function pathsRepeatedInOneBody(objects: readonly string[], declared: Declared): string[] {
+  return [...new Set(objects.flatMap((text) => repeatedPathsOf(fieldsOf([text], "", 1, declared))))];
+}
+
 function isUsable(path: string): boolean {
   return isText(path, PATH_BYTES_MAX) && !/^\$\.|\[\d+\]/.test(path);
 }
 
-/** Returns the type that the versions of a number have in common, or else the latest type, if it holds the sample. */
+/** Returns a type for all the schemas of a field, whatever their order, if it keeps the sample's values. */
 function declaredTypeOf(versions: readonly DeclaredField[], values: readonly string[]): ColumnType | undefined {
-  const holds = (type: ColumnType, json: string): boolean =>
-    holdsExactly(type, json) || isBlank(json) || (type === "double" && isNotFinite(json));
-  const types = [...new Set(versions.map(({ type }) => type).reverse())];
+  const types = [...new Set(versions.map(({ type }) => type))].sort();
+  return candidatesFor(types).find((type) => values.every((json) => keepsValue(type, json)));
+}
+
+/** Only numbers have a type in common. Any other mix is text, because one schema's type would reinterpret the values of another. */
+function candidatesFor(types: readonly ColumnType[]): readonly ColumnType[] {
+  if (types.length <= 1) return types;
+  if (!types.every(isNumberType)) return types.includes("json") ? ["json"] : ["string", "json"];
   const common = commonNumberType(types);
-  return (common === null ? types : [common, ...types]).find((type) => values.every((json) => holds(type, json)));
+  return common === null ? types : [common, ...types];
+}
+
+/** A `long` would take the code "007" for 7, and a `timestamp` would take a count for a time. */
+function keepsValue(type: ColumnType, json: string): boolean {
+  if (isBlank(json) || (type === "double" && isNotFinite(json))) return true;
+  const isNumber = digitsOf(json) !== null;
+  if (isNumberType(type) && !isNumber) return false;
+  if (type === "timestamp" && isNumber) return false;
+  return holdsExactly(type, json);
 }
 
 function typeOf(path: string, sample: readonly string[]): ColumnType {

@@ -42,6 +42,34 @@ test.each([
   expect(formatColumns(proposeColumns(bodiesOf(["1"]), [], columnsOf(declared)).columns)).toBe(`a.ts:${type}`);
 });
 
+test.each([
+  ["string", ["string", "long"], ['"007"', "7"]],
+  ["string", ["string", "decimal(6,2)"], ['"1.10"', "1.1"]],
+  ["string", ["string", "boolean"], ['"TRUE"', "true"]],
+  ["string", ["long", "timestamp"], ["1500000000", '"2030-01-31T12:00:00Z"']],
+  ["string", ["string", "timestamp"], ['"2030-01-31T13:00:00+01:00"', '"2030-01-31T12:00:00Z"']],
+  ["json", ["json", "long"], ["[1]", "7"]],
+  ["decimal(20,2)", ["decimal(20,2)", "double"], ["1.5", "2.5"]],
+  // A body without a schema can be among the others.
+  ["string", ["long"], ['"007"', "7"]],
+  ["string", ["timestamp"], ["2026033103", '"2030-01-31T12:00:00Z"']],
+])("a new column gets %s for the schemas %j with %j, in either order", (type, declared, values) => {
+  for (const types of [declared, declared.toReversed()]) {
+    expect(formatColumns(proposeColumns(bodiesOf(values), [], columnsOf(types)).columns)).toBe(`a.ts:${type}`);
+  }
+});
+
+test("a path that one body has twice is named, unlike one that bodies spell in two ways", () => {
+  const repeatedIn = (...bodies: string[]) =>
+    proposeColumns(
+      bodies.map((body) => Buffer.from(body)),
+      [],
+    ).omitted.repeatedPath;
+  expect(repeatedIn('{"c":1}', '{"a.b":1,"a":{"b":2}}')).toEqual(["a.b"]);
+  expect(repeatedIn('{"a":{"b":{"c":1},"b.c":2}}')).toEqual(["a.b.c"]);
+  expect(repeatedIn('{"a.b":1}', '{"a":{"b":2}}')).toEqual([]);
+});
+
 describe("a Debezium envelope of a table with 60 columns", () => {
   const names = Array.from({ length: 60 }, (_, at) => `c${at}`);
   const rowOf = (filledCount: number) => Object.fromEntries(names.map((name, at) => [name, at < filledCount ? at : null]));
@@ -56,7 +84,7 @@ describe("a Debezium envelope of a table with 60 columns", () => {
     const bodies = events.map((event) => Buffer.from(JSON.stringify(event)));
     const { columns, omitted } = proposeColumns(bodies, [], declared);
     expect(columns.map(({ path }) => path)).toEqual(expect.arrayContaining([...pathsOf("after."), "op", "source.lsn", "before.c0"]));
-    expect(omitted).toEqual({ overLimit: pathsOf("before.").slice(38), onlyNull: [], invalidPath: [] });
+    expect(omitted).toEqual({ overLimit: pathsOf("before.").slice(38), onlyNull: [], invalidPath: [], repeatedPath: [] });
   });
 
   test.each(["", "payload."])("as plain JSON at %p has a column for each field of the new row", (prefix) => {
@@ -72,20 +100,30 @@ describe("a review", () => {
     reviewColumns(bodiesOf(values), columnsOf([type]), columnsOf(declared));
 
   test.each([
-    ["long", ["1", "19.99", '""', "NaN"], [], "double"],
+    ["long", ["1", "19.99", '""', "NaN"], [], "decimal(38,9)"],
     ["long", ["9007199254740993", "0.5"], [], "decimal(38,9)"],
     ["long", ["18446744073709551615"], [], "decimal(38,0)"],
-    ["long", ["1e300"], [], "double"],
-    ["long", ["3"], ["long", "double"], "double"],
     ["long", ["0.5"], ["decimal(6,2)"], "decimal(21,2)"],
     ["decimal(6,2)", ["1"], ["decimal(12,2)", "decimal(6,2)"], "decimal(12,2)"],
     ["decimal(6,2)", ["1"], ["decimal(6,4)"], "decimal(8,4)"],
-    ["decimal(38,2)", ["0.0001"], ["decimal(38,4)"], "decimal(38,4)"],
+    ["decimal(10,2)", ["0.30000000000000004"], [], "decimal(38,17)"],
     ["decimal(6,2)", ["0.125"], ["double"], "double"],
     ["decimal(6,2)", ["12345.6"], [], "decimal(38,2)"],
     ["decimal(6,2)", ["0.125"], [], "decimal(38,3)"],
   ] as const)("widens %s with %j and the schemas %j to %s", (type, values, declared, wider) => {
-    expect(review(type, values, declared)).toMatchObject([{ kind: "narrow", type: wider }]);
+    expect(review(type, values, declared)).toMatchObject([{ kind: "narrow", type: wider, risk: null }]);
+  });
+
+  test.each([
+    ["long", ["1e300"], [], "double", "above 2^53"],
+    ["long", ["0.30000000000000004"], [], "double", "above 2^53"],
+    ["long", ["3"], ["long", "double"], "double", "above 2^53"],
+    ["decimal(38,9)", ["0.30000000000000004"], [], "decimal(38,17)", "more than 21 digits before the point"],
+    ["decimal(38,0)", ["1.5"], ["decimal(38,18)"], "decimal(38,18)", "more than 20 digits before the point"],
+    ["decimal(38,2)", ["0.0001"], ["decimal(38,4)"], "decimal(38,4)", "more than 34 digits before the point"],
+    ["double", ["99999999999999.99"], [], "decimal(38,9)", "more than 29 digits before the point or 9 after it"],
+  ] as const)("names the risk if %s with %j and the schemas %j needs %s", (type, values, declared, wider, risk) => {
+    expect(review(type, values, declared)).toMatchObject([{ type: wider, risk: expect.stringContaining(risk) }]);
   });
 
   test.each([
@@ -97,6 +135,9 @@ describe("a review", () => {
     ["timestamp", ['"2030-01-31T12:00:00.123456789Z"', "1900000000"], ["long"]],
     ["string", ["1", '"a"'], []],
     ["string", ['"007"'], []],
+    ["string", ['"007"', "7"], ["string", "long"]],
+    ["string", ['"1.5"', '"a"', '"b"'], []],
+    ["string", ['"1"', '"2"', '"n.a."'], []],
     ["json", ['{"b":1}', "1"], []],
   ])("accepts %s with %j and the schemas %j", (type, values, declared) => {
     expect(review(type, values, declared)).toEqual([]);
@@ -108,7 +149,7 @@ describe("a review", () => {
 
   test.each([
     ["long", '"n/a"', "string"],
-    ["long", '"1.5"', "double"],
+    ["long", '"1.5"', "decimal(38,9)"],
     ["double", "99999999999999.99", "decimal(38,9)"],
     ["boolean", "1", "string"],
     ["date", '"2030-01-31T12:00:00Z"', "string"],
