@@ -4,7 +4,17 @@ import type { EncodedRecord } from "../schemas/record-decoder.ts";
 import { compileFilter, type FilterResult, type FilterTerms, startsWithFrame } from "./record-filter.ts";
 
 /** A cursor lists the counts in this order, so a new reason goes last. */
-export const OMISSION_REASONS = ["undecodable", "too_large", "not_json", "framed", "framed_key", "payload", "open_transaction"] as const;
+export const OMISSION_REASONS = [
+  "undecodable",
+  "too_large",
+  "not_json",
+  "framed",
+  "framed_key",
+  "payload",
+  "open_transaction",
+  "unreadable_field",
+  "unreadable_value",
+] as const;
 export type OmissionReason = (typeof OMISSION_REASONS)[number];
 export type OmissionCounts = Partial<Record<OmissionReason, number>>;
 
@@ -17,12 +27,15 @@ export interface Omission {
 
 const EXPLANATIONS: Readonly<Record<OmissionReason, string>> = {
   undecodable: "the key or body cannot be decoded with its schema",
-  too_large: "a condition reads a body only up to 1 MiB; search for text instead",
+  too_large: "a condition reads a body only up to 1 MiB and 1,000 levels of nesting; search for text instead",
   not_json: "the body is not JSON; search for text instead of a condition",
   framed: "the body is binary; if it is Avro or Protobuf with a schema id, run pico topic set NAME --value-format registry",
   framed_key: "the key is binary; if it is Avro or Protobuf with a schema id, run pico topic set NAME --key-format registry",
   payload: "the body is a payload in the object store, which a search does not open",
   open_transaction: "the search stopped at an open Kafka transaction; search again once it has ended",
+  unreadable_field: "a field cannot be read as the number or time that the condition has; to look for its text, use ~ instead",
+  unreadable_value:
+    "a field is a number or a time, but the condition's value is not; write it as in .total = 1250.75 and .at >= 2030-01-31T12:00:00Z",
 };
 
 export function explainOmission(reason: OmissionReason): string {

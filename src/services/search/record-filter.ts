@@ -6,7 +6,8 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { compileTextSearch, type SearchedRecord, STEP_BYTES } from "./byte-search.ts";
-import { ConditionEvaluator } from "./condition-evaluator.ts";
+import { ConditionEvaluator, type Verdict } from "./condition-evaluator.ts";
+import type { Misfit } from "./condition-order.ts";
 import { parseConditions } from "./condition-parser.ts";
 import { compilePlainSearch, compileSearchChoice } from "./piece-search.ts";
 
@@ -35,7 +36,7 @@ export interface FilterTerms {
  */
 export type UnreadableReason = "too_large" | "not_json" | "framed";
 /** A record that fails on its key or headers is a mismatch, whatever its body. */
-export type FilterResult = "match" | "mismatch" | UnreadableReason;
+export type FilterResult = Verdict | UnreadableReason;
 
 export interface FilteredRecord extends SearchedRecord {
   /** What conditions read instead of the body, if one of them names `@type`. */
@@ -70,12 +71,16 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     if (body === null || body.length === 0) return "mismatch";
     if (isFramed) return "framed";
     if (body.length > PARSED_BYTES_MAX) return "too_large";
-    if (!evaluator.read(lenientDecoder.decode(body))) return "not_json";
-    for (const holds of evaluator.tests) {
+    const unreadable = evaluator.read(lenientDecoder.decode(body));
+    if (unreadable !== null) return unreadable;
+    let result: Verdict = "match";
+    for (const test of evaluator.tests) {
       if (body.length > STEP_BYTES) yield;
-      if (!holds()) return "mismatch";
+      const verdict = test();
+      if (verdict === "mismatch") return verdict;
+      if (verdict !== "match") result = verdict;
     }
-    return "match";
+    return result;
   };
 }
 
@@ -104,7 +109,7 @@ export function compileQuickTest({
   // A piece does not prove that the record has the key, header or text, without which it is a mismatch.
   const hasKeyOrHeader = key !== undefined || header.length > 0;
   const framed = hasKeyOrHeader ? null : "framed";
-  const notJson = hasKeyOrHeader || text !== "" ? null : "not_json";
+  const hasOnlyConditions = !hasKeyOrHeader && text === "";
   return (cursor) => {
     if (cursor.sizeBytes > STEP_BYTES) return null;
     const { batch, extrasStart, metaEnd, bodyStart, bodyLength } = cursor;
@@ -115,8 +120,15 @@ export function compileQuickTest({
     if (where.length === 0) return null;
     if (bodyLength <= 0) return "mismatch";
     if (startsWithFrame(bytes, bodyStart, bodyEnd)) return framed;
-    if (!evaluator.read(bodyTextOf(cursor))) return notJson;
-    return evaluator.tests.every((holds) => holds()) ? null : "mismatch";
+    const unreadable = evaluator.read(bodyTextOf(cursor));
+    if (unreadable !== null) return hasOnlyConditions ? unreadable : null;
+    let misfit: Misfit | null = null;
+    for (const test of evaluator.tests) {
+      const verdict = test();
+      if (verdict === "mismatch") return verdict;
+      if (verdict !== "match") misfit = verdict;
+    }
+    return hasOnlyConditions ? misfit : null;
   };
 }
 

@@ -18,6 +18,8 @@ const END_OF_PLAIN_TEXT = /["\\\0-\x1f]/g;
 const LOOP_LENGTH = 8;
 /** In place of a position, if the text is not valid. In place of a character, past its end. */
 const NONE = -1;
+/** Comes before each name in the trie if a dot in a name must not pass for the start of another. No character has this code. */
+const NAME_START = -2;
 
 /** Where a field's value is in the latest text. */
 export interface FieldRange {
@@ -38,7 +40,15 @@ export interface FieldValues extends FieldRange {
 /** The name of a field, or an index in an array. */
 export type PathStep = string | number;
 
-/** A node in the trie of the paths. Each edge is one character, or an index. A dot comes before each name. */
+export interface FinderOptions {
+  /** Whether a path goes through every item of an array unless it has an index. The text may then be any JSON value. */
+  readonly entersArrays?: boolean;
+  /** Whether `{"a.b":1}` has the same path as `{"a":{"b":1}}`, which it has by default. */
+  readonly splitsNames?: boolean;
+  readonly depthMax?: number;
+}
+
+/** A node in the trie of the paths. Each edge is one character, or an index. A separator comes before each name. */
 class PathNode implements FieldValues {
   start = 0;
   end = 0;
@@ -62,14 +72,14 @@ class PathNode implements FieldValues {
   }
 
   /** Returns the node that the step leads to, and creates it if need be. */
-  extend(step: PathStep): PathNode {
+  extend(step: PathStep, separator: number): PathNode {
     if (typeof step === "number") {
       this.itemsByIndex ??= new Map();
       const item = this.itemsByIndex.get(step) ?? new PathNode(NONE, null);
       this.itemsByIndex.set(step, item);
       return item;
     }
-    let node = this.#extendBy(DOT);
+    let node = this.#extendBy(separator);
     for (let at = 0; at < step.length; at++) node = node.#extendBy(step.charCodeAt(at));
     return node;
   }
@@ -86,12 +96,19 @@ export class FieldFinder {
   readonly #root = new PathNode(NONE, null);
   readonly #fields: PathNode[] = [];
   readonly #entersArrays: boolean;
+  readonly #separator: number;
+  readonly #depthMax: number;
+  /** Whether the latest text had one of the fields twice, outside of arrays. */
+  hasRepeatedField = false;
+  /** Whether the latest `find` failed at `depthMax`. */
+  isTooDeep = false;
   #lastIrregularAt = NONE;
   /** How many arrays enclose the current value. */
   #arrayDepth = 0;
 
-  /** With `entersArrays`, a path goes through every item of an array unless it has an index, and the text may be any JSON value. */
-  constructor({ entersArrays = false }: { readonly entersArrays?: boolean } = {}) {
+  constructor({ entersArrays = false, splitsNames = true, depthMax = DEPTH_MAX }: FinderOptions = {}) {
+    this.#separator = splitsNames ? DOT : NAME_START;
+    this.#depthMax = depthMax;
     this.#entersArrays = entersArrays;
   }
 
@@ -101,7 +118,7 @@ export class FieldFinder {
   }
 
   addSteps(steps: readonly PathStep[]): FieldValues {
-    const field = steps.reduce((node, step) => node.extend(step), this.#root);
+    const field = steps.reduce((node, step) => node.extend(step, this.#separator), this.#root);
     if (!field.isField) this.#fields.push(field);
     field.isField = true;
     return field;
@@ -115,6 +132,8 @@ export class FieldFinder {
     }
     this.#lastIrregularAt = NONE;
     this.#arrayDepth = 0;
+    this.hasRepeatedField = false;
+    this.isTooDeep = false;
     const start = skipSpace(text, codeAt(text, 0) === BYTE_ORDER_MARK ? 1 : 0);
     const end = this.#entersArrays || codeAt(text, start) === OPEN_BRACE ? this.#skipValue(text, start, this.#root, 0) : NONE;
     return end !== NONE && skipSpace(text, end) === text.length;
@@ -158,7 +177,7 @@ export class FieldFinder {
   /** An item is read twice only if one path has its index and another has none. A path needs an index to enter an array in an array. */
   #skipItem(text: string, at: number, array: PathNode, index: number, depth: number): number {
     const indexed = array.itemsByIndex?.get(index);
-    const takesEveryItem = (array.isField || array.follow(DOT) !== null) && codeAt(text, at) !== OPEN_BRACKET;
+    const takesEveryItem = (array.isField || array.follow(this.#separator) !== null) && codeAt(text, at) !== OPEN_BRACKET;
     if (indexed !== undefined) {
       const end = this.#skipValue(text, at, indexed, depth);
       if (indexed.isField) this.#keep(indexed, at, end);
@@ -174,6 +193,7 @@ export class FieldFinder {
       field.itemBounds[field.itemBoundCount++] = start;
       field.itemBounds[field.itemBoundCount++] = end;
     } else {
+      if (field.start < field.end) this.hasRepeatedField = true;
       field.start = start;
       field.end = end;
       field.isIrregular = this.#lastIrregularAt >= start;
@@ -184,8 +204,12 @@ export class FieldFinder {
     const code = codeAt(text, at);
     if (code === QUOTE) return this.#skipString(text, at);
     if (isDigit(code) || (code === MINUS && isDigit(codeAt(text, at + 1)))) return skipNumber(text, at);
-    if (code === OPEN_BRACE) return depth < DEPTH_MAX ? this.#skipObject(text, at, node?.follow(DOT) ?? null, depth + 1) : NONE;
-    if (code === OPEN_BRACKET) return depth < DEPTH_MAX ? this.#skipArray(text, at, this.#entersArrays ? node : null, depth + 1) : NONE;
+    if (depth === this.#depthMax && (code === OPEN_BRACE || code === OPEN_BRACKET)) {
+      this.isTooDeep = true;
+      return NONE;
+    }
+    if (code === OPEN_BRACE) return this.#skipObject(text, at, node?.follow(this.#separator) ?? null, depth + 1);
+    if (code === OPEN_BRACKET) return this.#skipArray(text, at, this.#entersArrays ? node : null, depth + 1);
     const word = code === LOWER_T ? "true" : code === LOWER_F ? "false" : "null";
     if (text.startsWith(word, at)) return at + word.length;
     return this.#skipIrregular(NOT_FINITE, text, at);

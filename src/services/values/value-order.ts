@@ -14,15 +14,20 @@ export function numberOf(text: string): number {
   return DECIMAL.test(text) ? Number(text) : Number.NaN;
 }
 
-/** Compares every digit, except that the long print of a double equals the short one. Returns NaN unless both texts are numbers. */
+/** Like `compareDigits`, except that the long print of a double equals the short one. */
 export function compareNumbers(leftText: string, rightText: string): number {
+  const order = compareDigits(leftText, rightText);
+  return order !== 0 && (isLongPrintOf(leftText, rightText) || isLongPrintOf(rightText, leftText)) ? 0 : order;
+}
+
+/** Compares every digit. Returns NaN unless both texts are numbers. */
+export function compareDigits(leftText: string, rightText: string): number {
   if (leftText === rightText) return 0;
   const left = digitsOf(leftText);
   const right = digitsOf(rightText);
   if (left === null || right === null) return Number.NaN;
   const sign = signOf(left);
   if (sign !== signOf(right)) return sign - signOf(right);
-  if (isLongPrintOf(left, right, rightText) || isLongPrintOf(right, left, leftText)) return 0;
   return sign * (left.point - right.point || compareTexts(left.digits, right.digits));
 }
 
@@ -31,7 +36,10 @@ function signOf({ sign, digits }: Digits): number {
 }
 
 /** A whole number never is, because it may be an id. */
-function isLongPrintOf(long: Digits, short: Digits, shortText: string): boolean {
+function isLongPrintOf(longText: string, shortText: string): boolean {
+  const long = digitsOf(longText);
+  const short = digitsOf(shortText);
+  if (long === null || short === null || signOf(long) !== signOf(short)) return false;
   const { length } = long.digits;
   if (length < LONG_PRINT_DIGITS || length > PRINT_DIGITS_MAX || length <= long.point || short.digits.length > DOUBLE_DIGITS) return false;
   const printed = digitsOf(Number(shortText).toPrecision(length));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { compileFilter, pathsOf } from "../../../src/services/search/record-filter.ts";
+import { compileFilter, type FilterResult, type FilterTerms, pathsOf } from "../../../src/services/search/record-filter.ts";
 import { plainRecord } from "../../engine/records/record-fixtures.ts";
 import { matching, resultsOf } from "./filter-results.ts";
 
@@ -21,7 +21,61 @@ describe("a time", () => {
     [".a > 2030-01-31T12:00:00.000000100Z", ['"2030-01-31T12:00:00.0000002Z"', "1896091200000000101"], ['"2030-01-31T12:00:00Z"']],
     [".a >= 1896091200", ['"2030-01-31T12:00:00Z"'], ['"2030-01-31T11:59:59Z"']],
     [".a >= 2030-02", ['"2030-02-01T00:00:00Z"'], ['"2030-01-31T12:00:00Z"']],
+    [".a < 2030-01", ["1700000000000", '"2029-12-31"'], ["1896091200000", '"2030-01"']],
+    [".a = 2030-01", ['"2030-01"'], ['"2030-01-01"']],
+    [".a >= 2030", ['"2030/01/31"', '"20300131T120000Z"', '"2030-W05"', "1700000000000"], ['"2029/12/31"', '"n/a"', '"31.01.2030"']],
+    [".a >= 2029-01-01", ['"2030/01/31"', '"20300131T120000Z"', '"2030-W05"', '"2030"', '"2029.01.01"'], ['"2028/12/31"', '"2028-W05"']],
+    ['.a >= "2029-01-01"', ['"2030/01/31"', '"20300131T120000Z"'], ['"n/a"', '""']],
+    [".a < 2030-02-01", ['"2030/1/31"', '"20300131T120000Z"', '"2030-01-31_backup"'], ['"2030-02-01_backup"', '"0000-00-00"']],
+    [".a >= 20300131", ['"2030-01-31T08:00:00Z"', "20300131"], ['"2030-01-30"']],
+    [".a >= 2030-01-31 9:00", ['"2030-01-31 12:30:00"'], ['"2030-01-31T08:00:00Z"']],
+    [".a >= 2030-01-31T12", ['"2030-01-31 12:30:00"'], ['"2030-01-31T12:30:00+01:00"']],
+    [".a >= 2030-1-1", ['"2030-01-31T08:00:00Z"', '"2030-1-5"'], ['"2029-12-31"']],
+    [".a < 2030-01-31T01:00:00Z", ['"2030-01-31 01:30:00 CET"', '"2030-01-28 12:00 IST"'], ['"2030-01-31 12:30:00 CET"']],
+    [".a >= 2030-01-31", ['"2030-01-31 12:30 IST"'], ['"2030-01-30 12:30 IST"']],
+    [".a <= 2030-02-31", ['"2030-02-28T12:00:00Z"'], ['"2030-03-01"']],
+    [".a = 31/01/2030", ['"31/01/2030"'], ['"30/01/2030"']],
   ])("%s", check);
+});
+
+describe("what cannot be compared", () => {
+  const resultsFor = (terms: Partial<FilterTerms>, jsons: readonly string[]): FilterResult[] =>
+    resultsOf(
+      terms,
+      jsons.map((json) => plainRecord(`{"a":${json},"b":1}`)),
+    );
+
+  test.each<[term: string, reason: FilterResult, reported: string[], mismatches: string[]]>([
+    [
+      ".a >= 100",
+      "unreadable_field",
+      ['"1,250.75"', '"12,50"', '"1.250.000"', '"n/a"', "true", "{}", '[1,"x"]'],
+      ["7", '""', '" "', "null", "[]"],
+    ],
+    [".a = 1250.75", "unreadable_field", ['"1,250.75"'], ['"1250.7"']],
+    [".a < 2030-02-01", "unreadable_field", ['"31/01/2030"', '"Jan 31, 2030"', '"2030-W05"', "7"], ['"2030-02-01"', '""', "null"]],
+    [".a < 2030-01-31T01:00:00Z", "unreadable_field", ['"2030-01-31 12:30 IST"', '"2030-01-30 23:30 CST"'], ['"2030-02-03 12:30 IST"']],
+    [".a < 31/01/2020", "unreadable_value", ['"2030-01-31T08:00:00Z"', "1896091200"], ['"31/12/2020"']],
+    [".a < Jan 31, 2020", "unreadable_value", ['"2030-01-31"'], ['"n/a"']],
+    [".a >= 2030-01-31 9:00 PM", "unreadable_value", ['"2030-01-31T08:00:00Z"'], []],
+    [".a = 6,7", "unreadable_value", ["6", '"7"'], ['"6,8"']],
+    [".a = 7 and paid", "unreadable_value", ["7"], ['"7 and up"']],
+    [".a =", "unreadable_value", ["7"], ['"x"']],
+    ['.a = "100"', "mismatch", [], ['"n/a"', "true"]],
+    [".a = Lyon", "mismatch", [], ["7", "{}"]],
+  ])("%s gives %s", (term, reason, reported, mismatches) => {
+    const expected = [...reported.map(() => reason), ...mismatches.map((): FilterResult => "mismatch")];
+    expect(resultsFor({ where: [term] }, [...reported, ...mismatches])).toEqual(expected);
+  });
+
+  test("is reported only if the record meets everything else", () => {
+    const where = [".a > 1"];
+    const failing = [{ where: [".a > 1 and .b = 2"] }, { where: [".b = 2 and .a > 1"] }, { where, text: "xé" }, { where, key: "é" }];
+    for (const terms of failing) expect(resultsFor(terms, ['"x"'])).toEqual(["mismatch"]);
+    for (const terms of [{ where: [".a > 1 and .b = 1"] }, { where, text: "x" }])
+      expect(resultsFor(terms, ['"x"'])).toEqual(["unreadable_field"]);
+    expect(resultsFor({ where }, ['["x",2]'])).toEqual(["match"]);
+  });
 });
 
 describe("a number", () => {
@@ -37,6 +91,11 @@ describe("a number", () => {
     [".a != 100", ['"n/a"', "null", "{}", "101"], ['"100.00"', "[]"]],
     [".a > .5", ["0.7", '"0.51"'], ["0.5", "0.3"]],
     [".a <= -.5", ["-0.5"], ["0"]],
+    [".a > 0.1", ['"0.10000000000000001"'], ['"0.10"']],
+    [".a > \u22121", ["0"], ["-1", "-2"]],
+    [".a >= 1.9", ['"1.9.0"', '"2.0-beta"'], ['"1.8.2"', '"2.500.000"']],
+    [".a = 12,50", ['"12,50"'], ["12.5"]],
+    [".a = 7 and up", ['"7 and up"'], ["7"]],
     [".a = 5.", ["5"], ["50"]],
     ['.a = "1.10"', ['"1.10"', "1.1"], ['"1.1"']],
     [".a = 01234", ['"01234"', "1234"], ['"1234"']],
@@ -66,6 +125,17 @@ describe("a path", () => {
     [".a.b != 1", ['[{"b":2},{}]'], ['[{"b":2},{"b":1}]', "[{}]"]],
     [".a.@type = Deposit", ['{"@type":"Deposit"}'], ['{"type":"Deposit"}']],
   ])("%s", check);
+
+  test("reads its own spelling if a body has two", () => {
+    const bodies = ['{"a.b":1,"a":{"b":2}}', '{"a":{"b":2},"a.b":1}'];
+    for (const term of ['."a.b" = 1', ".a.b = 2", '."a.b" != 2']) expect(matching({ where: [term] }, bodies)).toEqual(bodies);
+    for (const term of ['."a.b" = 2', ".a.b = 1"]) expect(matching({ where: [term] }, bodies)).toEqual([]);
+  });
+
+  test("is read in a body of up to 1,000 levels", () => {
+    const bodies = [101, 1000, 1001].map((depth) => `{"id":7,"a":${'{"a":'.repeat(depth - 1)}1${"}".repeat(depth)}`);
+    expect(resultsOf({ where: [".id = 7"] }, bodies.map(plainRecord))).toEqual(["match", "match", "too_large"]);
+  });
 
   test("may start at an array", () => {
     const bodies = ['[{"a":1},{"a":2}]', '[{"a":2}]'];

@@ -42,7 +42,7 @@ test.each([
 test("other text is no condition, and a body that is not JSON matches none", () => {
   for (const term of [".com", "a = b", "", '.a = "b']) expect(() => matches({ where: [term] })).toThrow("invalid condition");
   const bodies = ["{", null, "[".repeat(50_000) + "]".repeat(50_000), " ".repeat(2 ** 21)];
-  expect(bodies.map((body) => resultOf({ where: [".a != 1"] }, body))).toEqual(["not_json", "mismatch", "not_json", "too_large"]);
+  expect(bodies.map((body) => resultOf({ where: [".a != 1"] }, body))).toEqual(["not_json", "mismatch", "too_large", "too_large"]);
 });
 
 test("a body with a schema registry's frame is unreadable, unless it has the text or another key", () => {
