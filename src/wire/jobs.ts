@@ -14,6 +14,9 @@ export type JobOutcome = (typeof JOB_OUTCOMES)[number];
 /** A dead letter keeps `attemptsMax` and `output`, so they still apply after a redrive. It loses `unique`. */
 export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-output", unique: "pico-unique" } as const;
 
+/** Names the queue that an append is meant for. It is not a header, because a browser could not send an unknown one to an older node. */
+export const QUEUE_PARAMETER = "queue";
+
 /** A record of a job's output. `result` and `removed` close the stream. `dead` does not, because a redrive may follow. */
 export type JobEvent =
   | { readonly type: "started"; readonly attempt: number }

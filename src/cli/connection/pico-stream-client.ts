@@ -2,7 +2,7 @@
 
 import { isStreamError } from "../../client/core/stream-error.ts";
 import type { CreateOptions, From } from "../../client/core/stream-handle.ts";
-import { type PartSelector, partPathOf, withQuery } from "../../client/core/stream-path.ts";
+import { type PartSelector, partPathOf, pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
 import { Transport } from "../../client/http/transport.ts";
@@ -98,7 +98,7 @@ export class PicoStreamClient implements StreamClient {
     if (contentType === null) return openTopicLines(topic, options);
     const isJson = isJsonType(contentType === UNKNOWN_TYPE ? (options.contentType ?? "") : contentType);
     if (contentType === UNKNOWN_TYPE && !this.#isPart) {
-      return { producer: openWriteOnlyLines(this.#transport, topic.name, options, CLI_QUEUE_BYTES), isJson };
+      return { producer: openWriteOnlyLines(this.#transport, pathOf(topic.name), options, CLI_QUEUE_BYTES), isJson };
     }
     const records = this.#retrying.producer({
       id: options.producerId,

@@ -3,7 +3,6 @@
  * server routes each batch by key, and one request is in flight at a time.
  */
 import { readOutcome } from "../../client/core/stream-error.ts";
-import { pathOf } from "../../client/core/stream-path.ts";
 import type { Transport } from "../../client/http/transport.ts";
 import { type PicoRecordInput, toNewRecord } from "../../client/pico/record-input.ts";
 import { generateEpoch } from "../../client/producer/epochs.ts";
@@ -15,12 +14,13 @@ import { toAcks } from "./topic-lines.ts";
 
 type Result = TopicAppendResult & { readonly producerSeq: null };
 
-export function openWriteOnlyLines(transport: Transport, name: string, options: LineOptions, queueBytesMax: number): LineProducer {
+/** `path` is the target of each request. */
+export function openWriteOnlyLines(transport: Transport, path: string, options: LineOptions, queueBytesMax: number): LineProducer {
   const link: ProducerLink<PicoRecordInput, Result, null> = {
     encode: (input) => encodePicoNewRecord(toNewRecord(input)),
     async send(bodies, stamp, _, signal) {
       const content = { headers: appendHeaders(stamp, null), body: joinPicoBinaryAppend(bodies) };
-      const response = await transport.attempt({ method: "POST", path: pathOf(name), ...content, isRepeatable: true, signal });
+      const response = await transport.attempt({ method: "POST", path, ...content, isRepeatable: true, signal });
       return { ...readOutcome(() => readTopicAppend(response)), producerSeq: null };
     },
     ack: () => null,

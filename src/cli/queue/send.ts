@@ -2,6 +2,7 @@
 import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import { sourcePathOf } from "../../client/queue/routes.ts";
 import { type SendOptions, steeringHeaders } from "../../client/queue/send-options.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -110,6 +111,7 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
   const { source } = await queue.describe();
+  const path = sourcePathOf(source, queue.name);
   const stopping = new AbortController();
   const acks = { count: 0, next: null, recordRead: () => {} };
   const producerId = `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`;
@@ -128,7 +130,7 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
     },
   };
   const open = async (firstLine: Uint8Array) => ({
-    producer: openWriteOnlyLines(new Transport(toClientOptions(settings, notice), picoError), source, options, PRODUCER_QUEUE_BYTES),
+    producer: openWriteOnlyLines(new Transport(toClientOptions(settings, notice), picoError), path, options, PRODUCER_QUEUE_BYTES),
     isJson: format === "auto" ? isJsonInput(utf8Decoder.decode(firstLine)) : format === "json",
   });
   const hints = new AppendHints(source, values, queue.name);

@@ -2,9 +2,10 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { QUEUE_PARAMETER } from "../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
-import { normalizeName, queryOf } from "../core/stream-path.ts";
+import { normalizeName, pathOf, queryOf } from "../core/stream-path.ts";
 import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
@@ -198,6 +199,11 @@ export class QueueRoutes {
   async #call(request: HttpRequest): Promise<JsonObject> {
     return readDocument((await this.#transport.attempt(request)).body);
   }
+}
+
+/** The target of an append that the server rejects unless `source` is still the source of `queue`. */
+export function sourcePathOf(source: string, queue: string): string {
+  return pathOf(source) + queryOf({ [QUEUE_PARAMETER]: queue });
 }
 
 function jsonContent(json: string): Pick<HttpRequest, "headers" | "body"> {

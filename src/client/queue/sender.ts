@@ -5,6 +5,7 @@
  * - Each request has a producer's stamp, so a retry after a lost response stores nothing twice. If the server can no longer recognize
  *   the retry, because another sender took the id or the topic grew, the batch is sent under a new stamp: a queue prefers a duplicate
  *   to a loss.
+ * - Each request names the queue, so that the server rejects it if the queue has lost that source. The sender then looks it up again.
  * - Unlike a `Producer`, it survives a failure. Messages are independent, so one that is rejected fails only its own call.
  * - An aborted message is left out of every later request, unless its batch may be stored and so must be resent unchanged. A batch is
  *   given up once all its calls are aborted.
@@ -24,12 +25,11 @@ import {
 } from "../core/limits.ts";
 import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
-import { pathOf } from "../core/stream-path.ts";
 import type { Transport } from "../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten } from "../producer/epochs.ts";
 import { ProducerQueue, type Waiter } from "../producer/queue.ts";
 import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
-import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus } from "./routes.ts";
+import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "./routes.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;
@@ -122,6 +122,7 @@ export class QueueSender implements MessageSender {
     if (batch.length === 0) return;
     this.#current = { batch, givenUp: new AbortController() };
     const { signal } = this.#current.givenUp;
+    const isSourceRemembered = this.#source !== null;
     try {
       this.#source ??= await this.#transport.repeat(() => this.#routes.describe(signal), signal);
       const { source, refPrefix = "0" } = this.#source;
@@ -137,6 +138,7 @@ export class QueueSender implements MessageSender {
       }
       this.#source = null;
       this.#stamp = null;
+      if (isSourceRemembered && isStreamError(error, "not_found") && !error.isOutcomeUnknown) return this.#store(batch);
       for (const { waiter } of batch) waiter.reject(error);
     }
   }
@@ -160,6 +162,7 @@ export class QueueSender implements MessageSender {
 
   async #append(source: string, messages: readonly Outgoing[], signal: AbortSignal): Promise<Appended> {
     const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry });
+    const path = sourcePathOf(source, this.#routes.queue);
     let batch = messages;
     let mayBeStored = false;
     for (let restamps = 0; ; ) {
@@ -171,7 +174,7 @@ export class QueueSender implements MessageSender {
       try {
         const headers = appendHeaders(stamp, null);
         const body = joinPicoBinaryAppend(batch.map(({ bytes }) => bytes));
-        const response = await this.#transport.attempt({ method: "POST", path: pathOf(source), headers, body, isRepeatable: true, signal });
+        const response = await this.#transport.attempt({ method: "POST", path, headers, body, isRepeatable: true, signal });
         const result = readOutcome(() => readTopicAppend(response));
         this.#stamp = { ...stamp, seq: stamp.seq + 1 };
         return { batch, stamp, result };

@@ -262,6 +262,8 @@ export interface QueueService {
   describe(queue: string): Promise<QueueDescription>;
   /** Returns the record headers that delay or identify a message. The delay counts from now, by the cluster's clock. */
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[];
+  /** Rejects with `not_found` unless the queue exists and has this source. If it does, only the view is read. */
+  requireSource(queue: string, source: string): Promise<void>;
   /** Appends to the queue's source, wherever that is. */
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */

@@ -251,3 +251,22 @@ test("work --then empties the queues in order of priority, and names one that is
   expect(readFileSync(pathOf("priorities"), "utf8")).toBe("high1\nhigh2\nlow1\nlow2\n");
   expect((await start("work high --then lwo", shell("true"))).errors).toContain('there is no queue "lwo"');
 });
+
+test("send from stdin fails if the queue has got another source since it started", async () => {
+  const queue = client.queue("moved");
+  await queue.create();
+  const self = new FakeProcess({ input: "late\n", environment: { PICO_ENDPOINT: node.picoUrl } });
+  const { read } = self.input;
+  self.input.read = async (buffer) => {
+    self.input.read = read;
+    await queue.delete({ keepSource: true });
+    await queue.create({ source: "/moved-again" });
+    return read(buffer);
+  };
+
+  expect(await runProgram(["queue", "send", "moved"], self)).toBe(1);
+
+  expect(self.errorText).toContain('there is no queue "moved" with the source /moved;');
+  expect(self.errorText).toContain("no line is durable");
+  expect(await Array.fromAsync(client.stream("/moved").records({ live: "off" }))).toEqual([]);
+});

@@ -155,7 +155,7 @@ test.each([[{}], [{ "pico-partitions": "5" }]])("a send learns its references al
   await queue.create();
   network.meanwhile = () => cluster.clock.advance(5).then(() => http.send("0"));
   for (const isLost of [false, true, false]) {
-    network.losesNext = isLost ? /\/jobs$/ : null;
+    network.losesNext = isLost ? /\/jobs\?/ : null;
     const values = [0, 0, 1, 2, 3, 4, 5];
     const refs = await Promise.all(values.map((value) => queue.send(value, value === 0 ? {} : { key: `k${value}` })));
     const messages = (await queue.receive({ max: 99 })).filter(({ timestampMs }) => !isLost || timestampMs < cluster.clock.nowMs());

@@ -28,6 +28,7 @@ import type { PicoContext } from "./context.ts";
 import { createInPico, picoLocation } from "./create.ts";
 import { committedHeadOfPico, deleteFromPico, headOfPico } from "./head-delete.ts";
 import { listPico } from "./list.ts";
+import { checkQueueSource } from "./queue-source.ts";
 import { readCommittedFromPico, readFromPico } from "./read.ts";
 import { bodylessNotFound, picoError, picoOptions, picoRedirect, picoResponse } from "./responses.ts";
 import { appendToPicoTopic } from "./topic-append.ts";
@@ -85,6 +86,11 @@ function serve(protocol: PicoProtocol, exchange: Exchange): MaybePromise<Respons
   if (routed !== null) return routed;
   const name = absoluteName(exchange, parseStreamName(exchange.rawPath));
   rejectAdminPrefix(protocol, exchange, name);
+  const checked = checkQueueSource(protocol.context, exchange, name);
+  return checked === null ? findAndServe(protocol, exchange, name) : checked.then(() => findAndServe(protocol, exchange, name));
+}
+
+function findAndServe(protocol: PicoProtocol, exchange: Exchange, name: string): MaybePromise<Response> {
   const topic = findTopic(protocol.context, exchange, name);
   if (exchange.method !== "PUT" || !exchange.headers[protocol.names.files]) return serveName(protocol, exchange, name, topic);
   return createWithFiles(protocol, exchange, name, () => serveName(protocol, exchange, name, topic));

@@ -161,6 +161,19 @@ export class Queues implements QueueService {
     ];
   }
 
+  async requireSource(queue: string, source: string): Promise<void> {
+    const hasSource = (): boolean => {
+      const entry = this.#entryOf(queue);
+      return entry !== null && sourceOfQueue(entry) === source;
+    };
+    this.access.checkName(queue, "send");
+    if (hasSource()) return;
+    await requireCurrentView(this.deps.metadata);
+    if (hasSource()) return;
+    const problem = `there is no queue ${JSON.stringify(queue)} with the source ${source}`;
+    throw new PicoError("not_found", `${problem}; it may have been deleted, or created again with another source`);
+  }
+
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {
     return this.deps.cluster.append(sourceOfQueue(await this.#find(queue, "send")), records);
   }

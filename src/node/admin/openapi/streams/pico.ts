@@ -7,6 +7,7 @@ import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from 
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../lib/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
+import { QUEUE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
@@ -153,6 +154,13 @@ function createSpec(): StreamOperation["spec"] {
   };
 }
 
+const QUEUE: ParameterSpec = {
+  name: QUEUE_PARAMETER,
+  in: "query",
+  description: "Rejects the request with 404 unless this queue exists and has the stream or topic as its source.",
+  schema: t.String(),
+};
+
 function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
@@ -163,7 +171,15 @@ function appendSpec(): StreamOperation["spec"] {
       "The three producer headers make retries safe: a repeated request is applied only once. " +
       "In a topic, each record goes to the segment of its key, and only the records of one segment are appended atomically. " +
       "There a producer's sequence may have gaps, but it must have only one request in flight.",
-    parameters: [NAME_PARAMETER, IF_MATCH, IF_NONE_MATCH, ...parametersOf(picoAppendHeaders), PAYLOAD_PARAMETER, ...TOPIC.appendParameters],
+    parameters: [
+      NAME_PARAMETER,
+      IF_MATCH,
+      IF_NONE_MATCH,
+      ...parametersOf(picoAppendHeaders),
+      PAYLOAD_PARAMETER,
+      QUEUE,
+      ...TOPIC.appendParameters,
+    ],
     body: RECORDS_BODY,
     responses: {
       ...STREAM_RESPONSES,
