@@ -2,7 +2,7 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { GROUP_NAME_BYTES_MAX, KIB } from "../../lib/limits.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import {
@@ -70,8 +70,11 @@ export class GroupRoutes {
   }
 
   async join(request: JoinRequest, signal: Signal): Promise<{ readonly claim: MemberClaim; readonly assignment: Assignment }> {
-    const document = readDocument(await this.#send("POST", "/members", signal, { ...request, incremental: true }));
-    return { claim: readClaim(document), assignment: readAssignment(document) };
+    const body = await this.#send("POST", "/members", signal, { ...request, incremental: true });
+    return readOutcome(() => {
+      const document = readDocument(body);
+      return { claim: readClaim(document), assignment: readAssignment(document) };
+    });
   }
 
   async heartbeat({ memberId, generation }: MemberClaim, request: HeartbeatRequest, signal: Signal): Promise<Assignment> {

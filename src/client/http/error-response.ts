@@ -22,6 +22,13 @@ const CODES_BY_STATUS: Readonly<Record<number, StreamErrorCode>> = {
   504: "unavailable",
 };
 
+/** The statuses with which a server of either protocol rejects a request before it has any effect. */
+const REJECTION_STATUSES: readonly number[] = [400, 403, 404, 405, 409, 410, 412, 415, 422];
+/** These turn a request away for its credentials, its size or its rate, which a gateway too does before it forwards the request. */
+const ADMISSION_STATUSES: readonly number[] = [401, 411, 413, 414, 429, 431];
+/** A gateway has stopped waiting, possibly after it forwarded the request. */
+const GATEWAY_TIMEOUT_STATUSES: readonly number[] = [408, 499];
+
 export function codeByStatus(status: number): StreamErrorCode {
   // Cloudflare uses these statuses when the origin server is unreachable or does not respond.
   if (status >= 520 && status <= 530) return "unavailable";
@@ -35,6 +42,8 @@ export interface ParsedError {
   /** Empty if the server sent no message. */
   readonly message: string;
   readonly facts: StreamErrorFacts;
+  /** True if the response lacks the marks of the protocol's own errors. @default false */
+  readonly isFromGateway?: boolean;
 }
 
 /** Parses a JSON error body. Returns an empty object for anything else, such as a gateway's error page. */
@@ -50,18 +59,24 @@ export function parseErrorBody(text: string): Readonly<Record<string, unknown>> 
 export function toStreamError(response: ErrorResponse, parsed: ParsedError): StreamError {
   const { request, status, retryAfterMs } = response;
   const { code, wireCode, facts } = parsed;
-  // PicoMQ sends its 503 before doing any work. After a gateway error or a 500, the outcome of a write is unknown.
-  const mayHaveFailedLate = (status >= 500 || code === "unavailable") && !isOwnUnavailable(response);
-  const isOutcomeUnknown = !isRead(request) && (mayHaveFailedLate || facts.isPartial === true);
+  const isOutcomeUnknown = !isRead(request) && !provesNoEffect(response, parsed);
+  const mayPass = isTransient(request.method, code, retryAfterMs) || GATEWAY_TIMEOUT_STATUSES.includes(status);
   const message = parsed.message === "" ? describeStatus(response) : parsed.message;
   return new StreamError(code, message, {
     status,
     wireCode,
     address: response.address,
     facts: retryAfterMs === undefined ? facts : { ...facts, retryAfterMs },
-    isRetryable: isTransient(request.method, code, retryAfterMs) && (request.isRepeatable || !isOutcomeUnknown),
+    isRetryable: mayPass && (request.isRepeatable || !isOutcomeUnknown),
     isOutcomeUnknown,
   });
+}
+
+/** Any other response may follow a write that was stored, because a gateway can send it after it has forwarded the request. */
+function provesNoEffect(response: ErrorResponse, { facts, isFromGateway = false }: ParsedError): boolean {
+  if (facts.isPartial === true) return false;
+  if (ADMISSION_STATUSES.includes(response.status) || isOwnUnavailable(response)) return true;
+  return REJECTION_STATUSES.includes(response.status) && !isFromGateway;
 }
 
 /** For a response without a message, such as any response to `HEAD`. */
@@ -71,7 +86,7 @@ function describeStatus({ request: { method, path }, status }: ErrorResponse): s
   return `${method} ${path}: failed with status ${status}`;
 }
 
-/** Recognizes a 503 sent by PicoMQ itself, on either listener. */
+/** Recognizes a 503 sent by PicoMQ itself, on either listener. It is sent before any work is done. */
 function isOwnUnavailable({ status, retryAfterMs, text }: ErrorResponse): boolean {
   return status === 503 && retryAfterMs !== undefined && typeof parseErrorBody(text).error === "string";
 }

@@ -3,7 +3,7 @@
 import { isObject } from "../../lib/json-value.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import { parseJson } from "../core/values.ts";
 import { readFilesSettings } from "./setting-fields.ts";
 import { getSettings, requestSettings } from "./stream-settings.ts";
@@ -28,9 +28,11 @@ export async function checkFilesApplied(
 
 export async function flushFiles(transport: Transport, path: string, signal: AbortSignal | undefined): Promise<FilesStatus> {
   const { body } = await requestSettings(transport, { method: "POST", path, isRepeatable: true, signal }, "?flush");
-  const document = parseJson(new TextDecoder().decode(body));
-  if (!isObject(document)) throw malformed("the response is not the status of a stream's files");
-  const { filesStatus } = readFilesSettings(document);
+  const { filesStatus } = readOutcome(() => {
+    const document = parseJson(new TextDecoder().decode(body));
+    if (!isObject(document) || !("files" in document)) throw malformed("the response is not the status of a stream's files");
+    return readFilesSettings(document);
+  });
   if (filesStatus === undefined) throw new StreamError("conflict", "the files were turned off during the flush; turn them on again");
   return filesStatus;
 }

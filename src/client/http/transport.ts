@@ -17,7 +17,7 @@ import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.t
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
-import { StreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { describeFailure, isNeverSent } from "./fetch-failure.ts";
 import { waitingForLimits } from "./limit-wait.ts";
 import { withPriority } from "./priority-fetch.ts";
@@ -103,13 +103,14 @@ const REDIRECT_ADVICE = "after a redirect; a web page can follow it only to a se
 export class Transport {
   /** The base URL, without a trailing slash. */
   readonly base: string;
+  /** The origin of the base URL, which errors give as their `address`. */
+  readonly origin: string;
   /** The path of the base URL, which precedes every stream name. */
   readonly prefix: string;
   readonly seams: ClientSeams;
   readonly retry: RetryOptions;
   /** The timeout for one attempt. */
   readonly timeoutMs: number;
-  readonly #origin: string;
   readonly #fetch: Fetch;
   readonly #tokens: TokenSource | null;
   readonly #silenceMs: number;
@@ -122,7 +123,7 @@ export class Transport {
   constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
     const url = parseAddress(options.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
-    this.#origin = url.origin;
+    this.origin = url.origin;
     this.base = url.origin + this.prefix;
     this.seams = { ...globalSeams, fetch: defaultFetch, ...options.seams };
     this.retry = options.retry ?? {};
@@ -157,7 +158,7 @@ export class Transport {
 
   /** Returns the reason of a signal that has aborted, with the address, the last failure and the outcome added to it. */
   abortReason(signal: AbortSignal, isOutcomeUnknown: boolean): unknown {
-    explainReason(signal.reason, { address: this.#origin, lastFailure: this.#lastFailure, isOutcomeUnknown });
+    explainReason(signal.reason, { address: this.origin, lastFailure: this.#lastFailure, isOutcomeUnknown });
     return signal.reason;
   }
 
@@ -193,6 +194,16 @@ export class Transport {
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   attempt(request: HttpRequest): Promise<HttpResponse> {
     return waitingForLimits(this, request.signal, () => this.#attempt(request), request.backsOffAtLimit);
+  }
+
+  /** Makes one attempt, and parses its response with `read`. A malformed one may be a gateway's, so a write's outcome is then unknown. */
+  async exchange<T>(request: HttpRequest, read: (response: HttpResponse) => T): Promise<T> {
+    const response = await this.attempt(request);
+    try {
+      return read(response);
+    } catch (error) {
+      throw error instanceof StreamError ? error.with({}, { address: this.origin, isOutcomeUnknown: !isRead(request) }) : error;
+    }
   }
 
   /** Makes one attempt and returns the body as a stream. */
@@ -354,6 +365,7 @@ export class Transport {
     if (request.signal?.aborted) return this.abortReason(request.signal, trail.isSent && !isRead(request));
     const url = trail.urls.at(-1) ?? this.base;
     const address = new URL(url).origin;
+    if (isStreamError(error, "malformed_answer")) return error.with({}, { address, isOutcomeUnknown: !isRead(request) });
     if (error instanceof StreamError) return error;
     const target = hideUrlSecrets(`${request.method} ${url}${describeHops(trail.urls.slice(0, -1))}`);
     const failure = withoutUrlSecrets(error, url);

@@ -46,7 +46,7 @@ export function picoError(response: ErrorResponse): StreamError {
   // A gateway with no route to the server returns its own 404. Every Pico error has `no-store`, with or without a body.
   if (status === 404 && !headers.get("cache-control")?.includes("no-store")) {
     const message = `${request.method} ${request.path}: got a 404 from a gateway or a server other than PicoMQ (no Cache-Control: no-store)`;
-    return toStreamError(response, { code: "unavailable", wireCode: "unavailable", message, facts: {} });
+    return toStreamError(response, { code: "unavailable", wireCode: "unavailable", message, facts: {}, isFromGateway: true });
   }
   const body = parseErrorBody(text);
   const wireCode = typeof body.error === "string" ? body.error : codeByStatus(status);
@@ -54,7 +54,9 @@ export function picoError(response: ErrorResponse): StreamError {
   // If the URL points to a Durable Streams listener by mistake, the explanation is in plain text.
   const plainText = status === 400 && headers.get("content-type")?.startsWith("text/plain") ? text.trim() : "";
   const message = typeof body.message === "string" ? body.message : plainText;
-  return toStreamError(response, { code, wireCode, message, facts: readDetails(headers) });
+  // A gateway that has `no-store` on its own pages usually has it among other directives.
+  const isFromGateway = headers.get("cache-control") !== "no-store" && !isKnown(String(body.error));
+  return toStreamError(response, { code, wireCode, message, facts: readDetails(headers), isFromGateway });
 }
 
 function isKnown(code: string): code is StreamErrorCode {

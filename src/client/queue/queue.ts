@@ -8,7 +8,7 @@ import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { isStreamError, readOutcome } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";
 import { readObjects } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
@@ -152,7 +152,8 @@ export class PicoQueue<Value = unknown> {
 
   /** Creates or replaces a schedule, by which the server sends `value` once at each tick. An unchanged timing keeps its next time. */
   async schedule(name: string, value: Value | Uint8Array, options: ScheduleOptions = {}): Promise<QueueSchedule> {
-    return readSchedule(await this.#routes.repeat("PUT", schedulePath(name), options.signal, toScheduleDocument(value, options)));
+    const document = await this.#routes.repeat("PUT", schedulePath(name), options.signal, toScheduleDocument(value, options));
+    return readOutcome(() => readSchedule(document));
   }
 
   /** Yields the schedules, in the order of their names. */

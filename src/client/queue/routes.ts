@@ -109,30 +109,27 @@ export class QueueRoutes {
   }
 
   async create(settings: QueueSettingsInput, signal: Signal, query = ""): Promise<QueueStatus & { readonly isNew: boolean }> {
-    const { status, body } = await this.#transport.attempt(this.#request("PUT", query, signal, withSlashes(settings)));
-    return { ...readStatus(readDocument(body)), isNew: status === 201 };
+    const request = this.#request("PUT", query, signal, withSlashes(settings));
+    return this.#transport.exchange(request, ({ status, body }) => ({ ...readStatus(readDocument(body)), isNew: status === 201 }));
   }
 
   async update(changes: QueueSettingsInput, signal: Signal): Promise<QueueStatus> {
-    return readStatus(await this.#call(this.#request("PATCH", "", signal, withSlashes(changes))));
+    return this.#call(this.#request("PATCH", "", signal, withSlashes(changes)), readStatus);
   }
 
   async describe(signal: Signal): Promise<QueueStatus> {
-    return readStatus(await this.#call(this.#request("GET", "", signal)));
+    return this.#call(this.#request("GET", "", signal), readStatus);
   }
 
   /** If the response is lost, its messages are delivered again once their leases expire. */
   async receive(request: ReceiveRequest, signal?: Signal): Promise<Received> {
     const timeoutMs = Math.min(request.waitMs, QUEUE_WAIT_MS_MAX) + this.#exchangeMs;
-    const document = await this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs, isUrgent: true });
-    return { messages: readObjects(document, "messages").map(withRef(readMessage)), stale: readStale(document) };
+    return this.#call({ ...this.#request("POST", "/receive", signal, request), timeoutMs, isUrgent: true }, readReceived);
   }
 
   /** Returns the stale receipts. */
   async settle(request: SettleRequest, signal?: Signal): Promise<readonly string[]> {
-    return readStale(
-      await this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs, isUrgent: true }),
-    );
+    return this.#call({ ...this.#request("POST", "/settle", signal, request), timeoutMs: this.#exchangeMs, isUrgent: true }, readStale);
   }
 
   async deadLetters(
@@ -140,18 +137,20 @@ export class QueueRoutes {
     cursor: string | undefined,
     signal: Signal,
   ): Promise<{ letters: DeadLetter[]; next?: string }> {
-    const document = await this.#call(this.#request("GET", `/dead${queryOf({ limit, cursor })}`, signal));
-    const letters = readObjects(document, "messages").map(withRef(readDeadLetter));
-    return typeof document.next === "string" ? { letters, next: document.next } : { letters };
+    return this.#call(this.#request("GET", `/dead${queryOf({ limit, cursor })}`, signal), (document) => {
+      const letters = readObjects(document, "messages").map(withRef(readDeadLetter));
+      return typeof document.next === "string" ? { letters, next: document.next } : { letters };
+    });
   }
 
   async redrive(signal: Signal): Promise<number> {
-    return readInteger(await this.#call(this.#request("POST", "/redrive", signal, {})), "redriven");
+    return this.#call(this.#request("POST", "/redrive", signal, {}), (document) => readInteger(document, "redriven"));
   }
 
   /** Not repeatable, because a second purge would discard what was sent after the first. */
   async purge(dead: boolean, signal: Signal): Promise<number> {
-    return readInteger(await this.#call({ ...this.#request("POST", "/purge", signal, { dead }), isRepeatable: false }), "purged");
+    const request = { ...this.#request("POST", "/purge", signal, { dead }), isRepeatable: false };
+    return this.#call(request, (document) => readInteger(document, "purged"));
   }
 
   async delete(route: string, signal: Signal): Promise<void> {
@@ -163,9 +162,7 @@ export class QueueRoutes {
     const route = `/messages/${ref}/output${isStart ? "?started=true" : ""}`;
     // As short as an acknowledgement's unless the body is large, because a worker that is stopping waits for it.
     const timeoutMs = Math.min(EXCHANGE_MS_MAX + json.length / SLOW_UPLOAD_BYTES_PER_MS, this.#transport.timeoutMs);
-    const { status } = await this.#call({ ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true });
-    if (status === "running" || status === "finished" || status === "stale") return status;
-    throw malformed("status is not running, finished or stale");
+    return this.#call({ ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true }, readReportStatus);
   }
 
   /**
@@ -184,7 +181,8 @@ export class QueueRoutes {
   /** Retries through a failover. */
   repeat(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<JsonObject> {
     const request = this.#request(method, route, signal, document);
-    return this.#transport.repeat(() => this.#call(request), signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
+    const attempt = () => this.#call(request, (response) => response);
+    return this.#transport.repeat(attempt, signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
   }
 
   get #exchangeMs(): number {
@@ -196,8 +194,8 @@ export class QueueRoutes {
     return { method, path: this.#path + route, ...content, isRepeatable: true, responseBytesMax: RESPONSE_BYTES_MAX, signal };
   }
 
-  async #call(request: HttpRequest): Promise<JsonObject> {
-    return readDocument((await this.#transport.attempt(request)).body);
+  #call<T>(request: HttpRequest, read: (document: JsonObject) => T): Promise<T> {
+    return this.#transport.exchange(request, ({ body }) => read(readDocument(body)));
   }
 }
 
@@ -225,6 +223,15 @@ function readStatus(document: JsonObject): QueueStatus {
   for (const name of ["ready", "leased", "delayed", "dead"]) readInteger(document, name);
   readText(document, "source");
   return { ...document, blocked: document.blocked ?? 0 } as unknown as QueueStatus;
+}
+
+function readReceived(document: JsonObject): Received {
+  return { messages: readObjects(document, "messages").map(withRef(readMessage)), stale: readStale(document) };
+}
+
+function readReportStatus({ status }: JsonObject): ReportStatus {
+  if (status === "running" || status === "finished" || status === "stale") return status;
+  throw malformed("status is not running, finished or stale");
 }
 
 function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: JsonObject) => Read {

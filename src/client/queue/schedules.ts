@@ -3,6 +3,7 @@ import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { malformed } from "../core/stream-error.ts";
 import { readInteger } from "../core/values.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 
@@ -66,7 +67,8 @@ export function toScheduleDocument(value: unknown, options: ScheduleOptions): ob
 }
 
 export function readSchedule(document: JsonObject): QueueSchedule {
-  const { lastRun } = document;
+  const { name, lastRun } = document;
+  if (typeof name !== "string") throw malformed("the response is not a schedule");
   if (!isObject(lastRun)) return document as unknown as QueueSchedule;
   return { ...document, lastRun: { ...lastRun, endedAtMs: readInteger(lastRun, "endedAt") } } as unknown as QueueSchedule;
 }

@@ -186,7 +186,7 @@ export class TopicHandle {
 
   async #requestLayout(request: HttpRequest): Promise<TopicLayout> {
     try {
-      return readLayout((await this.#transport.request(request)).body);
+      return await this.#transport.repeat(() => this.#transport.exchange(request, ({ body }) => readLayout(body)), request.signal);
     } catch (error) {
       if (request.method !== "GET" || !isStreamError(error, "not_found")) throw error;
       // A server without the route also responds with 404. If it is the topic that is missing, this request reports that.
