@@ -10,6 +10,7 @@ const CHARACTER_BYTES_MAX = 4 * "\\u0000".length;
 /** The end of a window can cut off a letter's accents, or an escape. So these characters are left to the next window. */
 const MARGIN_LENGTH = 16;
 const ESCAPES = /(?:\\u[\da-fA-F]{4}|\\["\\/bfnrt])+/g;
+const ACCENT_ESCAPES = /(?:\\u03[0-6][\da-fA-F])+/g;
 /** The characters that JSON can write as a backslash and one more. */
 const HAS_SHORT_ESCAPE = /["\\/\b\f\n\r\t]/;
 const lenientDecoder = new TextDecoder();
@@ -23,8 +24,13 @@ export interface SearchedRecord extends EncodedRecord {
 export function compileTextSearch(text: string): (record: SearchedRecord) => Steps<boolean> {
   const contains = compileContains(text);
   const escapeStart = HAS_SHORT_ESCAPE.test(text) ? "\\" : "\\u";
-  const hasText = (part: string, marginLength: number): boolean =>
-    contains(part, marginLength) || (part.includes(escapeStart) && contains(unescapeJson(part), marginLength));
+  const hasBackslash = text.includes("\\");
+  const hasText = (part: string, marginLength: number): boolean => {
+    if (!part.includes(escapeStart)) return contains(part, marginLength);
+    // An escaped accent belongs to the letter before it, unless the search is for the escape itself.
+    const asWritten = hasBackslash ? part : resolveEscapes(part, ACCENT_ESCAPES);
+    return contains(asWritten, marginLength) || contains(resolveEscapes(part, ESCAPES), marginLength);
+  };
   // Windows overlap, so that any match is whole in one of them.
   const windowBytes = STEP_BYTES + CHARACTER_BYTES_MAX * (fold(text).length + 2 * MARGIN_LENGTH);
   return function* ({ key, headers, body, hiddenKey = null, hiddenBody = null }) {
@@ -39,6 +45,6 @@ export function compileTextSearch(text: string): (record: SearchedRecord) => Ste
   };
 }
 
-function unescapeJson(text: string): string {
-  return text.replace(ESCAPES, (escapes) => JSON.parse(`"${escapes}"`));
+function resolveEscapes(text: string, form: RegExp): string {
+  return text.replace(form, (escapes) => JSON.parse(`"${escapes}"`));
 }

@@ -1,7 +1,7 @@
 /** Rules out most bytes without decoding them, by looking for a piece of ASCII that every match must have, in any case. */
 import { isAscii } from "node:buffer";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { escapeUnit, fold, SPELLINGS_OF_ASCII } from "./text-folding.ts";
+import { escapeUnit, fold, LIGATURES, SPELLINGS_OF_ASCII } from "./text-folding.ts";
 
 const PIECE_LENGTH_MAX = 32;
 /** Setting it in both of two bytes ignores their case. It also confuses some other bytes, which only lets more through. */
@@ -58,9 +58,10 @@ export function compileSearchChoice(text: string): (bytes: Uint8Array, start: nu
   let anySearch: PieceSearch | undefined;
   const characters = [...new Set(piece + piece.toUpperCase())];
   const letters = characters.flatMap((character) => SPELLINGS_OF_ASCII[character] ?? []).map((letter) => letter.slice(-1));
+  const ligatures = ligaturesFor(piece);
   // Without their last digit, few escapes have to be looked for, and those of most other letters still differ.
-  const escapes = [...characters, ...letters].map((character) => escapeUnit(character).slice("\\u".length, -1));
-  const hasLetter = compileIncludes(letters);
+  const escapes = [...characters, ...letters, ...ligatures].map((character) => escapeUnit(character).slice("\\u".length, -1));
+  const hasLetter = compileIncludes([...letters, ...ligatures]);
   // The native search is many times faster, but cannot ignore case.
   const hasCaselessRun = compileIncludes([longestOf(piece.split(/[a-z]/))]);
   const hasAnyEscape = compileIncludes(["\\u"]);
@@ -84,8 +85,15 @@ function compileIncludes(texts: readonly string[]): (buffer: Buffer) => boolean 
 }
 
 function compileAnySearch(piece: string): PieceSearch {
-  const pattern = new RegExp(patternOf(piece), "i");
+  const pattern = new RegExp([patternOf(piece), ...ligaturesFor(piece).map((ligature) => anyOf([ligature]))].join("|"), "i");
   return (bytes, start, end) => pattern.test(bufferOf(bytes, start, end).toString("latin1"));
+}
+
+/** Returns the ligatures that can be part of a match: those inside the piece, around it, or across one of its ends. */
+function ligaturesFor(piece: string): string[] {
+  const overlaps = (left: string, right: string): boolean =>
+    left.includes(right) || [...left].some((_, at) => right.startsWith(left.slice(at)));
+  return LIGATURES.filter(([, letters]) => overlaps(piece, letters) || overlaps(letters, piece)).map(([ligature]) => ligature);
 }
 
 function pieceOf(text: string): string {

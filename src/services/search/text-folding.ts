@@ -1,11 +1,25 @@
 /** Finds text whatever its case, and whether an accent is part of its letter or follows it. */
 
+/** Text that is copied from a PDF file often has them. */
+export const LIGATURES: typeof FOLDS = [
+  ["ﬀ", "ff"],
+  ["ﬁ", "fi"],
+  ["ﬂ", "fl"],
+  ["ﬃ", "ffi"],
+  ["ﬄ", "ffl"],
+  ["ﬅ", "st"],
+  ["ﬆ", "st"],
+];
+
 /**
  * The letters in lower case that stand for others, because both have the same capitals in some language. Turkish pairs İ with i and
  * I with ı, and Greek writes capitals without their accents.
  */
 const FOLDS: readonly (readonly [letter: string, folded: string])[] = [
+  ...LIGATURES,
   ["ß", "ss"],
+  ["ſ", "s"],
+  ["և", "եւ"],
   ["i\u0307", "i"],
   ["ı", "i"],
   ["ς", "σ"],
@@ -21,9 +35,9 @@ const FOLDS: readonly (readonly [letter: string, folded: string])[] = [
   ["ΰ", "ϋ"],
 ];
 
-/** Everything that folds to ASCII, other than ASCII itself, by its first character. The three escapes are the Kelvin sign and two Greek marks. */
+/** Everything that folds to ASCII, other than ASCII itself and the ligatures, by its first character. The three escapes are the Kelvin sign and two Greek marks. */
 export const SPELLINGS_OF_ASCII: Readonly<Record<string, readonly string[]>> = {
-  s: ["ß", "ẞ"],
+  s: ["ß", "ẞ", "ſ"],
   i: ["İ", "ı", "i\u0307", "I\u0307"],
   k: ["\u212a"],
   ";": ["\u037e"],

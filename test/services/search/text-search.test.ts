@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { STEP_BYTES } from "../../../src/services/search/byte-search.ts";
-import { fold, SPELLINGS_OF_ASCII } from "../../../src/services/search/text-folding.ts";
+import { fold, LIGATURES, SPELLINGS_OF_ASCII } from "../../../src/services/search/text-folding.ts";
 import { plainRecord } from "../../engine/records/record-fixtures.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { matching, resultsOf } from "./filter-results.ts";
@@ -25,6 +25,10 @@ test.each([
   ["Йошкар-Ола", "йошкар-ола"],
   ["한국", "한국"],
   ["\u{10400}\u{1f600}", "\u{10428}\u{1f600}"],
+  ["ﬁle", "FILE"],
+  ["oﬃce ﬂoor", "OFFICE FLOOR"],
+  ["Waſſer", "WASSER", "Waßer"],
+  ["Երևան", "ԵՐԵՒԱՆ"],
   ["5 \u00b5m", "5 ΜM"],
 ])("%s is found in every case, normal form and escaping", (...words) => {
   const bodies = words.flatMap(formsOf).map((form) => `{"a":"(${form})"}`);
@@ -39,6 +43,7 @@ test("a word that ends in a sigma is found inside a longer one", () => {
 });
 
 test.each([
+  ["cafe", "café"],
   ["lê", "lệ"],
   ["하", "한"],
   ["か", "が"],
@@ -62,7 +67,7 @@ test("a long text folds as its parts do", () => {
 });
 
 test("every character that folds to ASCII is listed", () => {
-  const listed = Object.values(SPELLINGS_OF_ASCII).flat();
+  const listed = [...Object.values(SPELLINGS_OF_ASCII).flat(), ...LIGATURES.map(([ligature]) => ligature)];
   const characters = Array.from({ length: 0x20000 - 0x80 }, (_, at) => String.fromCodePoint(0x80 + at));
   const found = characters.filter((character) => /[\0-\x7f]/.test(fold(character)) && !/\p{M}/u.test(fold(character)));
   expect(found.sort()).toEqual(listed.filter(({ length }) => length === 1).sort());
@@ -70,7 +75,7 @@ test("every character that folds to ASCII is listed", () => {
 
 test("random text is found in any part of a record that has it, however that is written", () => {
   const random = new SeededRandom(1);
-  const letters = [...'sSsiIkKab01 /"\\|\n;ßẞİıςΣé\u0307\u0301\u212a\u037e\u{1f600}'];
+  const letters = [...'sSsiIkKab01 /"\\|\n;ßẞſﬁﬃﬆftİıςΣé\u0307\u0301\u212a\u037e\u{1f600}'];
   const textOf = (length: number): string => Array.from({ length }, () => random.pick(letters)).join("");
   const encode = (letter: string): string => {
     const plain = JSON.stringify(letter).slice(1, -1);
