@@ -5,8 +5,10 @@ import { timeParameter } from "../streams-api.js";
 
 /** Tells a condition from a text. The node parses it. */
 const CONDITION = /^\s*(\.\S|\[\d+\][.\s=]).*[=<>~]/;
-/** A condition that lacks its first dot. It is searched as text, because logs have such text. */
-const BARE_CONDITION = /^[\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=]/u;
+/** A condition that lacks its first dot, or has `$` before it. It is searched as text, because logs have such text. */
+const BARE_CONDITION = /^(?:\$\.)?([\p{L}_@][\p{L}\p{N}_@.[\]-]*\s*(?:[!=<>]=|[=<>~])\s*[^\s=].*)/u;
+/** A path, and a word or a colon where its operator should be. */
+const WORD_OPERATOR = /^\$?(\.[\p{L}_@][^\s:=!<>~]*)(?::\s*|\s+is\s+(not\s+)?)(\S.*)/iu;
 
 /** It belongs to a page, and so outlasts a change of tab. It is also in the address, to outlast a reload and to be shared. */
 export class RecordFilter {
@@ -59,6 +61,15 @@ function toLocalTime(text) {
   return local.toISOString().slice(0, "2030-01-31T12:00".length);
 }
 
+/** Returns what to type if a text was probably meant as a condition, or else null. */
+function remedyFor(text) {
+  if (CONDITION.test(text)) return null;
+  const [, path, not, value] = WORD_OPERATOR.exec(text) ?? [];
+  if (path !== undefined) return `use an operator: ${path} ${not ? "!=" : "="} ${value}`;
+  const [, condition] = BARE_CONDITION.exec(text) ?? [];
+  return condition === undefined ? null : `start with a dot: .${condition}`;
+}
+
 /** Calls `onChange` when the form is submitted or emptied. Typing starts nothing, because a search may read the whole stream. */
 export function makeFilterForm(filter, { isLive = false, onChange }) {
   const input = (name, attributes) => Object.assign(element("input", { name, ...attributes }), { value: filter.values[name] });
@@ -67,9 +78,9 @@ export function makeFilterForm(filter, { isLive = false, onChange }) {
   const time = (name, label) => field(label, input(name, { type: "datetime-local", max: "9999-12-30T00:00" }));
   const hint = element("p", { class: "filter-hint", "aria-live": "polite" });
   const showHint = () => {
-    const typed = filter.values.text.trim();
-    hint.hidden = !BARE_CONDITION.test(typed);
-    setText(hint, hint.hidden ? "" : `This looks for the text. To compare a field, start with a dot: .${typed}`);
+    const remedy = remedyFor(filter.values.text.trim());
+    hint.hidden = remedy === null;
+    setText(hint, hint.hidden ? "" : `This looks for the text. To compare a field, ${remedy}`);
   };
   const apply = (event) => {
     event.preventDefault();

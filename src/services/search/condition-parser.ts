@@ -23,12 +23,18 @@ const QUOTED_OR_AND = /(?<=[.=<>~]\s*)"(?:[^"\\]|\\.)*"|(\sand\s|&&)(?=\s*(?:\.|
 /** The first part of a value, up to where a condition without its dot follows. */
 const BEFORE_BARE_CONDITION = /^(?:"(?:[^"\\]|\\.)*"|[^"=<>~]*?)(?:\sand\s|&&)\s*(?=[\p{L}_@][^\s=!<>~"]*\s*(?:!=|[=<>~]))/iu;
 
+/** A path, and a word or a colon where its operator should be. */
+const WORD_OPERATOR = /^\$?(\.[\p{L}_@][^\s:=!<>~]*)(?::\s*|\s+is\s+(not\s+)?)(?=\S)/iu;
+/** What is left of a longer query. After `~`, it may well be text. */
+const LOOSE_END = /(?<=^(?:-?[\d.]+|\d{4}-\d\d-\d\d[\d:.TZ +-]*|true|false|null|".*"))\s?;$|\s(?:and|&&)$/i;
+
 const SYNTAX = 'expected a path, one of = != < <= > >= ~, and a value, as in .customer.city = "Lyon"';
 const OR_QUOTE = "or put the value in double quotes if it is text";
 
 /** Values without quotes that are almost certainly not meant as text. Some are so only after `<` and `>`. */
 const MISTAKES: readonly { readonly pattern: RegExp; readonly isOnlyInOrder?: true; readonly remedy: string }[] = [
   { pattern: /^[=<>~]/, remedy: SYNTAX },
+  { pattern: /^$/, isOnlyInOrder: true, remedy: 'the value is missing; give one, as in .total > 100, or "" for empty text' },
   { pattern: /^['‘“„]/, remedy: 'put text in straight double quotes, as in .customer.city = "Lyon"' },
   {
     pattern: /^[^"]*(?:\sor\s|\|\|)\s*\.|^[^"=<>~]*(?:\sor\s|\|\|)\s*[^\s=<>~]*\s*[=<>~]|^-?[\d.]+\s+or\s+-?[\d.]+$/i,
@@ -75,7 +81,8 @@ export function parseConditions(term: string): Condition[] {
 
 /** Returns the condition that a text such as `id = 7` was probably meant to be, or null if it does not look like one. */
 export function suggestCondition(text: string): string | null {
-  const term = text.trim().replace(/^\$?\.?(?=[\p{L}_@])/u, ".");
+  const withOperator = text.trim().replace(WORD_OPERATOR, (_, path: string, not?: string) => `${path} ${not ? "!=" : "="} `);
+  const term = withOperator.replace(/^\$?\.?(?=[\p{L}_@])/u, ".");
   return CONDITION.test(term) ? term : null;
 }
 
@@ -83,7 +90,8 @@ function parseCondition(term: string): Condition {
   const [, path, operator, operand] = CONDITION.exec(term) ?? [];
   if (path === undefined || operator === undefined || operand === undefined) {
     const suggestion = suggestCondition(term);
-    throw invalid(term, suggestion === null ? SYNTAX : `a path starts with a dot; write ${quoteInput(suggestion)}`);
+    const rule = term.startsWith(".") ? "an operator such as = follows the path" : "a path starts with a dot";
+    throw invalid(term, suggestion === null ? SYNTAX : `${rule}; write ${quoteInput(suggestion)}`);
   }
   rejectMistakes(term, operator, operand);
   const unquote = (json: string): string => {
@@ -103,6 +111,10 @@ function rejectMistakes(term: string, operator: string, operand: string): void {
   if (before !== undefined) {
     const at = term.length - operand.length + before.length;
     throw invalid(term, `each path starts with a dot; write ${quoteInput(`${term.slice(0, at)}.${term.slice(at)}`)}, ${OR_QUOTE}`);
+  }
+  const looseEnd = operator === "~" ? undefined : LOOSE_END.exec(operand)?.[0];
+  if (looseEnd !== undefined) {
+    throw invalid(term, `no condition follows its end; write ${quoteInput(term.slice(0, -looseEnd.length).trim())}, ${OR_QUOTE}`);
   }
   const isOrder = /[<>]/.test(operator);
   // A quoted value cannot be a mistake, but what follows it can.

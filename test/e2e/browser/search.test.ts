@@ -61,6 +61,15 @@ describeInBrowser("a topic on three nodes", () => {
         expect(await dashboard.hasRun(page)).toBe(false);
         await page.getByLabel(label).fill("");
       }
+      for (const [typed, remedy] of [
+        ["$.order.n = 1", "start with a dot: .order.n = 1"],
+        [".order.n: 2", "use an operator: .order.n = 2"],
+        [".order.n is not 3", "use an operator: .order.n != 3"],
+      ] as const) {
+        await page.getByLabel("Filter").fill(typed);
+        await press(page, "Search");
+        await page.getByText(remedy).waitFor();
+      }
       const hint = page.getByText("start with a dot: .order.n >= 2700");
       await page.getByLabel("Filter").fill("order.n >= 2700");
       await press(page, "Search");

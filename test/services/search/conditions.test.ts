@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { suggestCondition } from "../../../src/services/search/condition-parser.ts";
 import { compileFilter, type FilterResult, type FilterTerms, pathsOf } from "../../../src/services/search/record-filter.ts";
 import { plainRecord } from "../../engine/records/record-fixtures.ts";
 import { matching, resultsOf } from "./filter-results.ts";
@@ -177,6 +178,9 @@ describe("the syntax", () => {
     ['.a = "x and .b = 1" and .a ~ x', ['"x and .b = 1"'], ['"x"']],
     [".a ~ x = 1 and y = 2", ['"where x = 1 and y = 2"'], ['"x = 1"']],
     [".a = /find?q=1&r=2", ['"/find?q=1&r=2"'], []],
+    [".a ~ 7;", ['"x = 7;"'], ["7"]],
+    [".a = x;y;", ['"x;y;"'], []],
+    [".a =", ['""'], ['"x"']],
     [".a = this or that", ['"this or that"'], ['"this"']],
     ['.a > "1,000"', ['"2"'], ['"0"']],
   ])("%s", check);
@@ -200,8 +204,21 @@ describe("the syntax", () => {
     [".at > now-1h", "2030-01-31T12:00:00Z"],
     [".at > 2030-01-31T12:00:00 01:00", "%2B"],
     [".a > $5", "1000.50"],
+    [".id = 7;", 'write ".id = 7"'],
+    [".at >= 2030-01-31;", 'write ".at >= 2030-01-31"'],
+    [".id = 7 and", 'write ".id = 7"'],
+    [".city = Lyon AND ", 'write ".city = Lyon"'],
+    [".id >", "the value is missing"],
+    [".id: 4242", 'write ".id = 4242"'],
+    ["$.id is not 4242", 'write ".id != 4242"'],
   ])("%s is rejected with what to type", (term, remedy) => {
     expect(compile(term)).toThrow(remedy);
+  });
+
+  test("is suggested for a text that almost has it", () => {
+    const texts = ["id = 4242", "$.id = 4242", ".id: 4242", ".id:4242", ".id is 4242"];
+    expect(texts.map(suggestCondition)).toEqual(texts.map(() => ".id = 4242"));
+    expect(["error: timeout", "this is it"].map(suggestCondition)).toEqual([null, null]);
   });
 
   test("joined conditions count towards the limit", () => {
