@@ -57,6 +57,11 @@ export class RetryBudget {
     return this.#isOutcomeUnknown;
   }
 
+  /** Takes account of an attempt that was made before this budget, and may have taken effect. */
+  noteUnknownOutcome(): void {
+    this.#isOutcomeUnknown = true;
+  }
+
   /** Restarts the failure count after progress. */
   reset(): void {
     this.#failures = 0;
@@ -90,7 +95,7 @@ export class RetryBudget {
 
   /** Adds the attempt count. An earlier attempt may have taken effect even if the last one was rejected. */
   #final(error: StreamError): StreamError {
-    if (this.#failures === 1) return error;
+    if (this.#failures === 1 && error.isOutcomeUnknown === this.#isOutcomeUnknown) return error;
     return error.with({ attempts: this.#failures }, { isOutcomeUnknown: this.#isOutcomeUnknown });
   }
 }

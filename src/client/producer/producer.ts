@@ -137,6 +137,11 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     return this.#nextSeq;
   }
 
+  /** True once the producer has failed. It then rejects every call, so a program that goes on needs a new one. */
+  get hasFailed(): boolean {
+    return this.#failure !== null;
+  }
+
   /** The number of records accepted but not yet acknowledged. */
   get pendingCount(): number {
     return this.#acceptedCount - this.#settledCount;
@@ -233,14 +238,18 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
 
   /** Sends the batch that an earlier turn has left, or else the next one. If no batch has closed the stream, an empty one does. */
   async #sendNext(turn: Turn): Promise<void> {
+    const budget = this.#transport.budget(this.#options.retry);
     if (this.#inFlight === null) {
       this.#inFlight = this.#queue.take(this.#batchBytesMax, this.#batchRecordsMax);
       // When resuming an epoch, the first batch may repeat one whose outcome a previous producer never learned.
       this.#mayBeWritten = this.#options.firstSeq !== undefined && !this.#hasSent;
-    } else this.#mayBeWritten ||= this.#isSending;
+    } else {
+      this.#mayBeWritten ||= this.#isSending;
+      if (this.#mayBeWritten) budget.noteUnknownOutcome();
+    }
     const isLast = this.#queue.count === 0 && this.#queue.waitingCount === 0;
     try {
-      await this.#sendBatch(this.#inFlight, isLast && this.#isStreamCloseDue, turn);
+      await this.#sendBatch(this.#inFlight, isLast && this.#isStreamCloseDue, budget, turn);
     } catch (error) {
       this.#fail(error);
     }
@@ -266,8 +275,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     return this.#queue.count >= this.#batchRecordsMax || this.#queue.heldBytes >= this.#batchBytesMax;
   }
 
-  async #sendBatch(batch: readonly QueuedRecord<Ack>[], close: boolean, turn: Turn): Promise<void> {
-    const budget = this.#transport.budget(this.#options.retry);
+  async #sendBatch(batch: readonly QueuedRecord<Ack>[], close: boolean, budget: RetryBudget, turn: Turn): Promise<void> {
     const bodies = batch.map(({ bytes }) => bytes);
     for (;;) {
       const stamp = { id: this.id, epoch: this.epoch, seq: this.#nextSeq };

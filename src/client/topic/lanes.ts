@@ -96,6 +96,7 @@ export class ProducerLanes {
     const budget = this.#transport.budget(retry);
     const body = joinPicoBinaryAppend(records.map(({ bytes }) => bytes));
     let { mayBeStored } = lane;
+    if (mayBeStored) budget.noteUnknownOutcome();
     let stamp = mayBeStored ? { id: lane.id, epoch: lane.epoch, seq: lane.nextSeq } : this.#stamp(lane);
     for (let claims = 0; ; ) {
       const keylessHash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);

@@ -138,6 +138,11 @@ export class TopicProducer<Input, Fields = unknown> {
     return this.#lanes.epoch;
   }
 
+  /** True once the producer has failed. It then rejects every call, so a program that goes on needs a new one. */
+  get hasFailed(): boolean {
+    return this.#failure !== null;
+  }
+
   /** The number of records accepted but not yet acknowledged. */
   get pendingCount(): number {
     return this.#acceptedCount - this.#settledCount;

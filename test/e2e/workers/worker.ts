@@ -1,19 +1,37 @@
 /** The Worker under test. Every handle is made in global scope and shared by all requests. */
-import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
+import { DurableStreamsClient, isStreamError, PicoClient, type RetryOptions } from "../../../src/client/index.ts";
 
 /** The bundler replaces these. */
 declare const PICO_URL: string;
 declare const DURABLE_STREAMS_URL: string;
 declare const TOKEN_URL: string;
+declare const RETRY: RetryOptions;
+
+/** Longer than a test, so that a held request is never retried, however slow the machine is. */
+const TIMEOUT_MS = 600_000;
 
 const token = async () => (await fetch(TOKEN_URL)).text();
-const client = new PicoClient({ url: PICO_URL, token });
+const client = new PicoClient({ url: PICO_URL, token, timeoutMs: TIMEOUT_MS, retry: RETRY });
 const queue = client.queue<string>("jobs");
 const stream = client.stream("/stream");
 const topic = client.topic("/topic");
 const durable = new DurableStreamsClient({ url: DURABLE_STREAMS_URL, token }).stream("/stream");
 const streamProducer = stream.producer({ id: "worker", isShared: true, lingerMs: 5, queueRecordsMax: 8 });
 const topicProducer = topic.producer({ id: "worker", isShared: true, lingerMs: 5, queueRecordsMax: 8 });
+
+/** A producer for each copy of the Worker, as the client's guide recommends. */
+let ownStreamProducer: typeof streamProducer | undefined;
+let ownTopicProducer: typeof topicProducer | undefined;
+
+function appendToStream(value: string): Promise<unknown> {
+  if (ownStreamProducer === undefined || ownStreamProducer.hasFailed) ownStreamProducer = stream.producer({ id: crypto.randomUUID() });
+  return ownStreamProducer.append(value);
+}
+
+function appendToTopic(value: string): Promise<unknown> {
+  if (ownTopicProducer === undefined || ownTopicProducer.hasFailed) ownTopicProducer = topic.producer({ id: crypto.randomUUID() });
+  return ownTopicProducer.append({ key: value, body: value });
+}
 
 function numbered(value: string): string[] {
   return Array.from({ length: 20 }, (_, index) => `${value}.${index}`);
@@ -33,6 +51,8 @@ const ACTIONS = {
   topicAppend: (value) => topic.append({ key: value, body: value }),
   streamProducer: (value) => streamProducer.append(value),
   topicProducer: (value) => topicProducer.append({ key: value, body: value }),
+  streamOwnProducer: appendToStream,
+  topicOwnProducer: appendToTopic,
   streamWrite: (value) => writeAll(streamProducer, value),
   topicWrite: (value) => writeAll(topicProducer, value),
   close: () => Promise.all([streamProducer.close({ closeStream: true }), topicProducer.close({ closeTopic: true })]),
@@ -58,7 +78,8 @@ export default {
     try {
       return Response.json((await (until === null ? action : Promise.race([action, fetch(until).then(() => "left")]))) ?? null);
     } catch (error) {
-      return new Response(String(error), { status: 500 });
+      const outcome = isStreamError(error) ? ` (isOutcomeUnknown: ${error.isOutcomeUnknown})` : "";
+      return new Response(`${error}${outcome}`, { status: 500 });
     }
   },
 };

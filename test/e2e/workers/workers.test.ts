@@ -7,6 +7,7 @@ import { installWorkerd, WorkerStage } from "./worker-stage.ts";
 setDefaultTimeout(120_000);
 
 const VALUES = Array.from({ length: 10 }, (_, index) => `v${index}`);
+const LATER_VALUES = VALUES.map((value) => `w${value}`);
 
 let workerd: string;
 
@@ -82,8 +83,10 @@ describe.each<[Action, RegExp]>([
   ["send", /GET \/_sys\/queues/],
   ["send", /POST/],
   ["streamProducer", /POST/],
+  ["streamOwnProducer", /POST/],
   ["topicProducer", /GET \/_sys\/topics/],
   ["topicProducer", /POST/],
+  ["topicOwnProducer", /POST/],
 ])("while %s waits for %p", (action, pattern) => {
   async function expectOthersStoredOnce(stage: WorkerStage): Promise<void> {
     // A send that has not left its request ends with it. A producer keeps what it was given.
@@ -118,6 +121,48 @@ test("an aborted send says that it may have been stored", async () => {
   const call = stage.call("send", { value: "a", abort: stage.hold(/POST/).url });
   await expect(call).rejects.toThrow(/AbortError: .* http:\/\/127.0.0.1:\d+; something may have been stored/);
 });
+
+describe.each<Action>(["streamOwnProducer", "topicOwnProducer"])("with %s", (action) => {
+  test("four copies store each value once although responses are lost", async () => {
+    await using stage = await WorkerStage.start(workerd, { copies: 4, losesResponses: true });
+    await callWithEach(stage, action);
+    await callWithEach(stage, action, LATER_VALUES);
+    expect((await storedBy(stage, action)).sort()).toEqual([...VALUES, ...LATER_VALUES]);
+  });
+
+  test("four copies store each value once through a restart of the node, and no request fails", async () => {
+    await using stage = await WorkerStage.start(workerd, { copies: 4, isOnDisk: true, retry: { attemptsMax: 1000, totalMs: 600_000 } });
+    await callWithEach(stage, action, ["a", "b", "c", "d"]);
+    await stage.stopNode();
+    const countBefore = stage.requests.length;
+    const duringOutage = callWithEach(stage, action);
+    while (stage.requests.length < countBefore + 8) await Bun.sleep(5);
+    await stage.startNode();
+    await duringOutage;
+    await callWithEach(stage, action, LATER_VALUES);
+    expect((await storedBy(stage, action)).sort()).toEqual(["a", "b", "c", "d", ...VALUES, ...LATER_VALUES]);
+  });
+
+  test("a batch that an ended request has sent may be stored, even if its next attempt is rejected", async () => {
+    await using stage = await WorkerStage.start(workerd);
+    await stage.call(action, { value: "first", until: stage.hold(/POST/).url });
+    for (const name of ["/stream", "/topic"]) await stage.client.topic(name).delete();
+    await expect(stage.call(action, { value: "first" })).rejects.toThrow("isOutcomeUnknown: true");
+  });
+});
+
+test.each<Action>(["streamAppend", "topicAppend", "streamOwnProducer", "topicOwnProducer"])(
+  "an outage that outlasts the retries of %s fails no later request",
+  async (action) => {
+    await using stage = await WorkerStage.start(workerd, { copies: 2, isOnDisk: true, retry: { attemptsMax: 2 } });
+    await callWithEach(stage, action, ["a", "b"]);
+    await stage.stopNode();
+    for (const value of ["c", "d"]) await expect(stage.call(action, { value })).rejects.toThrow("status 500");
+    await stage.startNode();
+    await callWithEach(stage, action);
+    expect((await storedBy(stage, action)).sort()).toEqual(["a", "b", ...VALUES]);
+  },
+);
 
 describe("a topic that grows", () => {
   const PARTITIONS = 64;
