@@ -14,7 +14,7 @@ export class SenderPool implements MessageSender {
   readonly #burst = new Burst(() => this.#take());
   /** The least recently used comes first. */
   readonly #senders = new Set<QueueSender>();
-  #producerNumber: number | null = null;
+  #numbers: { last: number; readonly step: number } | null = null;
 
   constructor(
     private readonly transport: Transport,
@@ -35,16 +35,20 @@ export class SenderPool implements MessageSender {
 
   #take(): QueueSender {
     const senders = [...this.#senders];
-    const sender = senders.find(({ isIdle }) => isIdle) ?? new QueueSender(this.transport, this.routes, () => this.#nextProducerNumber());
+    const sender = senders.findLast(({ isIdle }) => isIdle) ?? new QueueSender(this.transport, this.routes, () => this.#nextProducerNumber());
     this.#senders.delete(sender);
     this.#senders.add(sender);
     if (this.#senders.size > SENDERS_MAX && senders[0] !== undefined) this.#senders.delete(senders[0]);
     return sender;
   }
 
-  /** Consecutive numbers keep the senders from taking each other's ids, after which a retry would store its batch twice. */
+  /**
+   * A sender whose id is taken stores its batch twice if it has to retry. An odd step visits every id before it repeats one, so these
+   * senders take none from each other. It is random, so that two copies of a Worker that meet at one id do not meet at the next too.
+   */
   #nextProducerNumber(): number {
-    this.#producerNumber = (this.#producerNumber ?? randomProducerNumber(this.transport)) + 1;
-    return this.#producerNumber;
+    this.#numbers ??= { last: randomProducerNumber(this.transport), step: 2 * randomProducerNumber(this.transport) + 1 };
+    this.#numbers.last += this.#numbers.step;
+    return this.#numbers.last;
   }
 }

@@ -33,6 +33,8 @@ import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;
+/** A batch tries this many other ids before it takes one from a sender with a higher epoch. */
+const OTHER_IDS_MAX = 4;
 /** Messages queued or in flight, and calls waiting for space. A burst of sends is rarely awaited one by one. */
 const MESSAGES_MAX = 10 * PRODUCER_CALLS_WAITING_MAX;
 /** The rejections that one message of a batch can cause. */
@@ -181,7 +183,7 @@ export class QueueSender implements MessageSender {
       } catch (error) {
         mayBeStored ||= mayHaveWritten(error);
         for (const message of batch) message.mayBeStored = mayBeStored;
-        if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) this.#stamp = this.#replace(stamp, error);
+        if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) this.#stamp = this.#replace(stamp, error, restamps);
         else await budget.again(error, signal);
       }
     }
@@ -191,9 +193,13 @@ export class QueueSender implements MessageSender {
     return { id: `queue-sender-${this.#nextProducerNumber() % PRODUCER_IDS}`, epoch: generateEpoch(this.#transport.seams, true), seq: 0 };
   }
 
-  /** A new sender takes its id over. One that has lost its id moves on, so that two do not fence each other in turn. */
-  #replace({ id, seq }: ProducerStamp, { facts: { producerEpoch } }: StreamError): ProducerStamp {
-    const epoch = seq === 0 && producerEpoch !== undefined ? epochAbove(producerEpoch, this.#transport.seams.random, true) : null;
+  /**
+   * A sender that is fenced moves on to another id, because the holder of this one is recent and may have a batch to retry. Taking an id
+   * over is the last resort, for a sender whose clock is behind.
+   */
+  #replace({ id }: ProducerStamp, { facts: { producerEpoch } }: StreamError, restamps: number): ProducerStamp {
+    const takesOver = restamps > OTHER_IDS_MAX && producerEpoch !== undefined;
+    const epoch = takesOver ? epochAbove(producerEpoch, this.#transport.seams.random, true) : null;
     return epoch === null ? this.#newStamp() : { id, epoch, seq: 0 };
   }
 }
