@@ -103,7 +103,7 @@ async function filterLocally(call: CommandCall): Promise<number> {
   const counts: OmissionCounts = {};
   const accepts = (record: PicoRecord): boolean => {
     const shown = { key: shownPart(record, "key"), headers: record.headers, body: shownPart(record, "body") };
-    const result = runInline(filter(shown));
+    const result = runInline(filter({ ...shown, isDecoded: record.decoded?.body !== undefined }));
     const hasDecodingProblem = record.decoded?.error !== undefined;
     const reason = omissionOf({ ...shown, isPayload: record.payload !== null, hasDecodingProblem }, result);
     if (reason === null) return result === "match";

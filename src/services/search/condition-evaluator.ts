@@ -28,6 +28,7 @@ export class ConditionEvaluator {
   /** Reads only a body that has a path twice, such as `{"a.b":1,"a":{"b":2}}`. The condition's own spelling then counts. */
   readonly #exactFinder = new FieldFinder({ entersArrays: true, depthMax: DEPTH_MAX, splitsNames: false });
   #text = "";
+  #isDecoded = false;
   /** For each condition, whether the body of the latest `read` meets it. */
   readonly tests: readonly (() => Verdict)[];
 
@@ -36,7 +37,7 @@ export class ConditionEvaluator {
       const spellings = spellingsOf(condition.steps);
       const anyFields = spellings.map((steps) => this.#finder.addSteps(steps));
       const exactFields = spellings.map((steps) => this.#exactFinder.addSteps(steps));
-      const test = compileTest(condition);
+      const test = compileTest(condition, () => this.#isDecoded);
       const isNegated = condition.operator === "!=";
       return () => {
         const fields = this.#finder.hasRepeatedField && hasValue(this.#text, exactFields) ? exactFields : anyFields;
@@ -48,8 +49,9 @@ export class ConditionEvaluator {
   }
 
   /** Returns why the body cannot be read, or null if it can. */
-  read(body: string): "not_json" | "too_large" | null {
+  read(body: string, isDecoded = false): "not_json" | "too_large" | null {
     this.#text = body;
+    this.#isDecoded = isDecoded;
     if (!this.#finder.find(body)) return this.#finder.isTooDeep ? "too_large" : "not_json";
     if (this.#finder.hasRepeatedField) this.#exactFinder.find(body);
     return null;
@@ -87,7 +89,7 @@ function testValue(text: string, start: number, end: number, test: Test): Verdic
   return start === end || text[start] === "[" ? "mismatch" : test(text.slice(start, end));
 }
 
-function compileTest(condition: Condition): Test {
+function compileTest(condition: Condition, isDecoded: () => boolean): Test {
   const { operator, value } = condition;
   if (operator === "~") {
     const contains = compileContains(value);
@@ -99,7 +101,7 @@ function compileTest(condition: Condition): Test {
   const { order, misfitOf } = compileComparison(condition);
   const accepts = ACCEPTS[operator];
   return (json) => {
-    const position = json[0] === "{" ? Number.NaN : order(json);
+    const position = json[0] === "{" ? Number.NaN : order(json, isDecoded());
     if (!Number.isNaN(position)) return accepts(position) ? "match" : "mismatch";
     return json === "null" || isBlank(json) ? "mismatch" : (misfitOf(json) ?? "mismatch");
   };

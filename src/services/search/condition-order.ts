@@ -26,8 +26,11 @@ const ZONE_OFFSET_MAX = 14n * HOUR_MICROSECONDS;
 /** Why a field could not be compared: it is not the number or time that the value is, or it is one and the value is not. */
 export type Misfit = "unreadable_field" | "unreadable_value";
 
-/** Takes the JSON of a string, number, boolean or null. Is negative if that is below the condition's value, and NaN if they have no order. */
-export type Order = (json: string) => number;
+/**
+ * Takes the JSON of a string, number, boolean or null, and whether a schema gave it. Is negative if that is below the condition's value,
+ * and NaN if they have no order.
+ */
+export type Order = (json: string, isDecoded?: boolean) => number;
 
 export interface Comparison {
   readonly order: Order;
@@ -57,12 +60,12 @@ function numberComparison(condition: Condition): Comparison | null {
   const isYear = YEAR.test(value);
   const time = isYear ? null : (parseEpoch(text) ?? parseLooseTime(text));
   const byTime = time === null ? null : instantOrder(time, value);
-  const order: Order = (json) => {
+  const order: Order = (json, isDecoded) => {
     const isString = json[0] === '"';
     if (isTextForStrings && isString) return byText(json);
     const field = unquote(json);
     const rounded = numberOf(field);
-    if (rounded === wanted) return isString ? compareDigits(field, text) : compareNumbers(field, text);
+    if (rounded === wanted) return isString || isDecoded ? compareDigits(field, text) : compareNumbers(field, text);
     if (!Number.isNaN(rounded)) return rounded - wanted;
     const isText = field === value || VERSION.test(field) || (isYear && STARTS_WITH_YEAR.test(field));
     return isText ? compareTexts(field, value) : (byTime?.(json) ?? Number.NaN);

@@ -20,6 +20,7 @@ export function decodeForFilter(record: EncodedRecord, decoder: RecordDecoder | 
     hiddenKey: key?.hidesText ? record.key : null,
     hiddenBody: body?.hidesText ? record.body : null,
     bodyWithTypes: withTypes?.json,
+    isDecoded: body?.json !== undefined,
     hasDecodingProblem: (body?.problem ?? withTypes?.problem ?? key?.problem) !== undefined,
     decodedBytes: (body?.json?.length ?? 0) + (withTypes?.json?.length ?? 0),
   };

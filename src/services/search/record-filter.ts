@@ -41,6 +41,8 @@ export type FilterResult = Verdict | UnreadableReason;
 export interface FilteredRecord extends SearchedRecord {
   /** What conditions read instead of the body, if one of them names `@type`. */
   readonly bodyWithTypes?: Uint8Array | undefined;
+  /** Whether a schema gave the body. Its numbers are then exact, and never the long print of a double. */
+  readonly isDecoded?: boolean;
 }
 
 /** Takes a record whose key and body are already decoded. One record must be finished before the next is started. */
@@ -71,7 +73,7 @@ export function compileFilter({ key, text = "", header, where }: FilterTerms): R
     if (body === null || body.length === 0) return "mismatch";
     if (isFramed) return "framed";
     if (body.length > PARSED_BYTES_MAX) return "too_large";
-    const unreadable = evaluator.read(lenientDecoder.decode(body));
+    const unreadable = evaluator.read(lenientDecoder.decode(body), record.isDecoded);
     if (unreadable !== null) return unreadable;
     let result: Verdict = "match";
     for (const test of evaluator.tests) {

@@ -40,8 +40,10 @@ function isLongPrintOf(longText: string, shortText: string): boolean {
   const long = digitsOf(longText);
   const short = digitsOf(shortText);
   if (long === null || short === null || signOf(long) !== signOf(short)) return false;
-  const { length } = long.digits;
-  if (length < LONG_PRINT_DIGITS || length > PRINT_DIGITS_MAX || length <= long.point || short.digits.length > DOUBLE_DIGITS) return false;
+  // Zeros at the end were printed too, and a double would have other digits in their place.
+  const { length } = longText.replace(/e.*|\D/gi, "").replace(/^0+/, "");
+  if (length < LONG_PRINT_DIGITS || length > PRINT_DIGITS_MAX || long.digits.length <= long.point || short.digits.length > DOUBLE_DIGITS)
+    return false;
   const printed = digitsOf(Number(shortText).toPrecision(length));
   return printed?.digits === long.digits && printed.point === long.point;
 }

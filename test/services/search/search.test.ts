@@ -106,6 +106,27 @@ test("says how many records it could not read, and why, over all of its requests
   }
 });
 
+test("keeps every digit of a schema's decimal, and reports a field that is not a number", async () => {
+  const id = registry.add(avroRecord("Rate", { v: { type: "bytes", logicalType: "decimal", precision: 38, scale: 17 } }));
+  await succeed("create /rates");
+  await succeed("topic set /rates --value-format registry");
+  const unscaled = Buffer.alloc(8);
+  unscaled.writeBigInt64BE(10n ** 16n + 1n);
+  await client()
+    .stream("/rates")
+    .append([{ body: framed(id, unscaled.length, unscaled) }, { body: '{"v":"1,250.75"}' }]);
+  expect(await search("/rates?where=.v>0.1")).toMatchObject({
+    records: [{ seq: 0 }],
+    skipped: 1,
+    omissions: [{ reason: "unreadable_field", count: 1 }],
+  });
+  for (const flags of ["", " --from 0"]) {
+    const { output, errors } = await succeed(`read /rates --where .v>0.1${flags}`);
+    expect(output).toContain("0.10000000000000001");
+    expect(errors).toContain("a field cannot be read as the number or time");
+  }
+});
+
 test("says that it stopped at an open transaction", async () => {
   await using node = await startKafkaNode();
   const kafka = await node.connect();
