@@ -2,6 +2,7 @@
 
 import { invalidInput } from "./core/input.ts";
 import type { CallOptions, ClientOptions } from "./core/options.ts";
+import { acceptSignals } from "./core/signal-arguments.ts";
 import type { From } from "./core/stream-handle.ts";
 import { normalizeName, queryOf } from "./core/stream-path.ts";
 import { type GroupListOptions, listNames } from "./group/routes.ts";
@@ -57,6 +58,20 @@ export interface PicoListOptions extends CallOptions {
  * ```
  */
 export class PicoClient {
+  static {
+    acceptSignals(PicoClient, {
+      payload: 1,
+      sign: 0,
+      signedUrl: 1,
+      signedPayloadUrl: 1,
+      listGroups: 0,
+      work: 2,
+      listQueues: 0,
+      list: 0,
+      listPage: 0,
+    });
+  }
+
   readonly #transport: Transport;
   readonly #queueSenders: QueueSenders = new Map();
 

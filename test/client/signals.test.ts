@@ -9,20 +9,50 @@ const ADDRESS = "http://127.0.0.1:1";
 const REF = formatRef("0", UNKNOWN_ORIGIN);
 const PAYLOAD = { url: "/_sys/payloads/a", size: 1, sha256: "", contentType: "text/plain" };
 
+/** Rewrites the arguments of a call. `options` is its last argument without the signal, and `before` has the others. */
+type Placement = (before: readonly unknown[], options: object, signal: AbortSignal) => unknown[];
+
+const AS_DECLARED: Placement = (before, options, signal) => [...before, { ...options, signal }];
+
+const MISPLACEMENTS: Record<string, Placement> = {
+  "in place of the options": (before, options, signal) => [...before, ...(Object.keys(options).length === 0 ? [] : [options]), signal],
+  "after the options": (before, options, signal) => [...before, options, signal],
+  "in an object after the options": (before, options, signal) => [...before, options, { signal }],
+  "in the object before the options": (before, options, signal) => {
+    const last = before.at(-1);
+    if (typeof last !== "object" || last?.constructor !== Object) return AS_DECLARED(before, options, signal);
+    return [...before.slice(0, -1), { ...last, signal }, options];
+  },
+};
+
+/** Returns a handle whose methods get their signal where `placement` puts it. */
+function placing<Handle extends object>(placement: Placement, handle: Handle): Handle {
+  return new Proxy(handle, {
+    get(target, name) {
+      return (...given: unknown[]) => {
+        const { signal, ...options }: CallOptions = Object(given.at(-1));
+        const placed = signal === undefined ? given : placement(given.slice(0, -1), options, signal);
+        return Reflect.apply(Reflect.get(target, name) as () => unknown, target, placed);
+      };
+    },
+  });
+}
+
 /** Each entry makes a call with these options. A class's name is followed by its method's. */
-function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => Promise<unknown>> {
-  const pico = new PicoClient({ url: ADDRESS, seams: { fetch } });
-  const durable = new DurableStreamsClient({ url: ADDRESS, seams: { fetch } });
-  const stream = pico.stream("/s");
-  const bytes = durable.stream("/s");
-  const topic = pico.topic("/t");
-  const group = pico.group("g");
-  const queue = pico.queue("q");
-  const job = queue.job(REF);
-  const download = pico.payload(PAYLOAD);
+function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARED): Record<string, () => Promise<unknown>> {
+  const open = <Handle extends object>(handle: Handle) => placing(placement, handle);
+  const pico = open(new PicoClient({ url: ADDRESS, seams: { fetch } }));
+  const durable = open(new DurableStreamsClient({ url: ADDRESS, seams: { fetch } }));
+  const stream = open(pico.stream("/s"));
+  const bytes = open(durable.stream("/s"));
+  const topic = open(pico.topic("/t"));
+  const group = open(pico.group("g"));
+  const queue = open(pico.queue("q"));
+  const job = open(queue.job(REF));
+  const download = open(pico.payload(PAYLOAD));
   const producers = {
-    Producer: stream.producer({ id: "p", queueRecordsMax: 1 }),
-    TopicProducer: topic.producer({ id: "p", queueRecordsMax: 1 }),
+    Producer: open(stream.producer({ id: "p", queueRecordsMax: 1 })),
+    TopicProducer: open(topic.producer({ id: "p", queueRecordsMax: 1 })),
   };
   const calls: Record<string, () => Promise<unknown>> = {
     "PicoClient.signedPayloadUrl": () => pico.signedPayloadUrl(PAYLOAD, options),
@@ -30,6 +60,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => 
     "PicoClient.listPage": () => pico.listPage(options),
     "PicoClient.listGroups": () => pico.listGroups(options).next(),
     "PicoClient.listQueues": () => pico.listQueues(options).next(),
+    "PicoClient.payload": () => pico.payload(PAYLOAD, options).bytes(),
     "PicoStream.trim": () => stream.trim(1, options),
     "PicoTopic.create": () => topic.create({ partitions: 2, ...options }),
     "PicoTopic.describe": () => topic.describe(options),
@@ -37,6 +68,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => 
     "PicoTopic.merge": () => topic.merge(0, 1, options),
     "PicoStream.create": () => stream.create(options),
     "DurableStream.create": () => bytes.create(options),
+    "DurableStream.messageProducer": () => bytes.messageProducer({ id: "p", ...options }).append("a"),
     "PicoGroup.consume": () => group.consume("/s", options).next(),
     "PicoGroup.describe": () => group.describe(options),
     "PicoGroup.offsets": () => group.offsets(options),
@@ -44,7 +76,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => 
     "PicoGroup.reset": () => group.reset({ to: "start", ...options }),
     "PicoGroup.delete": () => group.delete(options),
     "PicoQueue.updateSettings": () => queue.updateSettings({}, options),
-    "PicoQueue.send": () => queue.send(1, options),
+    "PicoQueue.send": () => queue.send({ id: 1 }, options),
     "PicoQueue.schedule": () => queue.schedule("s", 1, { everyMs: 1000, ...options }),
     "PicoQueue.unschedule": () => queue.unschedule("s", options),
     "PicoQueue.settle": () => queue.settle({ ack: ["r"] }, options),
@@ -62,7 +94,10 @@ function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => 
     }
     calls[`${name}.updateSettings`] = () => handle.updateSettings({}, options);
     calls[`${name}.append`] = () => handle.append("a", options);
-    calls[`${name}.appendJson`] = () => handle.appendJson(1, options);
+    calls[`${name}.appendJson`] = () => handle.appendJson({ id: 1 }, options);
+    for (const method of ["producer", "jsonProducer"] as const) {
+      calls[`${name}.${method}`] = () => handle[method]({ id: "p", ...options }).append("a");
+    }
     calls[`${name}.follow`] = () => handle.follow(options).next();
   }
   for (const [name, handle] of Object.entries({ PicoStream: stream, PicoTopic: topic })) {
@@ -90,9 +125,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions): Record<string, () => 
 const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "QueueMessage.report"];
 
 const NEVER_WAITING = [
-  ...["stream", "topic", "payload", "group", "queue"].map((method) => `PicoClient.${method}`),
-  ...["producer", "jsonProducer"].flatMap((method) => [`PicoStream.${method}`, `PicoTopic.${method}`, `DurableStream.${method}`]),
-  "DurableStream.messageProducer",
+  ...["stream", "topic", "group", "queue"].map((method) => `PicoClient.${method}`),
   "DurableStreamsClient.stream",
   "PicoTopic.segment",
   "PicoTopic.partition",
@@ -137,8 +170,8 @@ test("every public method takes a signal, or never waits", () => {
 });
 
 describe.each(names)("%s", (name) => {
-  async function expectAbort(fetch: Fetch, signal: AbortSignal): Promise<void> {
-    const error = await waitingCalls(fetch, { signal })
+  async function expectAbort(fetch: Fetch, signal: AbortSignal, placement = AS_DECLARED): Promise<void> {
+    const error = await waitingCalls(fetch, { signal }, placement)
       [name]?.()
       .catch((reason: unknown) => reason);
     expect(error).toBe(signal.reason);
@@ -162,14 +195,47 @@ describe.each(names)("%s", (name) => {
       AbortSignal.abort(),
     );
   });
+
+  test.each(Object.entries(MISPLACEMENTS))("honours a signal %s", async (_place, placement) => {
+    const fetch: Fetch = async () => new Response(null, { status: 400 });
+    await expectAbort(fetch, AbortSignal.abort(), placement);
+  });
 });
 
-test("work resolves at an abort while the server is down", async () => {
+const PLACEMENTS = Object.entries({ "in the options": AS_DECLARED, ...MISPLACEMENTS });
+
+test("a signal among settings is neither sent nor removed from the caller's object", async () => {
+  await using node = await MemoryNode.start();
+  const client = new PicoClient({ url: node.pico });
+  const changes = { attemptsMax: 7, signal: new AbortController().signal };
+  await client.queue("q").create();
+  expect((await client.queue("q").updateSettings(changes)).attemptsMax).toBe(7);
+  expect(changes.signal).toBeInstanceOf(AbortSignal);
+});
+
+test("a member of a job that is only named signal is stored", async () => {
+  await using node = await MemoryNode.start();
+  const queue = new PicoClient({ url: node.pico }).queue("q");
+  await queue.create();
+  await queue.send({ signal: "SIGTERM" });
+  expect((await queue.receive())[0]?.json()).toEqual({ signal: "SIGTERM" });
+});
+
+test("either of two signals aborts a call", async () => {
+  const queue = new PicoClient({ url: ADDRESS, seams: { fetch: silentFetch(() => {}) } }).queue("q");
+  const live = { signal: new AbortController().signal };
+  const aborted = { signal: AbortSignal.abort() };
+  await expect(queue.updateSettings({ attemptsMax: 1, ...live }, aborted)).rejects.toBe(aborted.signal.reason);
+  await expect(queue.updateSettings({ attemptsMax: 1, ...aborted }, live)).rejects.toBe(aborted.signal.reason);
+});
+
+test.each(PLACEMENTS)("work resolves at an abort while the server is down, with the signal %s", async (_place, placement) => {
   const controller = new AbortController();
   const fetch: Fetch = () => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" }));
   const client = new PicoClient({ url: ADDRESS, seams: { fetch } });
   const options = { signal: controller.signal, onError: () => controller.abort() };
-  const workers = [client.queue("q").work(() => {}, options), client.work(["a", "b"], () => {}, options)];
+  const queue = placing(placement, client.queue("q"));
+  const workers = [queue.work(() => {}, options), placing(placement, client).work(["a", "b"], () => {}, options)];
   expect(await Promise.all(workers)).toEqual([undefined, undefined]);
 });
 
@@ -183,25 +249,26 @@ function abortingAt(path: RegExp): { readonly fetch: Fetch; readonly signal: Abo
   return { fetch: abortingFetch, signal: controller.signal };
 }
 
-test("an abort ends the wait for a batch's commit, which still takes effect", async () => {
+test.each(PLACEMENTS)("a signal %s ends the wait for a batch's commit, which still takes effect", async (_place, placement) => {
   await using node = await MemoryNode.start();
   const { fetch, signal } = abortingAt(/commit|offsets/);
   const client = new PicoClient({ url: node.pico, seams: { fetch } });
   await client.stream("/s").create({ body: "a" });
   for await (const batch of client.group("g").consume("/s", { live: "off", autoCommit: false })) {
-    await expect(batch.commit({ signal })).rejects.toMatchObject({ name: "AbortError", isOutcomeUnknown: true });
+    await expect(placing(placement, batch).commit({ signal })).rejects.toMatchObject({ name: "AbortError", isOutcomeUnknown: true });
   }
   expect(await client.group("g").offsets()).toMatchObject({ "/s": { position: 1 } });
 });
 
-test("an abort ends the wait for a report, which is still written", async () => {
+test.each(PLACEMENTS)("a signal %s ends the wait for a report, which is still written", async (_place, placement) => {
   await using node = await MemoryNode.start();
   const { fetch, signal } = abortingAt(/output/);
   const queue = new PicoClient({ url: node.pico, seams: { fetch } }).queue("q");
   await queue.create();
   const ref = await queue.send(1, { output: true });
-  await queue.work((message) => message.report(50, { signal }).catch((error: Error) => error.name), { untilEmpty: true });
+  const report = (message: exported.QueueMessage) => placing(placement, message).report({ percent: 50 }, { signal });
+  await queue.work((message) => report(message).catch((error: Error) => error.name), { untilEmpty: true });
   const reports: unknown[] = [];
   expect(await queue.job(ref).result({ onProgress: (value) => reports.push(value) })).toBe("AbortError");
-  expect(reports).toEqual([50]);
+  expect(reports).toEqual([{ percent: 50 }]);
 });

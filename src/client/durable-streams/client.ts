@@ -1,5 +1,7 @@
 /** The Durable Streams client: opens streams by name. The protocol has no list or trim operation. */
+
 import type { ClientOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import type { From } from "../core/stream-handle.ts";
 import { normalizeName } from "../core/stream-path.ts";
 import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
@@ -25,6 +27,10 @@ import { DurableStream, type DurableStreamOptions } from "./stream.ts";
  * ```
  */
 export class DurableStreamsClient {
+  static {
+    acceptSignals(DurableStreamsClient, { sign: 0, signedUrl: 1 });
+  }
+
   readonly #transport: Transport;
 
   /** Throws `bad_request` if `url` is invalid. */

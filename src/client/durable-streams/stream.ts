@@ -7,6 +7,7 @@ import type { FilesStatus } from "../core/files.ts";
 import { type BytesInput, initialBody, rejectDataInOptions, toBytes } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { readOutcome, StreamError } from "../core/stream-error.ts";
 import type {
   AppendOptions,
@@ -85,6 +86,25 @@ export type DurableProducer<Input> = Producer<Input, AppendResult<string>, Durab
  * and `unavailable` or `transport` once the retry limits are reached.
  */
 export class DurableStream implements StreamHandle<string, DurablePage> {
+  static {
+    acceptSignals(DurableStream, {
+      create: 0,
+      head: 0,
+      settings: 0,
+      updateSettings: 1,
+      flushFiles: 0,
+      append: 1,
+      appendJson: 1,
+      close: 0,
+      producer: 0,
+      jsonProducer: 0,
+      messageProducer: 0,
+      read: 0,
+      follow: 0,
+      delete: 0,
+    });
+  }
+
   readonly #transport: Transport;
   readonly #path: string;
   #contentType: string | null;

@@ -2,6 +2,7 @@
 
 import { checkOptionNames, checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptingSignal } from "../core/signal-arguments.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Delivery, Member } from "./member.ts";
 import type { UnitLocation } from "./unit-name.ts";
@@ -59,14 +60,14 @@ export function toGroupBatch<Item extends { readonly seq: number }>(member: Memb
     get signal(): AbortSignal {
       return member.lossSignal(delivery);
     },
-    async commit(options?: CallOptions & { readonly upTo?: Item }): Promise<void> {
+    commit: acceptingSignal(0, async (options?: CallOptions & { readonly upTo?: Item }): Promise<void> => {
       checkOptionNames("commit", options ?? {}, ["upTo", "signal"]);
       const signal = checkSignal(options);
       const upTo = options?.upTo;
       if (upTo === undefined) return member.commit(delivery.unit, delivery.end, signal);
       if (records.includes(upTo)) return member.commit(delivery.unit, positionAfter(upTo), signal);
       throw new StreamError("bad_request", `invalid upTo: expected one of the records of this batch of ${unit}`);
-    },
+    }),
     async *[Symbol.asyncIterator](): AsyncGenerator<Item, void, undefined> {
       for (const record of records) {
         if (!(await member.mayContinue(delivery))) {

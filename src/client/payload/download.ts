@@ -4,6 +4,7 @@ import { concatBytes } from "../../lib/bytes.ts";
 import { PAYLOADS_PATH, type PayloadReference } from "../../lib/claim-check.ts";
 import { eitherSignal } from "../core/abort.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { StreamingResponse, Transport } from "../http/transport.ts";
 import { newSha256 } from "./sha256.ts";
@@ -26,6 +27,10 @@ export function urlOfPayload(reference: PayloadReference): string {
  * Errors: `not_found` if it has been removed; `payload_mismatch` if the bytes differ from the record.
  */
 export class PayloadDownload {
+  static {
+    acceptSignals(PayloadDownload, { stream: 0, blob: 0, bytes: 0 });
+  }
+
   readonly #transport: Transport;
   readonly #reference: PayloadReference;
   readonly #options: PayloadTransferOptions;

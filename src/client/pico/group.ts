@@ -2,6 +2,7 @@
 
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import { StreamIdentity } from "../core/stream-identity.ts";
 import { normalizeName, partPathOf } from "../core/stream-path.ts";
@@ -50,6 +51,10 @@ export interface GroupResetOptions extends CallOptions {
  * Methods reject with `StreamError`: `unavailable` or `transport` once the retry limits are reached.
  */
 export class PicoGroup {
+  static {
+    acceptSignals(PicoGroup, { consume: 1, describe: 0, offsets: 0, commit: 1, reset: 0, delete: 0 });
+  }
+
   readonly #transport: Transport;
   readonly #routes: GroupRoutes;
 

@@ -8,6 +8,7 @@ import type { FilesStatus } from "../core/files.ts";
 import { initialBody } from "../core/input.ts";
 import { onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { readOutcome } from "../core/stream-error.ts";
 import type {
   AppendOptions,
@@ -103,6 +104,28 @@ export type PicoJsonProducer<Value = unknown> = Producer<Value, PicoAppendResult
  * and `unavailable` or `transport` once the retry limits are reached.
  */
 export class PicoStream implements StreamHandle<number, PicoPage> {
+  static {
+    acceptSignals(PicoStream, {
+      create: 0,
+      head: 0,
+      settings: 0,
+      updateSettings: 1,
+      flushFiles: 0,
+      append: 1,
+      appendJson: 1,
+      appendPayload: 1,
+      close: 0,
+      producer: 0,
+      jsonProducer: 0,
+      read: 0,
+      follow: 0,
+      records: 0,
+      latest: 0,
+      trim: 1,
+      delete: 0,
+    });
+  }
+
   readonly #transport: Transport;
   readonly #path: string;
 

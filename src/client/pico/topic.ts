@@ -5,6 +5,7 @@ import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { encodePicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { readOutcome } from "../core/stream-error.ts";
 import type { FollowOptions, PageReadOptions, ProducerStamp } from "../core/stream-handle.ts";
 import { pathOf } from "../core/stream-path.ts";
@@ -79,6 +80,20 @@ export type TopicPartition = TopicSegmentReader & Pick<PicoStream, "append" | "a
  * ```
  */
 export class PicoTopic extends TopicHandle {
+  static {
+    acceptSignals(PicoTopic, {
+      append: 1,
+      appendJson: 1,
+      appendPayload: 1,
+      producer: 0,
+      jsonProducer: 0,
+      read: 0,
+      follow: 0,
+      records: 0,
+      latest: 0,
+    });
+  }
+
   readonly #transport: Transport;
 
   /** Use `PicoClient.topic` instead of calling this constructor. */

@@ -10,6 +10,7 @@
  *   unacknowledged records and all later calls reject with that error.
  * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `turns.ts`).
  */
+
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
@@ -20,6 +21,7 @@ import {
 } from "../core/limits.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { RetryBudget } from "../core/retry.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
@@ -66,6 +68,10 @@ interface FlushWaiter {
  * ```
  */
 export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
+  static {
+    acceptSignals(Producer, { write: 1, append: 1, flush: 0, close: 0 });
+  }
+
   readonly id: string;
   readonly #link: ProducerLink<Input, Result, Ack, Fields>;
   readonly #transport: Transport;

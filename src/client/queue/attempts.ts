@@ -6,8 +6,10 @@
  * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
  */
+
 import { MIB } from "../../lib/limits.ts";
 import type { ClientClock } from "../core/environment.ts";
+import { acceptingSignal } from "../core/signal-arguments.ts";
 import { endsWithin } from "./ends-within.ts";
 import { errorReport, errorWithoutStack } from "./error-text.ts";
 import type { Isolation } from "./isolation.ts";
@@ -105,7 +107,7 @@ export class Attempts {
 
   /** Returns `finished` if an earlier delivery has stored a result. Only a later one waits to learn that. */
   async #begin(message: QueueMessage, output: JobOutput): Promise<"running" | "finished"> {
-    message.report = (value, options) => output.report(value, options);
+    message.report = acceptingSignal(1, (value, options) => output.report(value, options));
     if (message.attempt === 1 && !message.isRedelivered) {
       output.startSoon();
       return "running";

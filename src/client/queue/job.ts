@@ -8,6 +8,7 @@ import { brandErrorClass } from "../core/error-brand.ts";
 import { invalidInput } from "../core/input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
@@ -59,6 +60,10 @@ export class JobError extends Error {
 
 /** A handle to one job, returned by `PicoQueue.job`. */
 export class PicoJob<Value = unknown> {
+  static {
+    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, result: 0, outputStream: 0 });
+  }
+
   readonly #routes: QueueRoutes;
   readonly #ref: string;
   readonly #path: string;

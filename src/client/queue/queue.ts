@@ -8,6 +8,7 @@ import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, readOutcome } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";
 import { readObjects } from "../core/values.ts";
@@ -57,6 +58,27 @@ const SENDERS_MAX = 1000;
  * ```
  */
 export class PicoQueue<Value = unknown> {
+  static {
+    acceptSignals(PicoQueue, {
+      create: 0,
+      ensure: 0,
+      updateSettings: 1,
+      describe: 0,
+      send: 1,
+      jobs: 0,
+      work: 1,
+      schedule: 2,
+      schedules: 0,
+      unschedule: 1,
+      receive: 0,
+      settle: 1,
+      deadLetters: 0,
+      redrive: 0,
+      purge: 0,
+      delete: 0,
+    });
+  }
+
   readonly #transport: Transport;
   readonly #routes: QueueRoutes;
   readonly #senders: QueueSenders;

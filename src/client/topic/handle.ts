@@ -6,6 +6,7 @@ import { checkCreateOptions, checkMembers } from "../core/create-options.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import { rejectDataInOptions } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
 import type { Compaction, RecordFormats } from "../core/stream-options.ts";
@@ -53,6 +54,21 @@ export interface TopicDescribeOptions extends CallOptions {
 }
 
 export class TopicHandle {
+  static {
+    acceptSignals(TopicHandle, {
+      create: 0,
+      head: 0,
+      describe: 0,
+      split: 1,
+      merge: 2,
+      settings: 0,
+      updateSettings: 1,
+      flushFiles: 0,
+      close: 0,
+      delete: 0,
+    });
+  }
+
   readonly #transport: Transport;
   readonly #names: ProtocolHeaders;
   readonly #path: string;

@@ -16,6 +16,7 @@ import { eitherSignal } from "../core/abort.ts";
 import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
 import type { CallOptions } from "../core/options.ts";
+import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerCalls } from "../producer/calls.ts";
@@ -79,6 +80,10 @@ interface FlushWaiter {
  * ```
  */
 export class TopicProducer<Input, Fields = unknown> {
+  static {
+    acceptSignals(TopicProducer, { write: 1, append: 1, flush: 0, close: 0 });
+  }
+
   readonly id: string;
   readonly #transport: Transport;
   readonly #topic: TopicHandle;
