@@ -11,6 +11,7 @@ import {
   addOmissions,
   compileOmissionTest,
   explainOmission,
+  isSkipped,
   listOmissions,
   type Omission,
   type OmissionCounts,
@@ -82,7 +83,7 @@ export async function printMatches(call: CommandCall, filters: readonly string[]
 }
 
 function notesOf({ skipped, omissions = [] }: SearchPage): string[] {
-  const explained = omissions.reduce((sum, { reason, count }) => (reason === "open_transaction" ? sum : sum + count), 0);
+  const explained = omissions.reduce((sum, { reason, count }) => (isSkipped(reason) ? sum + count : sum), 0);
   const notes = omissions.map(({ message }) => message);
   if (skipped > explained) notes.push(`skipped ${skipped - explained} of the records, as undecodable or too large for --where`);
   return notes;

@@ -18,7 +18,12 @@ export interface FilesStatus {
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
   /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
-  readonly backfill?: { readonly doneRecords: number; readonly remainingRecords: number | null };
+  readonly backfill?: {
+    readonly doneRecords: number;
+    readonly remainingRecords: number | null;
+    /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. Such a node does not send it. */
+    readonly hasOlderNode?: boolean;
+  };
   /** Present for a table: the levels of its namespace in the catalog, and then its name. Null if it cannot have a name. */
   readonly table?: readonly string[] | null;
   /** Present while the content type is the default, with which the files hold the bodies as binary data. */

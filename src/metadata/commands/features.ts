@@ -57,6 +57,8 @@ const FEATURES = {
   mixedGroups: { version: 11, label: "groups that mix Kafka's protocols or share a pattern's matches" },
   version11: { version: 11, label: "the features of command version 11" },
   searchOmissions: { version: 11, label: "the reasons for what a search has skipped" },
+  joinedConditions: { version: 11, label: 'conditions that are joined by "and"' },
+  fullBackfill: { version: 11, label: "a backfill that takes every value from the body again" },
   typePaths: { version: 11, label: "@type for the records of a schema" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },

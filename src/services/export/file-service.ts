@@ -4,6 +4,7 @@
  */
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import type { ExportFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
+import type { SettingValue } from "../../wire/setting.ts";
 import type { TableStore } from "./iceberg/table-directory.ts";
 
 /** Where the files go. It follows the contract of `ObjectStore`, but its keys may also contain `=` and `~`. */
@@ -26,7 +27,12 @@ export interface FilesStatus {
   /** Present if there are typed columns: how many values did not fit each of them. */
   readonly misfits?: Readonly<Record<string, number>>;
   /** Present while a backfill runs: the rows that it has rewritten, and those that are left, or null until they are counted. */
-  readonly backfill?: { readonly doneRecords: number; readonly remainingRecords: number | null };
+  readonly backfill?: {
+    readonly doneRecords: number;
+    readonly remainingRecords: number | null;
+    /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. */
+    readonly hasOlderNode: boolean;
+  };
   /** Present for a table: the namespace and the name that it has in the catalog. Null if it cannot have one. */
   readonly table?: readonly string[] | null;
   /** Present while the stream has the default content type, with which queries do not see the bodies as JSON or text. */
@@ -38,6 +44,13 @@ export interface MetadataFile {
   readonly json: string;
 }
 
+/** An absent member stays as it is. */
+export interface ColumnsChange {
+  readonly columns?: readonly TypedColumn[] | undefined;
+  readonly valueFormat?: SettingValue | undefined;
+  readonly isBackfill?: boolean;
+}
+
 export interface FileService {
   /** Throws `unavailable` if an export cannot be turned on now. */
   checkAvailable(format: ExportFormat): void;
@@ -46,6 +59,8 @@ export interface FileService {
   /** Turns the export on, unless it already has this format. A table counts as Parquet too. Throws `conflict` if it has another. */
   enable(name: string, format: ExportFormat): Promise<void>;
   configure(name: string, change: FilesChange): Promise<void>;
+  /** Throws `unavailable` if the change would fill a column from a schema's `@type` while a node is live that would leave it null. */
+  checkTypePaths(name: string, change: ColumnsChange): Promise<void>;
   /**
    * Replaces the typed columns. Throws `conflict` if that would change the type of one without a backfill of the table. A running backfill
    * starts again if a column is new or gets another field, because the rows that it has done lack those values.

@@ -7,7 +7,7 @@ import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
-import { requireFeature } from "../../metadata/commands/features.ts";
+import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
@@ -22,7 +22,7 @@ import { framedPartsOf } from "../schemas/record-decoder.ts";
 import { isTypePath } from "../schemas/type-names.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
-import type { FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
+import type { ColumnsChange, FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
 import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
 import { needsMove } from "./iceberg/table-move.ts";
@@ -94,14 +94,22 @@ export class Files implements FileService {
     if (!exists) await this.#propose(name, (scopeId) => ({ type: "forget_table", scopeId, tableId: pointer.tableId }));
   }
 
-  async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
-    await requireCurrentView(this.deps.metadata);
+  async checkTypePaths(name: string, { columns, valueFormat, isBackfill = false }: ColumnsChange): Promise<void> {
+    const { clock, metadata } = this.deps;
+    await requireCurrentView(metadata);
+    if (this.#findScopeId(name) === null) return;
+    const wasFramed = this.#hasFramedBodies(name);
+    const isFramed = valueFormat === undefined ? wasFramed : valueFormat === "registry";
+    // In plain JSON, `@type` is a field like any other.
+    if (!isFramed) return;
     const current = this.columnsOf(name);
-    const filled = columns.filter(({ path }) => isBackfill || current.every((known) => known.path !== path));
-    // An older node would leave such a column null. In plain JSON, `@type` is a field like any other.
-    if (filled.some(({ path }) => isTypePath(path)) && this.#hasFramedBodies(name)) {
-      await enableFeature(this.deps.metadata, "typePaths", this.deps.clock);
-    }
+    const isNew = (path: string): boolean => isBackfill || !wasFramed || current.every((known) => known.path !== path);
+    if ((columns ?? current).some(({ path }) => isTypePath(path) && isNew(path))) await enableFeature(metadata, "typePaths", clock);
+  }
+
+  async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
+    await this.checkTypePaths(name, { columns, isBackfill });
+    const current = this.columnsOf(name);
     if (isBackfill) return this.#startBackfill(name, columns);
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
@@ -236,6 +244,7 @@ export class Files implements FileService {
     const hasBinaryBodies =
       table === null && streams.some(({ settings }) => isDefaultType(settings.contentType) && !settings.options?.valueFormat);
     const { doneRecords = 0, remainingRecords = 0, error: backfillError = null } = table?.backfill ?? {};
+    const hasOlderNode = !hasFeature(this.deps.metadata.view, "fullBackfill");
     return {
       format,
       intervalMs,
@@ -243,7 +252,7 @@ export class Files implements FileService {
       fileCount: streams.reduce((sum, { files }) => sum + files.fileCount, 0),
       lagRecords: Number.isNaN(lagRecords) ? null : lagRecords,
       error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? backfillError,
-      ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords } }),
+      ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords, hasOlderNode } }),
       ...(columns.length === 0 ? {} : { misfits: Object.fromEntries(columns.map((column) => [column.name, column.misfitCount])) }),
       ...(table === null ? {} : { table: tableName && [...tableName.namespace, tableName.name] }),
       ...(hasBinaryBodies ? { warning: DEFAULT_TYPE_WARNING } : {}),

@@ -10,18 +10,20 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { hashKey, partitionOf } from "../../lib/key-hash.ts";
 import { MIB } from "../../lib/limits.ts";
-import { hasFeature, requireFeature } from "../../metadata/commands/features.ts";
+import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "../auth/account.ts";
 import type { ClusterStreams, ClusterStreamsDeps } from "../cluster/cluster-streams.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
 import { streamsOf } from "../cluster/units.ts";
+import { listenerOf } from "../ownership/owner-listener.ts";
 import { framedPartsOf, RecordDecoder } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import { isTypePath } from "../schemas/type-names.ts";
 import { notFound, type StreamService } from "../streams/stream-service.ts";
 import { STEP_BYTES } from "./byte-search.ts";
+import { parseConditions } from "./condition-parser.ts";
 import { decodeForFilter } from "./decoded-record.ts";
 import {
   addOmissions,
@@ -89,6 +91,7 @@ export class Search {
     const { terms, segmentId, matchesMax, cursor } = request;
     compileFilter(terms);
     requireFeature(metadata.view, "search");
+    if (terms.where.some((term) => parseConditions(term).length > 1)) requireFeature(metadata.view, "joinedConditions");
     const resumed = cursor ? decodeCursor(cursor) : null;
     if (!cluster.exists(name)) await requireCurrentView(metadata);
     const entries = streamsOf(metadata.view, name).filter(
@@ -109,7 +112,14 @@ export class Search {
     const bytesMax = Math.min(PAGE_BYTES, account?.lowest("readBytesPerSec") ?? PAGE_BYTES);
     const deadlineMs = clock.monotonicMs() + REQUEST_MS;
     let mustPause = false;
-    const remaining = this.#rank(name, entries, terms.key, state.partitionCount).filter(({ rank }) => rank >= state.rank);
+    const ranked = this.#rank(name, entries, terms.key, state.partitionCount);
+    const remaining = ranked.filter(({ rank }) => rank >= state.rank);
+    const comparesValues = terms.where.length > 0 || Boolean(terms.text);
+    // The cursor of a mixed cluster has no omissions, so the owners of the segments so far have to tell.
+    if (comparesValues && state.searched > 0 && !hasFeature(metadata.view, "searchOmissions")) {
+      const reached = ranked.filter(({ rank }) => rank <= state.rank).map(({ entry }) => entry);
+      if (await this.#hasOlderOwner(reached)) addOmissions(state.omissions, "older_node", state.searched);
+    }
     for (const { entry, rank } of remaining) {
       const { streamId } = entry;
       if (resumed === null || rank > state.rank) Object.assign(state, { rank, streamId, offset: 0, end: 0 });
@@ -124,6 +134,7 @@ export class Search {
         state.searched += scan.next - scan.from;
         state.skipped += scan.skipped;
         for (const reason of OMISSION_REASONS) addOmissions(state.omissions, reason, scan.omissions?.[reason] ?? 0);
+        if (comparesValues && scan.omissions === undefined) addOmissions(state.omissions, "older_node", scan.next - scan.from);
         matches.push(...scan.matches);
         matchBytes += scan.matchBytes;
         const waitMs = account?.charge("read", scan.readBytes - scan.matchBytes) ?? 0;
@@ -149,6 +160,16 @@ export class Search {
       return { entry, rank: segmentId + steps * RANK_STEP };
     });
     return ranked.sort((left, right) => left.rank - right.rank);
+  }
+
+  async #hasOlderOwner(entries: readonly StreamEntry[]): Promise<boolean> {
+    const { metadata, router } = this.deps;
+    for (const { name, streamId } of entries) {
+      const route = await router.route(name, listenerOf(metadata.view, streamId));
+      const commandVersion = route.kind === "elsewhere" ? route.olderVersion : undefined;
+      if (commandVersion !== undefined && !supports({ commandVersion }, "searchOmissions")) return true;
+    }
+    return false;
   }
 
   async #count(entries: readonly StreamEntry[], { sinceMs, untilMs }: SearchRequest): Promise<number> {

@@ -46,7 +46,7 @@ test("a backfill changes a type and adds a column on every day, and counts the m
   await stage.append({ price: 0.5 });
   await stage.flush();
   await stage.setColumns("price:double,item:string", true);
-  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 0, remainingRecords: null } });
+  expect(await stage.status()).toMatchObject({ backfill: { doneRecords: 0, remainingRecords: null, hasOlderNode: false } });
   await finish(stage);
   expect(await column(stage, "price")).toEqual([10, 19.99, null, 0.5]);
   expect(await column(stage, "item")).toEqual(["tea", "tea", "tea", null]);
@@ -249,7 +249,9 @@ test("while a node of 0.4.0 is live, a column for @type is accepted only where i
   const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
   const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 10, replaces: null })]);
   await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
-  await stage.setColumns("@type:string");
+  await stage.setColumns("@type:string", true);
+  expect(await stage.status()).toMatchObject({ backfill: { hasOlderNode: true } });
+  await finish(stage);
   await useRegistry(stage);
   await stage.setColumns("@type:string,amount:long");
   for (const isBackfill of [false, true]) {

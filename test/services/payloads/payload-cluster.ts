@@ -160,8 +160,8 @@ export class PayloadCluster {
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);
     if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
-    const { topics, payloads, queues, router, committed } = core;
-    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues };
+    const { topics, payloads, queues, files, router, committed } = core;
+    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues, files };
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];
     this.#listeners.push(...listeners);
     const [pico = "", durableStreams = ""] = listeners.map((listener) => listener.listen({ hostname: "127.0.0.1", port: 0 }).address);

@@ -25,7 +25,7 @@ const SearchPage = t.Object({
   searched: t.Integer({ description: "The offsets that the search has passed since it began." }),
   total: t.Integer({ description: "An estimate of `searched` at the end." }),
   skipped: t.Integer({ description: "The records so far that the search has passed, but could not read." }),
-  omissions: t.Array(Omission, { description: "Why records were skipped, and whether the search stopped at an open transaction." }),
+  omissions: t.Array(Omission, { description: "Why records were skipped, and what else the search may have missed." }),
   next: t.Union([t.String(), t.Null()], { description: "The `cursor` that continues the search, or null at its end." }),
   records: t.Array(PicoRecord, { description: "The matches, as in a read with `decode=text`." }),
 });

@@ -45,7 +45,13 @@ const FILES_MEMBERS = {
         ),
         backfill: t.Optional(
           t.Object(
-            { doneRecords: t.Integer(), remainingRecords: t.Union([t.Integer(), t.Null()]) },
+            {
+              doneRecords: t.Integer(),
+              remainingRecords: t.Union([t.Integer(), t.Null()]),
+              hasOlderNode: t.Optional(
+                t.Boolean({ description: "Whether a node of 0.4.0 is live, which keeps the values that a column already has" }),
+              ),
+            },
             { description: "Only while a backfill runs: the rows that it has rewritten, and those that are left, once they are counted" },
           ),
         ),

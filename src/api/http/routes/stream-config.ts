@@ -3,7 +3,6 @@
  * `POST ?flush` exports the stream's records as files now, on any node.
  */
 import { Type as t } from "@sinclair/typebox";
-import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
 import { FILES_INTERVAL_MS_DEFAULT } from "../../../lib/limits.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
@@ -127,16 +126,25 @@ const flush = route({
 export const CONFIG_ROUTES: RouteFamily = { ...FAMILY, routes: [get, patch, flush] };
 
 /** The routes have no `owner`, because only a plain stream needs one. */
-function serveConfig(call: ConfigCall): MaybePromise<Response> {
+async function serveConfig(call: ConfigCall): Promise<Response> {
   const { protocol, context, exchange, params } = call;
-  if (findTopic(context, exchange, params.name) !== null) return serveTopicConfig(call, params.name);
+  const isTopic = findTopic(context, exchange, params.name) !== null;
+  const change = await readChange(call, params.name);
+  await checkTypePaths(call, params.name, change);
+  if (isTopic) return serveTopicConfig(call, params.name, change);
   exchange.gate = context.gate ?? null;
-  return protocol.routing.route(exchange, params.name, () => serveStreamConfig(call, params.name));
+  return protocol.routing.route(exchange, params.name, () => serveStreamConfig(call, params.name, change));
 }
 
-async function serveStreamConfig(call: ConfigCall, name: string): Promise<Response> {
+/** The node that receives the request checks this, because an owner of 0.4.0 would accept the column and leave it null. */
+async function checkTypePaths({ context }: ConfigCall, name: string, { columns, options, isBackfill }: ConfigChange): Promise<void> {
+  const { valueFormat } = options;
+  if (columns === null && !isBackfill && valueFormat === undefined) return;
+  await context.files.checkTypePaths(name, { columns: columns ?? undefined, valueFormat, isBackfill });
+}
+
+async function serveStreamConfig(call: ConfigCall, name: string, change: ConfigChange): Promise<Response> {
   const { service, topics } = call.context;
-  const change = await readChange(call, name);
   const [member] = Object.keys(change.scaling);
   if (member !== undefined) {
     await service.head(name);
@@ -151,8 +159,7 @@ async function serveStreamConfig(call: ConfigCall, name: string): Promise<Respon
   return configResponse(call, { name, settings, partitions: 1, scaling: null });
 }
 
-async function serveTopicConfig(call: ConfigCall, name: string): Promise<Response> {
-  const change = await readChange(call, name);
+async function serveTopicConfig(call: ConfigCall, name: string, change: ConfigChange): Promise<Response> {
   await changeTypeAndFiles(call, name, change);
   return topicResponse(call, await call.context.topics.configure(name, change));
 }

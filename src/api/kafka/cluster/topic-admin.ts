@@ -95,6 +95,7 @@ export class TopicAdmin {
   /** The files come last, so that the first one has the formats and the columns. */
   async configureTable(name: string, { options, columns, files: change }: TableChange): Promise<void> {
     const { topics, files } = this.context;
+    await this.#run(files.checkTypePaths(name, { columns, valueFormat: options.valueFormat }));
     await this.#run(files.changeFormats(name, () => topics.setOptions(name, { options, retention: {} })));
     if (columns !== undefined) await this.#run(files.setColumns(name, columns), { conflict: "INVALID_CONFIG" });
     if (Object.keys(change).length > 0) await this.#run(files.configure(name, change));
