@@ -1,7 +1,7 @@
 /**
  * The client's interfaces to the outside world: network, time and randomness. The server receives these as arguments so that a
  * whole cluster can run in a simulator. The client runs in programs and web pages that supply none, so it defaults to the globals
- * (`fetch`, timers, `Date`, `Math.random`). No other client file uses those globals.
+ * (`fetch`, timers, `Date`, `crypto`). No other client file uses those globals.
  */
 
 /** The subset of `fetch` that the client uses, common to browsers, Node and Bun. */
@@ -80,8 +80,15 @@ export const globalSeams: ClientSeams = {
       return { cancel: () => clearTimeout(handle) };
     },
   },
-  random: { fraction: () => Math.random() },
+  random: { fraction: randomFraction },
 };
+
+/** Applications' tests mock `Math.random`. Two writers would then get the same stamp, and the second's records would be dropped as a retry. */
+function randomFraction(): number {
+  const [high = 0, low = 0] = crypto.getRandomValues(new Uint32Array(2));
+  // A double has 53 bits.
+  return ((high >>> 11) * 2 ** 32 + low) / 2 ** 53;
+}
 
 /** Node keeps a copy of a streamed body unless the request can be neither redirected nor repeated with credentials. */
 export const STREAMED_UPLOAD = { duplex: "half", redirect: "error", window: null } as const;
