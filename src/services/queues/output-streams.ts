@@ -10,7 +10,7 @@ import type { OutputPage, Report } from "./queue-service.ts";
 export const OUTPUT_TTL_SECONDS = 86_400n;
 
 /** Why a job has left its queue without a result. */
-export type Removal = JobOutcome | "lost" | "deleted" | "unknown";
+export type Removal = JobOutcome | "lost" | "deleted" | "unlocated" | "unknown";
 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded: "the job succeeded, but without a result: its worker did not store one, or its output has expired. Do not send it again",
@@ -19,6 +19,9 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   duplicate: "the job was dropped as a duplicate",
   lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
   deleted: "the job's queue was deleted",
+  unlocated:
+    "the response to its send was lost, and the job had left the queue before its sender could learn its reference. It may have succeeded. " +
+    "If it has an id, a send with the same id within deduplicationMs gets its result",
   unknown: "the job is done without a result, and the queue does not remember how it ended. It may have succeeded",
 };
 

@@ -164,6 +164,34 @@ test.each([[{}], [{ "pico-partitions": "5" }]])("a send learns its references al
   expect(network.locates).toBeLessThan(3);
 });
 
+test("a job that is trimmed before its sender learns its reference says so, and a send with the same id gets its result", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, client, network } = await create(cluster);
+  const send = () => queue.send("a", { id: "a", output: true });
+  network.losesNext = /\/jobs\?/;
+  network.meanwhile = async () => {
+    await workOnce(queue, () => 42);
+    await client.stream("/jobs").trim(1);
+  };
+
+  const job = queue.job(await send());
+
+  await expect(job.result()).rejects.toMatchObject({
+    reason: "removed",
+    message: expect.stringMatching(/response to its send was lost.*same id/),
+  });
+  expect(await queue.job(await send()).result()).toBe(42);
+});
+
+test("the reference of a job whose producer id was taken before it could be found says that the job was stored", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, http } = await create(cluster);
+  const { refs } = await http.call<{ refs: string[] }>("POST", "/locate", { id: "taken", epoch: 1, seq: 0, digests: [7] });
+  for (const call of ["describe", "cancel", "result"] as const) {
+    await expect(queue.job(refs[0] ?? "")[call]()).rejects.toThrow(/the job was stored, but the response to its send was lost.*same id/);
+  }
+});
+
 test("a reference of another or an earlier queue changes nothing, and an invalid limit of attempts makes a dead letter", async () => {
   await using cluster = new PayloadCluster();
   const { queue, client, http } = await create(cluster);

@@ -8,7 +8,7 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import { type JobOrigin, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import {
@@ -228,7 +228,8 @@ export class Outputs {
     if (!isAll) return pageWith(null);
     if (isFinal(last)) return pageWith(last);
     if (job !== null && job.state !== "dead") return pageWith(null);
-    const cause = state.history.find(origin)?.outcome ?? this.#causes.get(name) ?? "unknown";
+    const isUnlocated = origin.timestampMs === TRIMMED_ORIGIN.timestampMs;
+    const cause = isUnlocated ? "unlocated" : (state.history.find(origin)?.outcome ?? this.#causes.get(name) ?? "unknown");
     // The letter is gone, for example because a dead-letter queue has trimmed it. Its error is still why there is no result.
     if (job === null && last?.type === "dead" && (cause === "unknown" || cause === "lost")) return pageWith(last);
     const end = job === null ? removedEvent(cause) : plainEvent({ type: "dead", error: job.error ?? "" });

@@ -152,7 +152,11 @@ export class QueueJobs implements JobService {
   #parse(ref: string): JobOrigin {
     const origin = parseRef(ref);
     if (origin?.timestampMs === UNKNOWN_ORIGIN.timestampMs) {
-      throw new PicoError("not_found", "the job was sent, but an outage kept its sender from learning its reference; find it in the list");
+      const problem = "the job was stored, but the response to its send was lost, and its sender could not learn its reference";
+      throw new PicoError(
+        "not_found",
+        `${problem}; find it in the list of jobs, or if it has an id, send the same id again within deduplicationMs`,
+      );
     }
     if (origin?.prefix === refPrefixOf(this.queue)) return origin;
     const problem = origin === null ? "is malformed" : "belongs to another queue";
