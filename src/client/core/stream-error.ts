@@ -177,6 +177,11 @@ export function malformed(message: string, cause?: unknown): StreamError {
   return new StreamError("malformed_answer", message, { cause });
 }
 
+/** For a call that would store its records under a new stamp if it were repeated, although the client's own retries were safe. */
+export function unretryableIfStored(error: unknown): unknown {
+  return isStreamError(error) && error.isOutcomeUnknown && error.isRetryable ? error.with({}, { isRetryable: false }) : error;
+}
+
 /** Parses the response to a write. If it is malformed (a gateway may have produced it), the write's outcome is unknown. */
 export function readOutcome<T>(read: () => T): T {
   try {

@@ -9,7 +9,7 @@ import { describeValue, invalidInput } from "../core/input.ts";
 import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, readOutcome } from "../core/stream-error.ts";
+import { isStreamError, readOutcome, unretryableIfStored } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";
 import { readObjects } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
@@ -137,7 +137,11 @@ export class PicoQueue<Value = unknown> {
    */
   async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<string> {
     const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs());
-    return this.#sender().send(encodePicoNewRecord(record), record.key, checkSignal(options));
+    try {
+      return await this.#sender().send(encodePicoNewRecord(record), record.key, checkSignal(options));
+    } catch (error) {
+      throw options.id === undefined ? unretryableIfStored(error) : error;
+    }
   }
 
   /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */

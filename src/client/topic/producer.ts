@@ -17,7 +17,7 @@ import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts"
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS, PRODUCER_CALLS_WAITING_MAX, PRODUCER_QUEUE_BYTES } from "../core/limits.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
+import { isStreamError, readOutcome, StreamError, unretryableIfStored } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerCalls } from "../producer/calls.ts";
 import { checkProducerOptions, invalidOption, isIntegerIn } from "../producer/option-checks.ts";
@@ -300,8 +300,9 @@ export class TopicProducer<Input, Fields = unknown> {
       else this.#settle(backlog, batch, stored, partitions);
     } catch (error) {
       // The batch stays in the backlog, where it keeps its keys locked.
-      for (const { waiter } of batch.records) waiter?.reject(error);
-      this.#fail(error);
+      const reason = unretryableIfStored(error);
+      for (const { waiter } of batch.records) waiter?.reject(reason);
+      this.#fail(reason);
       if (isStreamError(error) && error.isOutcomeUnknown) this.#noteUnknownOutcome();
     }
     this.#inFlight.delete(batch);
@@ -336,7 +337,8 @@ export class TopicProducer<Input, Fields = unknown> {
   /** The failure that `flush` reports stands for every lane, although it is that of the first. */
   #noteUnknownOutcome(): void {
     const reason = this.#failure?.reason;
-    if (isStreamError(reason) && !reason.isOutcomeUnknown) this.#failure = { reason: reason.with({}, { isOutcomeUnknown: true }) };
+    if (!isStreamError(reason) || reason.isOutcomeUnknown) return;
+    this.#failure = { reason: reason.with({}, { isOutcomeUnknown: true, isRetryable: false }) };
   }
 
   #abort(): void {
