@@ -243,6 +243,29 @@ test("@type fills a column, also in a backfill, and leaves the value and the JSO
   expect(await stage.status()).toMatchObject({ misfits: { kind: 1, event: 1, type: 1 } });
 });
 
+test.each(["turned off", "lost"])("a row that keeps its JSON is a misfit in @type if the schema is %s", async (cause) => {
+  using stage = await startTableStage();
+  const id = stage.registry.add(avroRecord("Entry", { event: ["null", avroRecord("Deposit", { amount: "long" })] }));
+  const linked = stage.registry.add({ title: "Linked" }, { schemaType: "JSON" });
+  await useRegistry(stage);
+  await stage.setColumns("kind=event.@type:string,amount=event.amount:long,@type:string");
+  await stage.append(framed(id, 1, 5), framed(id, 0), framed(linked, Buffer.from('{"@type":"Person"}')), { event: { amount: 6 } });
+  await stage.flush();
+  if (cause === "lost") {
+    const empty = new FakeRegistry();
+    stage.registry.get = (path) => empty.get(path);
+    await stage.restart();
+  } else {
+    const { files, topics } = stage.core;
+    await settled(files.changeFormats("/s", () => topics.setOptions("/s", { options: { valueFormat: "off" }, retention: {} })));
+  }
+  await stage.setColumns("kind=event.@type:string,amount=event.amount:long,@type:string", true);
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual([5n, null, null, 6n]);
+  expect(await column(stage, "type")).toEqual([null, null, "Person", null]);
+  expect(await stage.status()).toMatchObject({ misfits: { kind: 2, amount: 0, type: 2 } });
+});
+
 test("while a node of 0.4.0 is live, a column for @type is accepted only where it is a field of plain JSON", async () => {
   using stage = await startTableStage();
   const node = { nodeId: 2, nodeEpoch: 1 };

@@ -52,21 +52,27 @@ export class ColumnExtractor {
   extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes">[]): (ColumnValue | null)[][] {
     if (this.#slots.length === 0) return [];
     for (const slot of this.#slots) slot.values = [];
-    for (const { body, payload, decodedBody = body, bodyWithTypes } of records) {
+    for (const { body, payload, decodedBody, bodyWithTypes } of records) {
       const hasBody = body !== null && payload === undefined;
-      this.#addValues(bodyWithTypes === undefined ? this.#slots : this.#fieldSlots, hasBody, decodedBody);
-      if (bodyWithTypes !== undefined) this.#addValues(this.#typeSlots, hasBody, bodyWithTypes);
+      if (decodedBody === undefined) this.#addValues(this.#slots, hasBody, body);
+      else {
+        this.#addValues(this.#fieldSlots, hasBody, decodedBody);
+        if (this.#typeSlots.length === 0) continue;
+        // A row that keeps its JSON without its schema loses the names of its types. Its old values may be those of another path.
+        if (bodyWithTypes === undefined) this.#addValues(this.#typeSlots, hasBody, decodedBody, losesType);
+        else this.#addValues(this.#typeSlots, hasBody, bodyWithTypes);
+      }
     }
     return this.#slots.map(({ values }) => values);
   }
 
   /** `json` is null if the body cannot be decoded. */
-  #addValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null): void {
+  #addValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null, isLoss = losesValue): void {
     const text = hasBody && json !== null ? this.#findFields(json) : null;
     for (const slot of slots) {
       const isPresent = text !== null && hasValue(text, slot.field);
       const value = isPresent ? valueIn(text, slot) : null;
-      if (value === null && (text === null ? hasBody : losesValue(text, slot))) slot.misfitCount += 1;
+      if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;
       slot.values.push(value);
     }
   }
@@ -86,6 +92,11 @@ function hasValue(text: string, { start, end }: FieldRange): boolean {
 function losesValue(text: string, { field, parents }: Slot): boolean {
   if (field.start < field.end) return hasContent(text, field);
   return parents.some((parent) => text[parent.start] !== "{" && hasContent(text, parent));
+}
+
+/** For JSON without the names of its types. A `oneof` is not among its members, so only a null on the path shows that no name is lost. */
+function losesType(text: string, { parents }: Slot): boolean {
+  return !parents.some((parent) => parent.start < parent.end && !hasValue(text, parent));
 }
 
 function hasContent(text: string, range: FieldRange): boolean {

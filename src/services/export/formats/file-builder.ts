@@ -114,7 +114,7 @@ class LocalBuilder implements FileBuilder {
     const body = this.decoder.decode(record, "body");
     if (key !== null) record.decodedKey = key.json ?? record.decodedKey ?? null;
     if (body !== null) record.decodedBody = body.json ?? record.decodedBody ?? null;
-    if (body !== null && this.#needsTypes) record.bodyWithTypes = this.decoder.decode(record, "body", "full")?.json ?? null;
+    if (body !== null && this.#needsTypes) record.bodyWithTypes = this.decoder.decode(record, "body", "full")?.json;
     return record;
   }
 
