@@ -9,12 +9,12 @@ import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { type CompiledSchema, type SchemaSource, unionShape, type ValueDecoder } from "./schema.ts";
-import { type TypeName, typeNameOf } from "./type-names.ts";
+import { NO_TYPE, type TypeName, typeNameOf } from "./type-names.ts";
 
 type Definition = Readonly<Record<string, unknown>>;
 
 interface AvroDecoder extends ValueDecoder {
-  /** Present in a union. It reads nothing, and returns null if the next value is null, or is a record, which names itself. */
+  /** Present in a union. It reads nothing, and returns null if the next value is a record, which names itself. */
   readonly peekBranch?: (input: BinaryInput) => TypeName | null;
 }
 
@@ -164,7 +164,10 @@ function record(typeName: TypeName, fields: readonly Field[]): ValueDecoder {
 function union(branches: readonly Branch[]): AvroDecoder {
   const values = branches.map(({ value }) => value);
   const filled = branches.filter(({ value }) => value !== NULL);
-  const names = branches.map(({ name, value }) => (value === NULL || typeof value.shape === "function" ? null : typeNameOf(name)));
+  const names = branches.map(({ name, value }) => {
+    if (value === NULL) return NO_TYPE;
+    return typeof value.shape === "function" ? null : typeNameOf(name);
+  });
   return {
     shape: unionShape(filled.map(({ value }) => value.shape)),
     typeNames: filled.map(({ name }) => name),

@@ -11,7 +11,7 @@ import { addBuiltInTypes } from "./protobuf-imports.ts";
 import { hasRepeatedKey, presumedMapsIn } from "./protobuf-maps.ts";
 import { LENGTH, MessageFields, SCALARS, signed, VARINT, type WireDecoder } from "./protobuf-wire.ts";
 import type { CompiledSchema, SchemaSource, Shape } from "./schema.ts";
-import { type TypeName, typeNameOf } from "./type-names.ts";
+import { NO_TYPE, type TypeName, typeNameOf } from "./type-names.ts";
 
 /** Writes a message, or one of its fields. */
 interface FieldsDecoder {
@@ -184,12 +184,13 @@ function oneofsOf({ oneofsArray }: protobuf.Type): protobuf.OneOf[] {
 function typesWriter(type: protobuf.Type): FieldsDecoder["write"] {
   const typeName = typeNameOf(nameOf(type));
   const isAny = type.fullName === ".google.protobuf.Any";
-  const choices = oneofsOf(type).flatMap(({ name, fieldsArray }) =>
-    fieldsArray.map((field) => ({ field, prefix: typePrefix(name), name: typeNameOf(field.name) })),
-  );
+  const oneofs = oneofsOf(type).map(({ name, fieldsArray }) => ({
+    prefix: typePrefix(name),
+    choices: fieldsArray.map((field) => ({ field, name: typeNameOf(field.name) })),
+  }));
   return (fields, output) => {
     output.typeMember((isAny ? packedTypeOf(fields) : null) ?? typeName);
-    for (const { field, prefix, name } of choices) if (isSet(field, fields)) output.typeMember(name, prefix);
+    for (const { prefix, choices } of oneofs) output.typeMember(choices.find(({ field }) => isSet(field, fields))?.name ?? NO_TYPE, prefix);
     if (type.fieldsArray.length > 0) output.ascii(",");
   };
 }

@@ -15,6 +15,10 @@ export type TypeNaming = "full" | "fullAndShort";
 /** The JSON of a name. */
 export type TypeName = Readonly<Record<TypeNaming, Uint8Array>>;
 
+const NULL_JSON = utf8Encoder.encode("null");
+/** Of a union that is null, and of a `oneof` with no field set. */
+export const NO_TYPE: TypeName = { full: NULL_JSON, fullAndShort: NULL_JSON };
+
 export function isTypePath(path: string): boolean {
   return path === TYPE_STEP || path.endsWith(`.${TYPE_STEP}`);
 }

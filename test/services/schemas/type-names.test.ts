@@ -39,7 +39,7 @@ describe("Avro", () => {
   });
 
   test.each([
-    [[0], '"event":null'],
+    [[0], '"event.@type":null,"event":null'],
     [[2], '"event":{"@type":"bank.Closed"}'],
     [[3, 0], '"event.@type":"int","event":"1970-01-01"'],
     [[4, 0], '"event.@type":"bank.Reason","event":"FRAUD"'],
