@@ -16,7 +16,7 @@ import { unsupported } from "../framework/format-error.ts";
 import { type ClientSettings, toClientOptions } from "./client-flags.ts";
 import { unlessDenied } from "./credential.ts";
 import type { OutageNotice } from "./outage-notice.ts";
-import type { LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
+import type { Decoding, LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 import { isTopicError, requireTopic } from "./topic-detection.ts";
 import { openTopicLines } from "./topic-lines.ts";
 import { openWriteOnlyLines } from "./write-only-lines.ts";
@@ -68,11 +68,11 @@ export class PicoStreamClient implements StreamClient {
     return (await this.#stream.trim(seq)).start;
   }
 
-  read(start: ReadStart, isFollowing: boolean, decode = false): AsyncIterable<ReadPage> {
+  read(start: ReadStart, isFollowing: boolean, decode: Decoding = false): AsyncIterable<ReadPage> {
     return this.#retrying.follow({ from: toFrom(start), live: isFollowing ? "long-poll" : "off", bytesMax: CLI_PAGE_BYTES, decode });
   }
 
-  async *tail(isFollowing: boolean, decode = false): AsyncIterable<ReadPage> {
+  async *tail(isFollowing: boolean, decode: Decoding = false): AsyncIterable<ReadPage> {
     const bytesMax = CLI_PAGE_BYTES;
     let from = (await unlessDenied(this.#retrying.head()))?.tail ?? (await this.#retrying.read({ from: "tail" })).next;
     if (isFollowing) {

@@ -15,15 +15,18 @@ export interface StreamClient {
   /** Returns the first remaining position. Throws if the protocol does not support trimming. */
   trim(seq: number): Promise<number>;
   /** Yields pages up to the tail or, if `isFollowing`, until the stream ends. Throws `settings` for an invalid position. */
-  read(start: ReadStart, isFollowing: boolean, decode?: boolean): AsyncIterable<ReadPage>;
+  read(start: ReadStart, isFollowing: boolean, decode?: Decoding): AsyncIterable<ReadPage>;
   /** Yields new records: until the stream ends if `isFollowing`, and otherwise the first to arrive during one long poll. */
-  tail(isFollowing: boolean, decode?: boolean): AsyncIterable<ReadPage>;
+  tail(isFollowing: boolean, decode?: Decoding): AsyncIterable<ReadPage>;
   /** Opens the stream for appends. Throws `not_found` if it does not exist. */
   openLines(options: LineOptions): Promise<LineTarget>;
 }
 
 /** Null is the oldest record. A position stays unparsed, because its form depends on the protocol. */
 export type ReadStart = { readonly position: RawValue } | StartSearch | null;
+
+/** As the client's option `decode`. */
+export type Decoding = boolean | "fields";
 
 export type ReadPage = { readonly records: readonly PicoRecord[] } | DataChunk;
 

@@ -11,7 +11,7 @@ import { readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openPicoTopic, openStream, openTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { CLI_PAGE_BYTES } from "../connection/pico-stream-client.ts";
-import type { ReadPage } from "../connection/stream-client.ts";
+import type { Decoding, ReadPage } from "../connection/stream-client.ts";
 import { requireTopic } from "../connection/topic-detection.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
 import { invalidFlagValue } from "../framework/flag-values.ts";
@@ -30,6 +30,7 @@ export async function printRecords(
   call: CommandCall,
   defaultStart: "start" | "tail",
   accepts: (record: PicoRecord) => boolean = () => true,
+  decoding: Decoding = true,
 ): Promise<number> {
   const { operands, values, self } = call;
   const [name = ""] = operands;
@@ -37,7 +38,7 @@ export async function printRecords(
   const isFollowing = values.isOn("--follow");
   const start = readStart(values, self.clock.nowMs());
   const format = readRecordFormat(values, settings.protocol);
-  const decode = !values.isOn("--no-decode");
+  const decode = values.isOn("--no-decode") ? false : decoding;
   const part = readPart(values);
   const notice = new OutageNotice(self, readRetryMs(values));
   const saver = openPayloadSaver(call, settings, notice);
@@ -89,7 +90,7 @@ async function* topicPages(
   topic: PicoTopic,
   from: From<string>,
   isFollowing: boolean,
-  given: { readonly decode: boolean; readonly signal: AbortSignal },
+  given: { readonly decode: Decoding; readonly signal: AbortSignal },
 ): AsyncIterable<TopicPage> {
   const options = { bytesMax: CLI_PAGE_BYTES, ...given };
   if (from !== "tail" || isFollowing) return yield* topic.follow({ ...options, from, live: isFollowing ? "long-poll" : "off" });

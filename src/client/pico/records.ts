@@ -26,6 +26,12 @@ export interface DecodedRecord {
   readonly fields: readonly Pick<TypedColumn, "path" | "type">[] | undefined;
   /** Beside `fields`: the paths such as `event.@type` that tell kinds of records apart, each with up to 20 of the names that it can have. */
   readonly types?: readonly { readonly path: string; readonly names: readonly string[] }[];
+  /** With `decode: "fields"`: the JSON text that conditions on `@type` read, or null if it would be too large. */
+  readonly bodyWithTypes?: string | null;
+  /** With `decode: "fields"`: set if the stored body may have text that its JSON does not show, as in `bytes`. */
+  readonly bodyHidesText?: boolean;
+  /** The same for the key. */
+  readonly keyHidesText?: boolean;
 }
 
 /**
@@ -109,7 +115,17 @@ function readDecoded(item: Readonly<Record<string, unknown>>): DecodedRecord {
     typeof text === "string" ? text : undefined,
   );
   const fields = Array.isArray(item.decoded_fields) ? item.decoded_fields : undefined;
-  return { body, key, error, fields, ...(Array.isArray(item.decoded_types) && { types: item.decoded_types }) };
+  const withTypes = item.decoded_with_types;
+  return {
+    body,
+    key,
+    error,
+    fields,
+    ...(Array.isArray(item.decoded_types) && { types: item.decoded_types }),
+    ...((typeof withTypes === "string" || withTypes === null) && { bodyWithTypes: withTypes }),
+    ...(item.decoded_hides_text === true && { bodyHidesText: true }),
+    ...(item.decoded_key_hides_text === true && { keyHidesText: true }),
+  };
 }
 
 function readPayload(item: unknown): PayloadReference {

@@ -130,6 +130,11 @@ function idOf(record: EncodedRecord, part: RecordPart): SchemaId | null {
   return bytes === null ? null : readId(headerFrameOf(record, part) ?? new BinaryInput(bytes));
 }
 
+export function hasHeaderFrame(record: EncodedRecord, part: RecordPart): boolean {
+  const frame = headerFrameOf(record, part);
+  return frame !== null && readId(frame) !== null;
+}
+
 function headerFrameOf({ headers }: EncodedRecord, part: RecordPart): BinaryInput | null {
   const value = headers.findLast(({ name }) => name === HEADER_NAMES[part])?.value ?? null;
   return value === null ? null : new BinaryInput(value);

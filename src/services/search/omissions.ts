@@ -69,6 +69,8 @@ export function addOmissions(counts: OmissionCounts, reason: OmissionReason, cou
 export interface UnmatchedRecord extends EncodedRecord {
   readonly isPayload: boolean;
   readonly hasDecodingProblem: boolean;
+  readonly isKeyFramedByHeader?: boolean;
+  readonly isBodyFramedByHeader?: boolean;
 }
 
 /** Returns a function that says why a record might have matched after all, or null if it certainly does not. */
@@ -80,8 +82,9 @@ export function compileOmissionTest(terms: FilterTerms): (record: UnmatchedRecor
     if (result === "match") return null;
     if (record.hasDecodingProblem) return "undecodable";
     if (record.isPayload && readsBodies && runInline(keyAndHeaderFilter(record)) === "match") return "payload";
+    if (record.isBodyFramedByHeader && readsBodies && runInline(keyAndHeaderFilter(record)) === "match") return "framed";
     if (result !== "mismatch") return result;
-    const hasFramedKey = record.key !== null && startsWithFrame(record.key, 0, record.key.length);
+    const hasFramedKey = record.isKeyFramedByHeader || (record.key !== null && startsWithFrame(record.key, 0, record.key.length));
     return key !== undefined && hasFramedKey ? "framed_key" : null;
   };
 }

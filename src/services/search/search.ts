@@ -33,6 +33,7 @@ import {
   type OmissionCounts,
   type OmissionReason,
 } from "./omissions.ts";
+import { compilePlainSearch } from "./piece-search.ts";
 import { compileFilter, compileQuickTest, type FilterTerms, pathsOf, startsWithFrame } from "./record-filter.ts";
 import { decodeCursor, encodeCursor, startingState } from "./search-cursor.ts";
 
@@ -42,6 +43,9 @@ const PAGE_BYTES = MIB;
 const RECORD_COST_BYTES = 128;
 /** Above every segment id. It is added to the ranks of the segments that are less likely to have the key. */
 const RANK_STEP = 2 ** 32;
+/** Ends the names of the headers that can hold a frame. */
+const FRAME_HEADER_SUFFIX = "_schema_id";
+const mayHaveFrameHeader = compilePlainSearch(FRAME_HEADER_SUFFIX);
 
 export interface SearchDeps extends OwnerCallsDeps {
   readonly metadata: ClusterStreamsDeps["metadata"];
@@ -217,7 +221,7 @@ export class Search {
           yield;
         }
         const quickResult = decoder === null && !cursor.isReference ? quickTest(cursor) : null;
-        if (quickResult !== null) {
+        if (quickResult !== null && !mayHaveHeaderFrame(cursor)) {
           if (quickResult !== "mismatch") skip(quickResult);
           else if (terms.key !== undefined && hasFramedKey(cursor)) skip("framed_key");
           continue;
@@ -230,8 +234,9 @@ export class Search {
           scan.matches.push({ ...(entry.segment && { segmentId: entry.segment.segmentId }), record });
           scan.matchBytes += cursor.sizeBytes;
         } else {
-          const { key, headers, body, hasDecodingProblem } = decoded;
-          skip(omissionOf({ key, headers, body, isPayload: cursor.isReference, hasDecodingProblem }, result));
+          const { key, headers, body, hasDecodingProblem, isKeyFramedByHeader, isBodyFramedByHeader } = decoded;
+          const isPayload = cursor.isReference;
+          skip(omissionOf({ key, headers, body, isPayload, hasDecodingProblem, isKeyFramedByHeader, isBodyFramedByHeader }, result));
         }
         stepBytes += decoded.decodedBytes;
       } while (cursor.offset + 1 < slice.to && cursor.next());
@@ -240,6 +245,11 @@ export class Search {
     if (highWatermark !== undefined && page.next >= nextOffset) addOmissions(omissions, "open_transaction", highWatermark - nextOffset);
     return scan;
   }
+}
+
+function mayHaveHeaderFrame({ batch, extrasStart, keyLength, metaEnd }: RecordCursor): boolean {
+  const start = extrasStart + Math.max(0, keyLength);
+  return metaEnd - start > FRAME_HEADER_SUFFIX.length && mayHaveFrameHeader(batch.bytes, start, metaEnd);
 }
 
 function hasFramedKey({ batch, keyStart, keyLength }: RecordCursor): boolean {

@@ -48,6 +48,13 @@ export const PicoRecord = t.Object(
     decoded: t.Optional(t.Unknown({ description: "With `decode`, a body that has a schema: any JSON for `true`, and otherwise its text" })),
     decoded_key: t.Optional(t.Unknown({ description: "The same for the key" })),
     decoded_fields: t.Optional(t.Unknown({ description: "With `decode=fields`, the types of a schema, in the first record that has it" })),
+    decoded_with_types: t.Optional(
+      t.Unknown({ description: "With `decode=fields`, the text that conditions on `@type` read, or null if it would be too large" }),
+    ),
+    decoded_hides_text: t.Optional(
+      t.Boolean({ description: "With `decode=fields`, true if a search for text also reads the stored body" }),
+    ),
+    decoded_key_hides_text: t.Optional(t.Boolean({ description: "The same for the key" })),
     decode_error: t.Optional(t.String({ description: "Why the body or the key could not be decoded" })),
   },
   { $id: "PicoRecord" },

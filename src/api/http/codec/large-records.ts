@@ -72,9 +72,14 @@ export function* decodedChunks(records: readonly PageRecord[], decoder: RecordDe
     const problem = body?.problem ?? key?.problem;
     if (problem !== undefined) yield utf8Encoder.encode(`,"decode_error":${JSON.stringify(problem)}`);
     if (key?.json !== undefined) yield* member("decoded_key", key.json);
+    if (mode === "fields" && key?.hidesText) yield utf8Encoder.encode(',"decoded_key_hides_text":true');
     if (body?.json === undefined) return;
     yield* member("decoded", body.json);
-    if (mode !== "fields" || (described.has(body.shape) && described.has(body.typeNames))) return;
+    if (mode !== "fields") return;
+    if (body.hidesText) yield utf8Encoder.encode(',"decoded_hides_text":true');
+    const withTypes = decoder.decode(record, "body", "fullAndShort")?.json;
+    yield* withTypes === undefined ? [utf8Encoder.encode(',"decoded_with_types":null')] : member("decoded_with_types", withTypes);
+    if (described.has(body.shape) && described.has(body.typeNames)) return;
     described.add(body.shape).add(body.typeNames);
     yield utf8Encoder.encode(`,"decoded_fields":${JSON.stringify(fieldsOf(body.shape))},"decoded_types":${JSON.stringify(typesOf(body))}`);
   }
