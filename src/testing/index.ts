@@ -6,6 +6,7 @@ import { checkInteger } from "../client/group/options.ts";
 import { type ClientClock, PicoClient } from "../client/index.ts";
 import { type Addresses, NodeProcess } from "./node-process.ts";
 import { realClock } from "./real-clock.ts";
+import { realNetwork } from "./real-fetch.ts";
 
 const START_TIMEOUT_MS_DEFAULT = 60_000;
 
@@ -22,7 +23,7 @@ export interface StartPicoOptions {
 export interface TestPico extends AsyncDisposable {
   /** The URL of the Pico listener, for `new PicoClient({ url })`. */
   readonly url: string;
-  /** A client of this node. It runs in real time, even under fake timers. */
+  /** A client of this node. Neither fake timers nor a mock of the global `fetch` affect it. */
   readonly client: PicoClient;
   /** The clock of `client`. Under fake timers, give it to a client of your own, as `seams: { clock }`. */
   readonly clock: ClientClock;
@@ -53,7 +54,7 @@ export async function startPico(options: StartPicoOptions = {}): Promise<TestPic
   try {
     const addresses = await waitUntilReady(node, timeoutMs);
     const url = addresses.get("serving") ?? "";
-    const client = new PicoClient({ url, token, seams: { clock: realClock } });
+    const client = new PicoClient({ url, token, seams: { clock: realClock, ...realNetwork() } });
     const stop = async (): Promise<void> => {
       if (!(await node.stop())) throw errorWithLog("the PicoMQ node failed before it was stopped", node);
     };

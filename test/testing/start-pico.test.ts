@@ -1,5 +1,5 @@
 /** `picomq/testing` from its sources. `test/e2e/package` runs the packed one under each test runner. */
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PicoClient } from "../../src/client/index.ts";
@@ -86,6 +86,16 @@ test("the caller's variables, .env and config file have no effect, and stop remo
     console.log([isNew, before, readdirSync("tmp").length].join());`;
   expect(await runProgram(folder.path, code, variables).stdout.text()).toBe("true,1,0\n");
   expect(readdirSync(folder.path).sort()).toEqual([".env", "config.toml", "main.ts", "tmp"]);
+});
+
+test("the client ignores a mock of the global fetch", async () => {
+  await using pico = await startPico();
+  using mock = spyOn(globalThis, "fetch").mockRejectedValue(new Error("mocked"));
+  const stream = pico.client.stream("/files");
+  await stream.create();
+  await stream.appendPayload(new Uint8Array(3));
+  expect((await stream.head()).tail).toBe(1);
+  expect(mock).not.toHaveBeenCalled();
 });
 
 test("kill -9 of the caller during the start leaves no data", async () => {

@@ -8,7 +8,7 @@ import type { Fetch } from "../core/environment.ts";
 const IDLE_MS = 4000;
 
 /** The client is compiled without Node's types, so these declare what it uses. */
-interface Incoming {
+export interface Incoming {
   readonly statusCode: number;
   readonly headers: Record<string, string>;
   readonly complete: boolean;
@@ -47,12 +47,13 @@ export function withPriority(fetch: Fetch, tls: object = {}): Fetch {
   };
 }
 
-function toResponse(incoming: Incoming): Response {
+export function toResponse(incoming: Incoming): Response {
   const { statusCode: status, headers } = incoming;
   let isCancelled = false;
   const body = new ReadableStream<Uint8Array>({
     start(controller) {
-      incoming.on("data", (chunk) => isCancelled || controller.enqueue(chunk));
+      // A chunk is a `Buffer`, whose methods differ from those of the arrays that `fetch` yields.
+      incoming.on("data", (chunk) => isCancelled || controller.enqueue(new Uint8Array(chunk)));
       incoming.on("end", () => isCancelled || controller.close());
       incoming.on("error", (error) => controller.error(error));
     },

@@ -134,7 +134,7 @@ const NODE_TEST = {
   imports: { "node:test": "mock, test" },
   header: "const useFakeTimers = () => mock.timers.enable({ now: 0 }); const useRealTimers = () => mock.timers.reset();",
   command: ["node", "--test", "--test-reporter=tap"],
-  summary: /# pass 3\n/,
+  summary: /# pass 4\n/,
 };
 
 const RUNNERS: readonly Runner[] = [
@@ -144,7 +144,7 @@ const RUNNERS: readonly Runner[] = [
     imports: {},
     header: timersOf("jest"),
     command: ["node_modules/.bin/jest", "--config", JSON.stringify({ testTimeout: TEST_MS_MAX, fakeTimers: { enableGlobally: true } })],
-    summary: /Tests: +3 passed, 3 total/,
+    summary: /Tests: +4 passed, 4 total/,
   },
   {
     name: "Vitest",
@@ -152,7 +152,7 @@ const RUNNERS: readonly Runner[] = [
     imports: {},
     header: timersOf("vi"),
     command: ["node", join(CHECKOUT, "node_modules/vitest/vitest.mjs"), "run", "--globals", "--no-color", `--testTimeout=${TEST_MS_MAX}`],
-    summary: /Tests +3 passed \(3\)/,
+    summary: /Tests +4 passed \(4\)/,
   },
   { name: "node:test with ES modules", file: "node.test.mjs", ...NODE_TEST },
   { name: "node:test with CommonJS", file: "node.test.cjs", ...NODE_TEST },
@@ -162,7 +162,7 @@ const RUNNERS: readonly Runner[] = [
     imports: { "bun:test": "jest, test" },
     header: timersOf("jest"),
     command: [process.execPath, "test", `--timeout=${TEST_MS_MAX}`],
-    summary: / 3 pass\n/,
+    summary: / 4 pass\n/,
   },
 ];
 
