@@ -3,6 +3,7 @@ import { describe, expect, test } from "bun:test";
 import * as exported from "../../src/client/index.ts";
 import { type CallOptions, DurableStreamsClient, type Fetch, PicoClient } from "../../src/client/index.ts";
 import { formatRef, UNKNOWN_ORIGIN } from "../../src/wire/jobs.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 const ADDRESS = "http://127.0.0.1:1";
@@ -196,6 +197,14 @@ describe.each(names)("%s", (name) => {
     );
   });
 
+  test("refuses a controller as its signal", async () => {
+    const call = waitingCalls(
+      silentFetch(() => {}),
+      { signal: new AbortController() as unknown as AbortSignal },
+    )[name];
+    await expect(Promise.try(() => call?.())).rejects.toThrow("pass an AbortSignal");
+  });
+
   test.each(Object.entries(MISPLACEMENTS))("honours a signal %s", async (_place, placement) => {
     const fetch: Fetch = async () => new Response(null, { status: 400 });
     await expectAbort(fetch, AbortSignal.abort(), placement);
@@ -219,6 +228,53 @@ test("a member of a job that is only named signal is stored", async () => {
   await queue.create();
   await queue.send({ signal: "SIGTERM" });
   expect((await queue.receive())[0]?.json()).toEqual({ signal: "SIGTERM" });
+});
+
+test.each(["write", "read"])("a shared reason says that a write may be stored, if the %s starts first", async (first) => {
+  const controller = new AbortController();
+  const { signal } = controller;
+  let requests = 0;
+  const fetch = silentFetch(() => {
+    if (++requests === 2) controller.abort();
+  });
+  const stream = new PicoClient({ url: ADDRESS, seams: { fetch } }).stream("/s");
+  const calls = [() => stream.append("a", { signal }), () => stream.read({ signal })];
+  await Promise.allSettled((first === "write" ? calls : calls.toReversed()).map((call) => call()));
+  // This call sends nothing, and is the last to explain the reason.
+  await expect(stream.head({ signal })).rejects.toBe(signal.reason);
+  expect(signal.reason.isOutcomeUnknown).toBe(true);
+  expect(signal.reason.message).toEndWith("something may have been stored or changed");
+});
+
+test("an abort says that a send may be stored, if only an earlier attempt may have stored it", async () => {
+  await using node = await MemoryNode.start();
+  const controller = new AbortController();
+  let writes = 0;
+  const flakyFetch: Fetch = (url, init) => {
+    if (init.method !== "POST") return fetch(url, init);
+    return Promise.reject(Object.assign(new Error("failed"), { code: ++writes === 1 ? "ECONNRESET" : "ECONNREFUSED" }));
+  };
+  const retry = { onPause: () => writes === 2 && controller.abort() };
+  const queue = new PicoClient({ url: node.pico, seams: { fetch: flakyFetch }, retry }).queue("q");
+  await queue.create();
+  await expect(queue.send(1, { signal: controller.signal })).rejects.toMatchObject({ name: "AbortError", isOutcomeUnknown: true });
+});
+
+test("a consumer's last commit that times out names the address", async () => {
+  await using node = await MemoryNode.start();
+  const clock = new ManualClock();
+  const committing = Promise.withResolvers<void>();
+  const silentAtCommit: Fetch = (url, init) => (init.method === "PUT" ? silentFetch(committing.resolve) : fetch)(url, init);
+  await new PicoClient({ url: node.pico }).stream("/s").create({ body: "a" });
+  const group = new PicoClient({ url: node.pico, seams: { fetch: silentAtCommit, clock } }).group("g");
+  const batches = group.consume("/s");
+  const { value: batch } = await batches.next();
+  await Array.fromAsync(batch ?? []);
+  const stopped = batches.return().catch((error: unknown) => error);
+  await committing.promise;
+  await clock.advance(15_000);
+  expect(await stopped).toMatchObject({ address: node.pico, isOutcomeUnknown: true });
+  expect(String(await stopped)).toMatch(new RegExp(`last commit.*${node.pico}`));
 });
 
 test("either of two signals aborts a call", async () => {

@@ -40,6 +40,12 @@ describe("instanceof", () => {
     expect(NAMES.filter((each) => ERRORS[name](client) instanceof other[each])).toEqual([name]);
   });
 
+  test.each(NAMES)("marks a %s with the symbol that copies of other versions use", (name) => {
+    const brand = Symbol.for(`picomq.${name}`);
+    expect(brand in ERRORS[name](client)).toBe(true);
+    expect({ [brand]: true } instanceof client[name]).toBe(true);
+  });
+
   test("tells a program's subclasses apart", () => {
     class InvalidAddress extends other.PermanentError {}
     class UnknownUser extends other.PermanentError {}

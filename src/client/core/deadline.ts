@@ -1,5 +1,6 @@
 /** An abort signal that fires when the caller's signal does, or after a timeout that can be reset. */
 import type { ClientClock, ClientTimer } from "./environment.ts";
+import { checkSignal } from "./option-names.ts";
 
 /** The `cause` of an error when a request timed out. */
 export class TimedOut extends Error {
@@ -16,7 +17,7 @@ export class Deadline {
 
   constructor(clock: ClientClock, outer: AbortSignal | undefined) {
     this.#clock = clock;
-    this.#outer = outer;
+    this.#outer = checkSignal({ signal: outer });
     if (outer?.aborted) this.#follow();
     else outer?.addEventListener("abort", this.#follow, { once: true });
   }

@@ -212,7 +212,7 @@ export class Member<Item> {
     this.#committer.flush();
     const timer = transport.seams.clock.schedule(LAST_COMMIT_MS, () => {
       const message = "timed out waiting for the last commit; the group may deliver the last records again";
-      this.#end(new StreamError("transport", message, { isOutcomeUnknown: true }));
+      this.#end(new StreamError("transport", message, { isOutcomeUnknown: true, address: transport.origin }));
     });
     try {
       if (!this.#committer.isIdle) await this.#until(() => this.#committer.isIdle);

@@ -1,6 +1,8 @@
 /** The options of a group's consumer, and their defaults. */
+
 import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../lib/limits.ts";
 import { IS_BROWSER, printWarning } from "../core/environment.ts";
+import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { StreamError } from "../core/stream-error.ts";
@@ -59,7 +61,8 @@ export type ConsumerSettings = Required<Omit<ConsumerOptions, "signal" | "zone">
 
 /** Throws `bad_request`. */
 export function toConsumerSettings(names: readonly string[], options: ConsumerOptions, clientRetry: RetryOptions): ConsumerSettings {
-  const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", zone, signal } = options;
+  const { from = "start", autoCommit = true, live = "long-poll", clientId = "pico", zone } = options;
+  const signal = checkSignal(options);
   const { readsMax = READS_MAX_DEFAULT, sessionTimeoutMs = 30_000, rebalanceTimeoutMs = Number.MAX_SAFE_INTEGER } = options;
   if (names.length === 0) throw new StreamError("bad_request", 'a consumer needs at least one stream or topic, such as ["/orders"]');
   if (live !== "long-poll" && live !== "off") {

@@ -14,6 +14,7 @@ import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { explainReason } from "../core/abort.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";
 import { type ClientSeams, type Fetch, globalSeams } from "../core/environment.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
 import { CLIENT_RESPONSE_BYTES_MAX, CLIENT_SILENCE_MS, CLIENT_TIMEOUT_MS } from "../core/limits.ts";
 import type { ClientOptions } from "../core/options.ts";
 import { RetryBudget, type RetryOptions } from "../core/retry.ts";
@@ -121,7 +122,7 @@ export class Transport {
   #lastFailure: string | null = null;
 
   constructor(options: ClientOptions, toError: (response: ErrorResponse) => StreamError) {
-    const url = parseAddress(options.url);
+    const url = parseAddress(options?.url);
     this.prefix = url.pathname.replace(/\/+$/, "");
     this.origin = url.origin;
     this.base = url.origin + this.prefix;
@@ -407,9 +408,12 @@ function headersOf(request: HttpRequest, token: string | null): Headers {
 export function parseAddress(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url !== null && isServerUrl(url) && url.search === "") return url;
+  if (url === null && typeof text !== "string") {
+    throw invalidInput(`the server URL is ${describeValue(text)}; pass { url: "http://127.0.0.1:4437" }, with your server's address`);
+  }
   throw new StreamError(
     "bad_request",
-    `invalid server URL ${JSON.stringify(redactUrl(text))}: expected a URL such as http://127.0.0.1:4437`,
+    `invalid server URL ${JSON.stringify(redactUrl(String(text)))}: expected a URL such as http://127.0.0.1:4437`,
   );
 }
 

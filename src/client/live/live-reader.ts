@@ -7,10 +7,12 @@
  *   page of memory.
  * - A `RetryBudget` limits each outage, and resets on progress.
  */
+
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { TimedOut } from "../core/deadline.ts";
 import { pause } from "../core/environment.ts";
 import { CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
+import { checkSignal } from "../core/option-names.ts";
 import type { RetryBudget } from "../core/retry.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, From, Page, PageReadOptions } from "../core/stream-handle.ts";
@@ -113,7 +115,7 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
     this.#transport = transport;
     this.#source = source;
     this.#live = options.live ?? "long-poll";
-    this.#signal = options.signal;
+    this.#signal = checkSignal(options);
     this.#budget = transport.budget(options.retry);
     this.#from = options.from ?? "start";
   }

@@ -1,6 +1,8 @@
 /** The bytes of a payload before its upload. A reservation needs their size and hash, so most sources are read twice. */
+
 import { IS_BROWSER } from "../core/environment.ts";
 import { binaryOf, describeValue, invalidInput, viewBytes } from "../core/input.ts";
+import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { newSha256 } from "./sha256.ts";
 
@@ -37,7 +39,8 @@ export interface MeasuredSource {
 
 /** Throws `bad_request` for another kind of source. */
 export async function measure(source: PayloadSource, options: PayloadUploadOptions): Promise<MeasuredSource> {
-  const { digest, signal, onProgress } = options;
+  const { digest, onProgress } = options;
+  const signal = checkSignal(options);
   if (source instanceof ReadableStream && source.locked) throw invalidInput("the payload's stream is locked; pass one that has no reader");
   if (source instanceof ReadableStream && digest !== undefined && !IS_BROWSER) return { body: streamOf(bytesOf(source)), ...digest };
   const body = await toBlob(source, signal);

@@ -51,12 +51,22 @@ export function picoError(response: ErrorResponse): StreamError {
   const body = parseErrorBody(text);
   const wireCode = typeof body.error === "string" ? body.error : codeByStatus(status);
   const code = isKnown(wireCode) ? wireCode : codeByStatus(status);
-  // If the URL points to a Durable Streams listener by mistake, the explanation is in plain text.
-  const plainText = status === 400 && headers.get("content-type")?.startsWith("text/plain") ? text.trim() : "";
-  const message = typeof body.message === "string" ? body.message : plainText;
+  const message = typeof body.message === "string" ? body.message : describeForeignError(response, body);
   // A gateway that has `no-store` on its own pages usually has it among other directives.
   const isFromGateway = headers.get("cache-control") !== "no-store" && !isKnown(String(body.error));
   return toStreamError(response, { code, wireCode, message, facts: readDetails(headers), isFromGateway });
+}
+
+/** Explains an error that has no Pico message. Returns an empty string if nothing more than the status is known. */
+function describeForeignError({ request, address, status, headers, text }: ErrorResponse, body: Readonly<Record<string, unknown>>): string {
+  const isPlainText = headers.get("content-type")?.startsWith("text/plain") === true && text !== "";
+  const isFromNode = headers.get("cache-control") === "no-store" && (status === 400 || status === 404);
+  const blame = (port: string, reason: string): string =>
+    `${request.method} ${request.path}: ${reason}; ${address} seems to be the ${port} port; give PicoClient the URL of the Pico port, 4437 by default`;
+  if (isFromNode && isPlainText) return blame("Durable Streams", text.trim());
+  // The admin API has a sentence where the Pico protocol has a code.
+  if (isFromNode && typeof body.error === "string" && body.error.includes(" ")) return blame("admin", body.error);
+  return status === 400 && isPlainText ? text.trim() : "";
 }
 
 function isKnown(code: string): code is StreamErrorCode {

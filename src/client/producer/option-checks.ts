@@ -1,6 +1,8 @@
 /** Validates the options of a producer. */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
+import { checkSignal } from "../core/option-names.ts";
 import { StreamError } from "../core/stream-error.ts";
 
 type NumericOption = "epoch" | "firstSeq" | "lingerMs" | "batchRecordsMax" | "batchBytesMax" | "queueBytesMax" | "queueRecordsMax";
@@ -8,6 +10,7 @@ type CheckedOptions = { readonly id: string } & Readonly<Partial<Record<NumericO
 
 /** Throws `bad_request`. */
 export function checkProducerOptions(options: CheckedOptions, idBytesMax = PRODUCER_ID_BYTES_MAX): void {
+  checkSignal(options);
   const { id, epoch = 0, firstSeq = 0, lingerMs = 0 } = options;
   const size = utf8Encoder.encode(id).length;
   if (size < 1 || size > idBytesMax) throw invalidOption("id", `a string of 1 to ${idBytesMax} bytes`);

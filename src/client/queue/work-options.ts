@@ -2,7 +2,7 @@
 
 import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
 import { printWarning } from "../core/environment.ts";
-import { checkOptionNames } from "../core/option-names.ts";
+import { checkOptionNames, checkSignal } from "../core/option-names.ts";
 import type { RetryOptions } from "../core/retry.ts";
 import { checkInteger } from "../group/options.ts";
 import { errorText } from "./error-text.ts";
@@ -43,6 +43,7 @@ export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency
 /** Throws `bad_request`. */
 export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
   checkOptionNames("work", options, OPTION_NAMES);
+  checkSignal(options);
   const { concurrency = 1, untilEmpty = false, timeoutMs = 1, leaseMs = QUEUE_LEASE_MS_MIN } = options;
   checkInteger("concurrency", concurrency, 1, WORK_CONCURRENCY_MAX);
   checkInteger("timeoutMs", timeoutMs, 1);
