@@ -10,6 +10,7 @@ import { ByteWriter } from "../../lib/bytes.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 
 const LITERAL = /^(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
+const NOT_FINITE = /^(?:NaN|-?Infinity)$/;
 const ESCAPE = /^(?:["\\/bfnrt]|u[\da-fA-F]{4})/;
 const PUNCTUATION = new Set([..."{}[]:,"].map((character) => character.charCodeAt(0)));
 const EXCERPT_BYTES = 20;
@@ -20,6 +21,7 @@ type Expected = "value" | "firstValue" | "key" | "firstKey" | "colon" | "commaOr
 
 export class JsonValues {
   readonly #bytesMax: number;
+  readonly #acceptsNotFinite: boolean;
   #expected: Expected = "nothing";
   /** For each open array or object, its opening bracket. */
   #brackets = new Uint8Array(INITIAL_BYTES);
@@ -29,7 +31,9 @@ export class JsonValues {
   #firstLine = 0;
   #line = 0;
 
-  constructor(bytesMax: number) {
+  /** With `acceptsNotFinite`, a value may be a bare `NaN` or `Infinity`, as Python writes them. */
+  constructor(bytesMax: number, { acceptsNotFinite = false }: { readonly acceptsNotFinite?: boolean } = {}) {
+    this.#acceptsNotFinite = acceptsNotFinite;
     this.#bytesMax = bytesMax;
   }
 
@@ -140,8 +144,12 @@ export class JsonValues {
       case '"':
         return expected === "key" || expected === "firstKey" ? this.#expect("colon") : isValueExpected && this.#endValue();
       default:
-        return isValueExpected && LITERAL.test(decode(bytes, start, end)) && this.#endValue();
+        return isValueExpected && this.#isLiteral(decode(bytes, start, end)) && this.#endValue();
     }
+  }
+
+  #isLiteral(token: string): boolean {
+    return LITERAL.test(token) || (this.#acceptsNotFinite && NOT_FINITE.test(token));
   }
 
   #open(bracket: string): void {

@@ -1,5 +1,4 @@
 /** Takes a record's key from a field of its JSON value. */
-import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { InvalidInput } from "./invalid-input.ts";
@@ -18,10 +17,9 @@ const FIELD_LIST_CHARACTERS_MAX = 200;
 
 /**
  * Returns a string without its quotes, and a number or boolean as it is written. Anything else throws `InvalidInput`, because a
- * record without its key would silently lose its order among the records of that key. `value` must be valid JSON.
+ * record without its key would silently lose its order among the records of that key. `text` must be valid JSON.
  */
-export function keyOfValue(value: Uint8Array, field: string, lines: LineRange): string {
-  const text = utf8Decoder.decode(value);
+export function keyOfValue(text: string, field: string, lines: LineRange): string {
   const root: unknown = JSON.parse(text);
   const key = findField(root, field);
   if (typeof key === "boolean" || (typeof key === "string" && key.isWellFormed())) return String(key);

@@ -3,6 +3,7 @@
  * and in order. The producer's queue is bounded, and a full queue applies backpressure to the input.
  */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { KIB } from "../../lib/limits.ts";
@@ -129,7 +130,7 @@ export class AppendRun {
       throw new InvalidInput(`line ${lastLine} ${what}: Durable Streams has no empty records`, { kind: "skip", lastLine });
     }
     const source = this.#options.key;
-    const key = "field" in source ? keyOfValue(record, source.field, { firstLine, lastLine }) : source.fixed;
+    const key = "field" in source ? keyOfValue(utf8Decoder.decode(record), source.field, { firstLine, lastLine }) : source.fixed;
     this.#writtenCount += 1;
     this.#pendingLastLines.push(lastLine);
     await this.#producer.write(record, key);

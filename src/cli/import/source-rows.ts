@@ -5,6 +5,7 @@ import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { isJson, membersOf } from "../../lib/json-text.ts";
 import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { quoteNotFinite } from "../../services/values/json-body.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";
 import { encodedBytesOf } from "./batches.ts";
@@ -54,11 +55,13 @@ function withPartitions(row: FileRow, { partitions }: Source): FileRow {
 
 function keyOf({ body, unit, number, origin }: FileRow, column: string): Uint8Array {
   const remedy = "correct it, or change --key-column";
-  if (body === null || (origin !== undefined && !isJson(decodeUtf8(body) ?? ""))) {
+  // Python writes a bare `NaN` for a missing value.
+  const json = body === null ? null : quoteNotFinite(decodeUtf8(body) ?? "", "null");
+  if (json === null || (origin !== undefined && !isJson(json))) {
     throw new InvalidFile(`${unit} ${number} has a value that is not JSON, so it has no field ${JSON.stringify(column)}; ${remedy}`);
   }
   try {
-    return utf8Encoder.encode(keyOfValue(body, column, { firstLine: number, lastLine: number }));
+    return utf8Encoder.encode(keyOfValue(json, column, { firstLine: number, lastLine: number }));
   } catch (error) {
     throw error instanceof InvalidInput ? new InvalidFile(`${error.message.replace(/^line/, unit)}; ${remedy}`) : error;
   }

@@ -1,8 +1,7 @@
 import { expect, test } from "bun:test";
 import { keyOfValue } from "../../../src/cli/append/record-key.ts";
-import { utf8Encoder } from "../../../src/lib/bytes.ts";
 
-const keyOf = (json: string, field: string) => keyOfValue(utf8Encoder.encode(json), field, { firstLine: 3, lastLine: 3 });
+const keyOf = (json: string, field: string) => keyOfValue(json, field, { firstLine: 3, lastLine: 3 });
 
 test.each([
   ['{"id":"caf\\u00e9"}', "id", "café"],

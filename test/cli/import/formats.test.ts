@@ -158,6 +158,26 @@ describe("JSON Lines", () => {
     expect(await importFile("a.jsonl", content, "-k user.id")).toMatchObject({ exitCode: 0, records });
   });
 
+  describe("with Python's bare NaN and Infinity", () => {
+    const ROWS = ['{"id":7,"score":NaN}', '{"id":8,"score":[Infinity,-Infinity],"note":"NaN"}'];
+
+    test.each([
+      ["lines", ROWS.join("\n")],
+      ["values on several lines", ROWS.join("\n").replaceAll("{", "{\n")],
+      ["one array", `[${ROWS.join(",")}]`],
+    ])("%s are stored as they are written", async (_, content) => {
+      expect(await importFile("nan.json", content, "-k id")).toMatchObject({ exitCode: 0, records: [`7 ${ROWS[0]}`, `8 ${ROWS[1]}`] });
+    });
+
+    test.each(['{"a":nan}', "{NaN:1}", '[{"a":-NaN}]', "[{NaN:1}]"])("%s is still invalid", async (content) => {
+      expect(await importFile("nan.json", content)).toMatchObject(rejected("is not valid JSON"));
+    });
+
+    test("such a value is no key, because it stands for a missing one", async () => {
+      expect(await importFile("nan.json", ROWS.join("\n"), "-k score")).toMatchObject(rejected('line 1 has null in field "score"'));
+    });
+  });
+
   test("an array may be larger than a record", async () => {
     const element = JSON.stringify({ text: '],\\"'.repeat(100_000) });
     const count = Math.ceil(CLI_LINE_BYTES_MAX / element.length) + 1;

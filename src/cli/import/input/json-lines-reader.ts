@@ -30,7 +30,7 @@ export function* readJsonLines(file: InputFile, context: ReadContext): Generator
 }
 
 function* jsonValues(file: InputFile, context: ReadContext): Generator<JsonValue, void, undefined> {
-  const values = new JsonValues(CLI_LINE_BYTES_MAX);
+  const values = new JsonValues(CLI_LINE_BYTES_MAX, { acceptsNotFinite: true });
   let number = 0;
   for (const text of textLines(file, context)) {
     number += 1;

@@ -8,6 +8,7 @@ import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { isJson } from "../../../lib/json-text.ts";
+import { quoteNotFinite } from "../../../services/values/json-body.ts";
 import { decodeWindows1252 } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import type { InputFile } from "./input-file.ts";
@@ -129,7 +130,7 @@ function labelOf(cursor: JsonItems, item: JsonItem | null): string | null {
   return item.firstByte === 0 ? "" : utf8Decoder.decode(cursor.read(item.start, item.valueStart));
 }
 
-/** Returns valid JSON. */
+/** Returns valid JSON, except that it may have a bare `NaN` or `Infinity`. */
 function jsonOf(items: JsonItems, { valueStart, end }: JsonItem, subject: string, { options }: ReadContext): string {
   if (end - valueStart > CLI_LINE_BYTES_MAX) {
     throw new InvalidFile(`${subject} is longer than ${CLI_LINE_BYTES_MAX} bytes, the largest record; correct or remove it`);
@@ -141,7 +142,7 @@ function jsonOf(items: JsonItems, { valueStart, end }: JsonItem, subject: string
   }
   const text = isValid ? utf8Decoder.decode(bytes) : decodeWindows1252(bytes);
   try {
-    JSON.parse(text);
+    JSON.parse(quoteNotFinite(text, "null"));
   } catch (error) {
     throw new InvalidFile(`${subject} is not valid JSON (${messageOf(error)}); correct or remove it`, { cause: error });
   }
