@@ -13,7 +13,7 @@ const CODE = /^(?:\+|0\d)/;
 const VERSION = /^(?!\d{1,3}(?:\.\d{3})+(?:,|$)|\d\d?\.\d\d?\.(?:19|20)\d\d\b)\d+\.\d+(?:\.\d|-[a-z])/i;
 const YEAR = /^\d{4}$/;
 const MONTH = /^\d{4}[-/]\d\d$/;
-const STARTS_WITH_YEAR = /^([12]\d{3})(?:[-/._](\d\d)[-/._](\d\d)(?!\d)|[-/]\w|\d{4}T)/;
+const STARTS_WITH_YEAR = /^([1-9]\d{3})(?:[-/._](\d\d)[-/._](\d\d)(?!\d)|[-/]\w|\d{4}T)/;
 /** Such as `12,50`, `5 kg`, `$5`, `7 and paid`, or nothing at all. */
 const ALMOST_NUMBER = /^(?:[$€£]\s?-?[\d.]|-?[\d.]+[,;%$€£\s]|$)/;
 /** Such as `31/01/2030`, `Jan 31, 2030` or `2030-01-31 9:00 PM`. */

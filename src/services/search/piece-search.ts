@@ -8,6 +8,8 @@ const PIECE_LENGTH_MAX = 32;
 const CASE_BIT = 0x20;
 /** What is not ASCII, or has a short escape in JSON. Three s in a row can be spelled with ß in too many ways. */
 const NOT_IN_PIECE = /[^ -~]|["\\/]|(?<=ss)s+/;
+/** The bytes with which every ligature starts, so that one pass finds them all. */
+const LIGATURE_START = utf8Encoder.encode("ﬁ").subarray(0, -1);
 
 /** Returns false only if the range cannot have the text. */
 export type PieceSearch = (bytes: Uint8Array, start: number, end: number) => boolean;
@@ -61,7 +63,7 @@ export function compileSearchChoice(text: string): (bytes: Uint8Array, start: nu
   const ligatures = ligaturesFor(piece);
   // Without their last digit, few escapes have to be looked for, and those of most other letters still differ.
   const escapes = [...characters, ...letters, ...ligatures].map((character) => escapeUnit(character).slice("\\u".length, -1));
-  const hasLetter = compileIncludes([...letters, ...ligatures]);
+  const hasLetter = compileIncludes(ligatures.length === 0 ? letters : [...letters, LIGATURE_START]);
   // The native search is many times faster, but cannot ignore case.
   const hasCaselessRun = compileIncludes([longestOf(piece.split(/[a-z]/))]);
   const hasAnyEscape = compileIncludes(["\\u"]);
@@ -79,7 +81,7 @@ function findsNothing(): boolean {
   return false;
 }
 
-function compileIncludes(texts: readonly string[]): (buffer: Buffer) => boolean {
+function compileIncludes(texts: readonly (string | Uint8Array)[]): (buffer: Buffer) => boolean {
   const distinct = Array.from(new Set(texts), (text) => Buffer.from(text));
   return (buffer) => distinct.some((bytes) => buffer.includes(bytes));
 }
