@@ -16,9 +16,11 @@ const ROOT = join(import.meta.dir, "../..");
 function runProgram(directory: string, code: string, variables: Record<string, string> = {}) {
   mkdirSync(join(directory, "tmp"));
   writeFileSync(join(directory, "main.ts"), `import { startPico } from ${JSON.stringify(join(ROOT, "src/testing/index.ts"))};\n${code}`);
+  // Our own test steps run with `--no-orphans`. A program that inherited that would kill the launcher before it could clean up.
+  const { BUN_FEATURE_FLAG_NO_ORPHANS: _noOrphans, ...environment } = cleanEnvironment();
   return Bun.spawn([process.execPath, "main.ts"], {
     cwd: directory,
-    env: { ...cleanEnvironment(), TMPDIR: join(directory, "tmp"), ...variables },
+    env: { ...environment, TMPDIR: join(directory, "tmp"), ...variables },
     stdio: ["ignore", "pipe", "inherit"],
   });
 }

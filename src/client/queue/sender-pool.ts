@@ -35,7 +35,8 @@ export class SenderPool implements MessageSender {
 
   #take(): QueueSender {
     const senders = [...this.#senders];
-    const sender = senders.findLast(({ isIdle }) => isIdle) ?? new QueueSender(this.transport, this.routes, () => this.#nextProducerNumber());
+    const sender =
+      senders.findLast(({ isIdle }) => isIdle) ?? new QueueSender(this.transport, this.routes, () => this.#nextProducerNumber());
     this.#senders.delete(sender);
     this.#senders.add(sender);
     if (this.#senders.size > SENDERS_MAX && senders[0] !== undefined) this.#senders.delete(senders[0]);

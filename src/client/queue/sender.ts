@@ -183,8 +183,11 @@ export class QueueSender implements MessageSender {
       } catch (error) {
         mayBeStored ||= mayHaveWritten(error);
         for (const message of batch) message.mayBeStored = mayBeStored;
-        if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) this.#stamp = this.#replace(stamp, error, restamps);
-        else await budget.again(error, signal);
+        if (isStreamError(error) && isStampRejected(error) && restamps++ < CLIENT_ATTEMPTS_MAX) {
+          this.#stamp = this.#replace(stamp, error, restamps);
+        } else {
+          await budget.again(error, signal);
+        }
       }
     }
   }
