@@ -22,7 +22,7 @@ import {
 import type { CallOptions } from "../core/options.ts";
 import type { RetryBudget } from "../core/retry.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
-import { isStreamError, StreamError, unretryableIfStored } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";
 import type { Transport } from "../http/transport.ts";
 import { ProducerCalls } from "./calls.ts";
@@ -257,7 +257,7 @@ export class Producer<Input, Result extends TakenBatch, Ack, Fields = unknown> {
     try {
       await this.#sendBatch(this.#inFlight, isLast && this.#isStreamCloseDue, budget, turn);
     } catch (error) {
-      this.#fail(unretryableIfStored(error));
+      this.#fail(error);
     }
     this.#notifyCloseWaiters();
   }

@@ -75,11 +75,15 @@ describe("isRetryable", () => {
     await expect(queue.send("a")).rejects.toMatchObject({ isOutcomeUnknown: false, isRetryable: true });
   });
 
-  test.each(["stream", "topic"] as const)("is false for every call of a %s's producer whose records may be stored", async (kind) => {
+  // Only a stream's producer can be resumed with the same stamp.
+  test.each([
+    ["stream", true],
+    ["topic", false],
+  ] as const)("for a %s's producer whose records may be stored, is %p for every call", async (kind, isRetryable) => {
     await (kind === "stream" ? direct.stream(kind).create() : direct.topic(kind).create({ partitions: 2 }));
     const producer = losing()[kind](kind).producer({ id: "p" });
     for (const call of [() => producer.append("a"), () => producer.flush(), () => producer.write("b"), () => producer.close()]) {
-      await expect(call()).rejects.toMatchObject({ isOutcomeUnknown: true, isRetryable: false, facts: { attempts: 2 } });
+      await expect(call()).rejects.toMatchObject({ isOutcomeUnknown: true, isRetryable, facts: { attempts: 2 } });
     }
   });
 });
