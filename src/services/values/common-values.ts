@@ -4,7 +4,14 @@
 import type { ColumnType } from "../../lib/typed-column.ts";
 import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
 
-const [QUOTE, PLUS, MINUS, DOT, ZERO, NINE, LOWER_F, LOWER_T] = [0x22, 0x2b, 0x2d, 0x2e, 0x30, 0x39, 0x66, 0x74];
+const QUOTE = 0x22;
+const PLUS = 0x2b;
+const MINUS = 0x2d;
+const DOT = 0x2e;
+const ZERO = 0x30;
+const NINE = 0x39;
+const LOWER_F = 0x66;
+const LOWER_T = 0x74;
 /** A double holds every number of this many digits exactly. */
 const EXACT_DIGITS = 15;
 const DATE = /(?:19|20)\d\d-(?:0[1-9]|1[0-2])-[0-3]\d/.source;
