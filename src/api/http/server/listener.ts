@@ -23,6 +23,9 @@ export const IDLE_SECONDS = 75;
 /** How often `whenIdle` checks for pending requests. */
 const IDLE_POLL_MS = 10;
 
+/** How long a stop keeps the remaining connections open after the last request, for a request that is already on its way. */
+const STOP_LINGER_MS = 250;
+
 /**
  * Effectively disables Bun's body limit, because Bun rejects a larger body itself, without our error response.
  * `RequestBodies` enforces the real limit, from `Content-Length` or while reading.
@@ -65,6 +68,18 @@ export function createHttpListener(
 ): HttpListener {
   let running: Pick<RenewingServer, "servers" | "port" | "stopRenewing"> | null = null;
   const pendingRequests = (): number => (running?.servers ?? []).reduce((sum, server) => sum + server.pendingRequests, 0);
+
+  /**
+   * Resolves once no request has been in flight for `STOP_LINGER_MS`, or when `signal` aborts. Bun's own stop is not enough: if a
+   * body went on arriving after its response, as after an early rejection, Bun takes the idle connection for busy and waits for it.
+   */
+  const whenQuiet = async (signal: AbortSignal): Promise<void> => {
+    let busyAtMs = clock.monotonicMs();
+    while (!signal.aborted && clock.monotonicMs() - busyAtMs < STOP_LINGER_MS) {
+      await sleep(clock, IDLE_POLL_MS, signal);
+      if (pendingRequests() > 0) busyAtMs = clock.monotonicMs();
+    }
+  };
 
   const bind = (hostname: string, port: number, handler: ExchangeHandler, pair: CertificatePair | null): Server<unknown> => {
     let server: Server<unknown> | null = null;
@@ -110,7 +125,7 @@ export function createHttpListener(
       const { servers } = running;
       const drained = Promise.all(servers.map((server) => server.stop()));
       const timer = new AbortController();
-      await Promise.race([drained, sleep(clock, deadlineMs, timer.signal)]);
+      await Promise.race([drained, whenQuiet(timer.signal), sleep(clock, deadlineMs, timer.signal)]);
       timer.abort();
       await Promise.all(servers.map((server) => server.stop(true)));
     },
