@@ -20,6 +20,7 @@ import type { Clock } from "../lib/clock.ts";
 import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
+import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../lib/limits.ts";
 import type { TrafficMeter } from "../lib/memory-governor.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
@@ -71,6 +72,8 @@ export interface EngineSettings {
   readonly walWritesPerSecond?: number | undefined;
   /** The WAL is in the database of the command log, as with `--wal meta`. @default false */
   readonly isWalInMetadata?: boolean;
+  /** Peers may fence this node as soon as its process seems to have exited, so it trusts its heartbeats only briefly. @default false */
+  readonly hasFastFailover?: boolean;
   /** Entry bytes that trigger an upload. */
   readonly uploadBytes: number;
   /** Segment count that triggers an upload; 0 disables the trigger. Bounds the number of segments that a replay lists. */
@@ -252,7 +255,7 @@ export class Engine {
       segmentBytes: settings.segmentBytes,
       lingerMs: settings.lingerMs,
       writesPerSecond: settings.walWritesPerSecond,
-      fenceableMs: entry.failoverTimeoutMs,
+      fenceableMs: settings.hasFastFailover === true ? HEARTBEAT_TRUST_MS + FENCE_SAFETY_MARGIN_MS : entry.failoverTimeoutMs,
       lastHeartbeat: () => metadata.lastHeartbeat,
       onDurable: (segment) => appender.noteDurable(segment),
       onRetry: (error) => {

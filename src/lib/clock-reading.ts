@@ -14,6 +14,11 @@ export function readClocks(clock: Clock): ClockReading {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.nowMs() };
 }
 
+/** Whether both clocks agree that `reading` was not taken before `since`. */
+export function isTakenSince(reading: ClockReading, since: ClockReading): boolean {
+  return reading.monotonicMs >= since.monotonicMs && reading.wallMs >= since.wallMs;
+}
+
 /**
  * Returns the elapsed time on whichever clock advanced more. The monotonic clock may stop while the machine sleeps, and the
  * wall clock may be set back.

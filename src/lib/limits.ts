@@ -189,11 +189,18 @@ export const FENCE_SAFETY_MARGIN_MS = 1000;
 export const OWNER_SILENCE_MS = 2000;
 /** Interval between polls of peer heartbeats, while there are peers. */
 export const HEARTBEAT_POLL_MS = 500;
+/** With fast failover, the interval of both heartbeats and polls. */
+export const FAST_HEARTBEAT_MS = 250;
+/** With fast failover, a node relies on an accepted heartbeat for only this long after sending it. */
+export const HEARTBEAT_TRUST_MS = 1000;
 /** If no heartbeat has claimed the recovery of a fenced node for this long, the next candidate recovers it. */
 export const RECOVERY_UNCLAIMED_MS = 2000;
 /** After a failed recovery attempt, a node leaves the recovery to others for this long. */
 export const RECOVERY_RETRY_MS = 5000;
-/** A recovered registration ends no sooner than this after its tombstone, so that its last ownership check has expired by then. */
+/**
+ * A recovered registration ends no sooner than this after its tombstone or, with fast failover, after its last heartbeat. Its last
+ * ownership check has expired by then.
+ */
 export const RECOVERY_END_MS = 1500;
 /** A check that this node is not fenced stays valid for this long, measured from just before it was requested. */
 export const OWNERSHIP_CHECK_VALID_MS = 1000;

@@ -35,6 +35,7 @@ import { type SnapshotStats, Snapshotter } from "./log/snapshotter.ts";
 import { LogTailer } from "./log/tailer.ts";
 import { DatabaseClock } from "./membership/database-clock.ts";
 import type { HeartbeatMonitor } from "./membership/heartbeat-monitor.ts";
+import { HeartbeatReader } from "./membership/heartbeat-reader.ts";
 import type { LeaseKeeper } from "./membership/lease-keeper.ts";
 import { Membership, type MembershipSources } from "./membership/membership.ts";
 import type { HashedRows } from "./state/state-hash.ts";
@@ -49,6 +50,8 @@ export interface MetadataLogOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  /** Heartbeats are more frequent, and announce the store's presence. @default false */
+  readonly hasFastFailover?: boolean;
   /** Called if this node is fenced, or the log or state cannot be trusted. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -79,6 +82,8 @@ const NO_PROPOSALS = new DurationHistogram();
 const OPEN_TRIES_MAX = 5;
 
 export class MetadataLog implements Metadata {
+  /** Exists before this node registers, so that the time spent watching its predecessor counts. */
+  readonly heartbeatReader: HeartbeatReader;
   readonly #options: MetadataLogOptions;
   readonly #state: MetadataState;
   readonly #tailer: LogTailer;
@@ -124,6 +129,7 @@ export class MetadataLog implements Metadata {
     const onFatal = (error: unknown) => this.#fail(error);
     this.#options = options;
     this.#state = state;
+    this.heartbeatReader = new HeartbeatReader(store, clock);
     this.#databaseClock = new DatabaseClock(clock);
     this.#snapshotter = new Snapshotter({ store, state, clock }, state.appliedIndex);
     const onApplied = (row: CommandRow, outcomes: readonly Outcome[]) => this.#handleRow(row, outcomes);
@@ -374,11 +380,13 @@ export class MetadataLog implements Metadata {
   }
 
   #newMembership(name: RegistrationName, failoverTimeoutMs: number): Membership {
-    const { store, clock, random, logger } = this.#options;
+    const { store, clock, random, logger, hasFastFailover = false } = this.#options;
     return new Membership({
       name,
       failoverTimeoutMs,
+      hasFastFailover,
       store,
+      heartbeatReader: this.heartbeatReader,
       clock,
       random,
       logger,

@@ -1,4 +1,5 @@
 /** Selects the settings that a node's core needs. */
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
 
@@ -17,6 +18,8 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     failoverTimeoutMs: settings.failoverTimeoutMs,
     isWalPrivate: settings.wal.kind === "memory",
     isWalInMetadata: isWalInMetadata(settings),
+    // A raised timeout means a slow database, in which a heartbeat may be too old to trust by the time it is accepted.
+    hasFastFailover: isWalInMetadata(settings) && settings.failoverTimeoutMs <= FAILOVER_TIMEOUT_MS_DEFAULT,
     backlogBytesMax: parameters.backlogBytesMax,
     segmentBytes: parameters.batchBytesMax,
     lingerMs: parameters.lingerMs,

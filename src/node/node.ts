@@ -24,6 +24,7 @@ import { RequestBodies } from "../api/http/server/request-body.ts";
 import { WebhookClient } from "../api/http/webhooks/client.ts";
 import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
+import { createPortProbe } from "../io/port-probe.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
@@ -198,6 +199,7 @@ class Node implements RunningNode {
       log: this.#log,
       memory,
       codec: threadedCodec,
+      probePort: createPortProbe(systemClock),
       openBuilder: this.#builders.open,
       schemaRegistry: settings.schemaRegistry && connectToRegistry(settings.schemaRegistry),
     };

@@ -32,6 +32,8 @@ export interface PeerRecoveryDeps extends BatchReplayDeps {
   readonly trimmer: WalTrimmer;
   /** See `TakeoverOptions`. */
   readonly reportedNumber: number | null;
+  /** A monotonic time since which the victim has had no new evidence that it is the owner. @default the time of the tombstone */
+  readonly silentSinceMs?: number | null;
   /** Called with the streams of a small WAL once it is uploaded, while there is still time to prepare for their clients. */
   readonly warm?: (streamIds: readonly number[]) => void;
 }
@@ -84,7 +86,7 @@ export async function recoverPeer(
   const { lastNumber, segments, bytes, streamIds } = await replayInBatches(deps, victim, taken, { signal, onReplayed: onProgress });
   const uploadMs = Math.round(clock.monotonicMs() - tombstoneMs);
   if (bytes <= RECOVERY_WARM_BYTES_MAX) deps.warm?.(streamIds);
-  await sleep(clock, tombstoneMs + RECOVERY_END_MS - clock.monotonicMs(), signal);
+  await sleep(clock, (deps.silentSinceMs ?? tombstoneMs) + RECOVERY_END_MS - clock.monotonicMs(), signal);
   if (signal.aborted) throw stopping();
   const outcome = await metadata.propose({ type: "end", victim, lastNumber, successor: self }).outcome;
   if (!outcome.applied) {

@@ -22,6 +22,7 @@ import { BACKLOG_RESERVE_SHARE } from "../log-cache/backlog.ts";
 import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
+import { stopping } from "../objects/put.ts";
 import { TailFold } from "../records/tail-fold.ts";
 import { CLOSES_PER_COMMIT_MAX } from "../upload/loop.ts";
 import { decodeWalEntry, type WalEntry } from "../wal/entry.ts";
@@ -65,6 +66,9 @@ export interface RecoveryProgress {
   readonly bytes: number;
 }
 
+/** How often the wait before the end checks the view. */
+const END_POLL_MS = 50;
+
 /** Ends an upload that will not fit on the disk. Always caught within this file. */
 class NeedsDrain extends Error {}
 
@@ -82,8 +86,8 @@ export class SelfRecovery {
   #isPersisted = false;
   /** The WAL's last number once it has been fully replayed; null until then. */
   #lastNumber: number | null = null;
-  /** Monotonic time at which the tombstone was first seen. */
-  #tombstoneMs: number | null = null;
+  /** Monotonic time from which the wait before the end counts. Unless it is given, it is when the tombstone was first seen. */
+  #silentSinceMs: number | null = null;
   #replayedBytes = 0;
   #progress: RecoveryProgress;
 
@@ -121,8 +125,10 @@ export class SelfRecovery {
   /**
    * Ends the WAL, uploads the remaining segments, and ends the registration with `self` as the successor. The last step
    * waits until `endMs` after the tombstone. Pass 0 if the old process is certainly dead and cannot respond to clients.
+   * If `silentSinceMs` is given, the wait counts from that monotonic time instead (see `PeerRecoveryDeps`).
    */
-  async run(self: RegistrationName, endMs = 0): Promise<void> {
+  async run(self: RegistrationName, endMs = 0, silentSinceMs: number | null = null): Promise<void> {
+    this.#silentSinceMs ??= silentSinceMs;
     try {
       await this.#run(self, endMs, (await this.#deps.drain?.hasBegun()) === true);
     } catch (error) {
@@ -142,11 +148,11 @@ export class SelfRecovery {
     const onScanned = this.#beginStep("survey");
     const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, signal };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
-    this.#tombstoneMs ??= clock.monotonicMs();
+    this.#silentSinceMs ??= clock.monotonicMs();
     const bridge = this.#acceptHoles(taken, position);
     const lastNumber = isDraining ? await this.#drain(taken, bridge) : await this.#upload(taken, bridge);
     this.#report({ step: "end" });
-    if (endMs > 0) await sleep(clock, this.#tombstoneMs + endMs - clock.monotonicMs(), signal);
+    if (endMs > 0) await this.#waitUntil(this.#silentSinceMs + endMs);
     await this.#end(lastNumber, self);
     this.releaseCache();
     this.#report({ step: "done" });
@@ -157,6 +163,15 @@ export class SelfRecovery {
     });
     // The trim keeps the tombstone.
     trimmer.requestTrim(registration, ALL_NUMBERS);
+  }
+
+  /** Returns early if a peer has ended the registration, since its wait may have begun sooner. Throws if the node stops. */
+  async #waitUntil(untilMs: number): Promise<void> {
+    const { clock, signal } = this.#deps;
+    while (clock.monotonicMs() < untilMs && this.#entry().state !== "ended") {
+      await sleep(clock, Math.min(END_POLL_MS, Math.ceil(untilMs - clock.monotonicMs())), signal);
+      if (signal.aborted) throw stopping();
+    }
   }
 
   /** Call once any node has ended the registration. Its cached entries are then in data objects and no longer block eviction. */

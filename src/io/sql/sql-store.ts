@@ -121,12 +121,22 @@ export interface Heartbeat {
   readonly isMarked: boolean;
 }
 
+/** A random number that each of a process's database connections holds as a lock, so that others can see whether any is left. */
+export interface Presence {
+  /** This process's number. */
+  readonly key: number;
+  /** Whether any connection holds the number. Only a hint: a live process may be reconnecting, and a dead one's connections may linger. */
+  isHeld(key: number): Promise<boolean>;
+}
+
 /** The read-only subset of the store that is needed to load the metadata state. */
 export type MetadataReader = Pick<SqlStore, "description" | "readLog" | "readSnapshot">;
 
 export interface SqlStore {
   /** For messages, without secrets: `sqlite:data/meta.db`. */
   readonly description: string;
+  /** Absent if the database has no connections, as with SQLite. */
+  readonly presence?: Presence;
 
   /**
    * Creates or upgrades the schema and returns the database's cluster identity. A new database gets `clusterIdentity` (32 hex

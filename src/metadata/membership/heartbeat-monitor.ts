@@ -14,6 +14,7 @@ import type { RegistrationEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
 import { type HeartbeatObservation, type HeartbeatPoll, observe } from "./failure-detector.ts";
 import { decodeLoad, type ReportedLoad } from "./heartbeat-payload.ts";
+import type { HeartbeatReader } from "./heartbeat-reader.ts";
 import type { HeartbeatSender } from "./heartbeat-sender.ts";
 import type { TrafficReport } from "./heartbeat-traffic.ts";
 
@@ -37,7 +38,8 @@ export interface RecoveryReport {
 
 export interface HeartbeatMonitorOptions {
   readonly self: RegistrationName;
-  readonly store: Pick<SqlStore, "readHeartbeats" | "removeHeartbeat">;
+  readonly store: Pick<SqlStore, "removeHeartbeat">;
+  readonly reader: Pick<HeartbeatReader, "readHeartbeats">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly view: View;
   /** This node's own heartbeat sender. */
@@ -120,18 +122,18 @@ export class HeartbeatMonitor {
 
   /** Polls once. A database error is propagated and restarts every stall measurement. */
   async poll(): Promise<void> {
-    const { store, clock, sender, onPolled } = this.#options;
+    const { reader, clock, sender, onPolled } = this.#options;
     if (this.#others().length === 0) {
       this.reset();
       onPolled();
-      if (!this.#isCleanedUp) this.#isCleanedUp = !(await this.#removeStaleRow(await store.readHeartbeats()));
+      if (!this.#isCleanedUp) this.#isCleanedUp = !(await this.#removeStaleRow(await reader.readHeartbeats()));
       return;
     }
     this.#isCleanedUp = false;
     const sentMs = clock.monotonicMs();
     let beats: readonly Heartbeat[];
     try {
-      beats = await store.readHeartbeats();
+      beats = await reader.readHeartbeats();
     } catch (error) {
       this.#pollFailed(sentMs);
       throw error;

@@ -35,6 +35,11 @@ export interface NodeLoad {
   readonly kafka?: KafkaAddress | undefined;
   /** Absent during startup, and without `--zone`. */
   readonly zone?: string | undefined;
+  /**
+   * The key of the process's `Presence`, in every heartbeat of a node with fast failover. It is also a promise, on which peers rely for
+   * safety: the node trusts a heartbeat for only `HEARTBEAT_TRUST_MS`, and an earlier WAL segment not at all.
+   */
+  readonly presence?: number | undefined;
 }
 
 export interface ReportedLoad {
@@ -49,13 +54,13 @@ export interface ReportedLoad {
   readonly traffic: TrafficReport | null;
   readonly kafka: KafkaAddress | null;
   readonly zone: string | null;
+  readonly presence: number | null;
   readonly state: StateMark | null;
 }
 
-export function encodeLoad(
-  { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount, traffic, kafka, zone }: NodeLoad,
-  state: StateMark | null,
-): string {
+export function encodeLoad(load: NodeLoad, state: StateMark | null): string {
+  const { isServing, takesStreams, openStreams, backlogBytes, durableNumber, isStoreFailing, storeWriteCount } = load;
+  const { traffic, kafka, zone, presence } = load;
   return JSON.stringify({
     isServing,
     takesStreams,
@@ -66,6 +71,7 @@ export function encodeLoad(
     storeWriteCount,
     kafka,
     zone,
+    presence,
     ...(state === null ? {} : { stateIndex: state.index, stateHash: state.hash }),
     ...(traffic === undefined ? {} : { traffic: encodeTraffic(traffic) }),
   });
@@ -87,6 +93,7 @@ export function decodeLoad(text: string): ReportedLoad {
     traffic: decodeTraffic(fields.traffic),
     kafka: toKafkaAddress(fields.kafka),
     zone: typeof fields.zone === "string" ? fields.zone : null,
+    presence: toCount(fields.presence),
     state: index === null || typeof hash !== "string" ? null : { index, hash },
   };
 }

@@ -9,7 +9,7 @@ import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
+import { FAST_HEARTBEAT_MS, HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { Proposer } from "../log/proposer.ts";
@@ -20,7 +20,8 @@ import type { MetadataState } from "../tables/state.ts";
 import type { DatabaseClock } from "./database-clock.ts";
 import { DivergenceCheck, type StateMark } from "./divergence-check.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
-import { decodeLoad, encodeLoad, type NodeLoad } from "./heartbeat-payload.ts";
+import { encodeLoad, type NodeLoad } from "./heartbeat-payload.ts";
+import type { HeartbeatReader } from "./heartbeat-reader.ts";
 import { HeartbeatSender } from "./heartbeat-sender.ts";
 import { LeaseKeeper } from "./lease-keeper.ts";
 import { HEARTBEAT_INTERVAL_MS, LEASE_TTL_MS, MAINTENANCE_COMMANDS_PER_ROUND } from "./limits.ts";
@@ -37,7 +38,9 @@ export interface MembershipOptions {
   readonly name: RegistrationName;
   /** This registration's failover timeout. */
   readonly failoverTimeoutMs: number;
+  readonly hasFastFailover: boolean;
   readonly store: SqlStore;
+  readonly heartbeatReader: HeartbeatReader;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -119,6 +122,7 @@ export class Membership {
     this.monitor = new HeartbeatMonitor({
       self: name,
       store,
+      reader: options.heartbeatReader,
       clock,
       view: state,
       sender: this.heartbeats,
@@ -142,11 +146,13 @@ export class Membership {
     this.#maintaining = this.#newLoop("maintenance", "metadata maintenance", MAINTENANCE_INTERVAL_MS, async () => {
       if ((await this.#maintenance.round()) === MAINTENANCE_COMMANDS_PER_ROUND) this.#maintaining.wake();
     });
-    const beatMs = Math.min(HEARTBEAT_INTERVAL_MS, options.failoverTimeoutMs / HEARTBEATS_PER_FAILOVER_MIN);
+    const usualBeatMs = Math.min(HEARTBEAT_INTERVAL_MS, options.failoverTimeoutMs / HEARTBEATS_PER_FAILOVER_MIN);
+    const beatMs = options.hasFastFailover ? FAST_HEARTBEAT_MS : usualBeatMs;
+    const pollMs = options.hasFastFailover ? FAST_HEARTBEAT_MS : HEARTBEAT_POLL_MS;
     this.#beating = this.#newLoop("heartbeat", "the heartbeat", beatMs, () => this.heartbeats.send());
     this.#loops = [
       this.#beating,
-      this.#newLoop("heartbeat_watch", "polling peer heartbeats", HEARTBEAT_POLL_MS, () => this.monitor.poll()),
+      this.#newLoop("heartbeat_watch", "polling peer heartbeats", pollMs, () => this.monitor.poll()),
       this.#newLoop("lease", "the lease", LEASE_TTL_MS / 4, () => this.#renewLease()),
       this.#saving,
       this.#newLoop("log_truncation", "truncating the metadata log", LOG_TRUNCATE_INTERVAL_MS, () => this.#truncateRound()),
@@ -199,14 +205,17 @@ export class Membership {
   }
 
   #encodeLoad(): string {
+    const { hasFastFailover, store } = this.#options;
     this.#divergence.noteTime();
-    return encodeLoad(this.#sources?.load() ?? NO_LOAD, this.#divergence.newest);
+    const load = this.#sources?.load() ?? NO_LOAD;
+    const presence = hasFastFailover ? store.presence?.key : undefined;
+    return encodeLoad({ ...load, presence }, this.#divergence.newest);
   }
 
   #compareStates(): void {
     const { name, logger, onFatal } = this.#options;
     const reported = new Map<string, StateMark | null>();
-    for (const { registration, load } of this.monitor.nodes()) reported.set(formatRegistration(registration), decodeLoad(load).state);
+    for (const node of this.monitor.nodes()) reported.set(formatRegistration(node.registration), node.reported.state);
     const { differing, outvotedAt } = this.#divergence.compare(reported);
     for (const [registration, index] of differing) {
       if (!this.#differing.has(registration)) logger.error("metadata state differs from a peer's", { registration, index });

@@ -29,8 +29,10 @@ import {
   BACKLOG_BYTES_DEFAULT,
   COMMANDS_PER_BATCH_MAX,
   FAILOVER_TIMEOUT_MS_DEFAULT,
+  FAST_HEARTBEAT_MS,
   FENCE_SAFETY_MARGIN_MS,
   HEARTBEAT_POLL_MS,
+  HEARTBEAT_TRUST_MS,
   KIB,
   LIST_LIMIT_DEFAULT,
   LIST_LIMIT_MAX,
@@ -142,6 +144,12 @@ export function assertLimitsAgree(): void {
     "a recovery in progress is reported in a heartbeat before peers consider it abandoned",
   );
   assert(OWNERSHIP_CHECK_VALID_MS < RECOVERY_END_MS, "an ownership check expires before a successor starts serving");
+  assert(HEARTBEAT_TRUST_MS < RECOVERY_END_MS, "with fast failover, the last heartbeat expires before a successor starts serving");
+  assert(FAST_HEARTBEAT_MS * 4 <= HEARTBEAT_TRUST_MS, "with fast failover, a late heartbeat does not hold back responses");
+  assert(
+    HEARTBEAT_TRUST_MS <= FAILOVER_TIMEOUT_MS_MIN - FENCE_SAFETY_MARGIN_MS,
+    "fast failover trusts a heartbeat no longer than a peer without it assumes",
+  );
   assert(TRANSFERS_PROPOSED_MAX <= COMMANDS_PER_BATCH_MAX, "the commands of a transfer share a batch");
   assert(TRANSFER_CUT_MS + TRANSFER_HOLD_OFF_MS < TRANSFER_TIMEOUT_MS, "a transfer has time for its cutovers");
   assert(TRANSFER_HOLD_OFF_MS < PROPOSAL_WAIT_MS, "a request can wait out the pause of a stream during a transfer");

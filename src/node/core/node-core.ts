@@ -141,7 +141,8 @@ export class NodeCore {
   static async open(deps: NodeDeps): Promise<NodeCore> {
     const { sql, clock, random, log } = deps;
     const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
-    const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, onFatal });
+    const { hasFastFailover = false } = deps.settings;
+    const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, hasFastFailover, onFatal });
     const stopping = sharedAbortController();
     const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
     return new NodeCore({ ...deps, ...built }, stopping, failed);

@@ -5,6 +5,7 @@ import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
 import type { BlockCodec } from "../../engine/objects/block-codec.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
+import type { PortProbe } from "../../io/port-probe.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -85,6 +86,8 @@ export interface NodeDeps extends Backends {
   readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */
   readonly peers?: PeerTransport;
+  /** Shows whether a peer's process has exited. @default peers are fenced only after their failover timeout */
+  readonly probePort?: PortProbe;
   /** The local disks among the backends. @default none */
   readonly space?: DiskSpace;
   /** Where exported files go. @default into memory */

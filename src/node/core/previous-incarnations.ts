@@ -82,9 +82,10 @@ export class PreviousIncarnations {
     const isDead = incarnationLock.provesDeathOf(victim.nodeEpoch);
     if (!isDead) sendFenceNotice(this.#deps, victim);
     const endMs = isDead ? 0 : RECOVERY_END_MS;
+    const silentSinceMs = isDead ? null : await metadata.heartbeatReader.silentSinceMs(victim);
     metadata.reportRecovering([victim]);
     try {
-      await this.#recoveryOf(victim).run(self, endMs);
+      await this.#recoveryOf(victim).run(self, endMs, silentSinceMs);
       this.#logLostTail(victim, reportedNumber);
     } catch (error) {
       const isAtHead = await this.#catchUp();

@@ -10,7 +10,7 @@ import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
-import { awaitHeartbeatStall, predecessorAliveError } from "../../metadata/membership/predecessor-monitor.ts";
+import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
 import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
@@ -51,7 +51,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
   if (isHistoryLost) await recreateRegistrations(deps, deps, raised);
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
-  const counter = await awaitPredecessor(predecessor, deps);
+  const counter = await awaitPredecessor(predecessor, deps, probeAddressOf(addresses));
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
   // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
@@ -107,7 +107,7 @@ export async function assertStoresFit(deps: RegistrationDeps): Promise<string | 
     clusterIdentity: metadata.clusterIdentity,
     nodeId,
     lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
-    assertDead: (entry) => awaitPredecessor(entry, deps),
+    assertDead: (entry) => awaitPredecessor(entry, deps, null),
     acceptsMissing,
     databaseMovedFrom: settings.databaseMovedFrom,
   });
@@ -135,17 +135,25 @@ export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
 
 /**
  * Waits until the predecessor's heartbeats stop, and returns its last counter. Returns null if it is not live or a lock proves it
- * dead. An automatic node never waits for an id: it throws `NodeIdTakenError` and chooses another.
+ * dead. An automatic node never waits for an id: it throws `NodeIdTakenError` and chooses another. `boundAddress`
+ * is the address at which this process listens, or null if that is not known.
  */
-async function awaitPredecessor(predecessor: RegistrationEntry | null, deps: RegistrationDeps): Promise<number | null> {
+async function awaitPredecessor(
+  predecessor: RegistrationEntry | null,
+  deps: RegistrationDeps,
+  boundAddress: string | null,
+): Promise<number | null> {
   if (deps.settings.isNodeIdAutomatic === true) assertNodeIdFree(deps.metadata.view, deps.settings.nodeId);
   if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
-  const { clock, log, sql, stopping: signal } = deps;
+  const { clock, log, sql, metadata, settings, stopping: signal } = deps;
   log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {
     registration: formatRegistration(predecessor.name),
     waitMs: predecessor.failoverTimeoutMs,
   });
-  return awaitHeartbeatStall(predecessor, { sql, clock, log, signal });
+  const hasItsAddress = boundAddress !== null && boundAddress === probeAddressOf(predecessor.addresses);
+  const presence = settings.hasFastFailover === true && hasItsAddress ? sql.presence : undefined;
+  const watched = { checkWrites: () => sql.checkWrites(), readHeartbeats: () => metadata.heartbeatReader.readHeartbeats() };
+  return awaitHeartbeatStall(predecessor, { sql: watched, clock, log, signal, presence });
 }
 
 /** A local WAL's lock covers only incarnations that wrote to that directory. Another process with this node id may use another one. */

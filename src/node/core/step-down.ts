@@ -48,7 +48,7 @@ export function createStoreWatch(context: StoreWatchContext): StoreWatch {
 
 /**
  * Fences this node's own registration, so that a peer starts the takeover without waiting for the failover timeout. The node must
- * have stopped serving, and its ownership check must no longer trust a heartbeat.
+ * have stopped serving. Without fast failover, its ownership check must also no longer trust a heartbeat.
  */
 export async function fenceSelf({ clock, log, metadata }: Pick<NodeContext, "clock" | "log" | "metadata">): Promise<void> {
   const victim = metadata.registration;

@@ -17,6 +17,7 @@ import { followMove } from "../../lib/identity/wal-identity.ts";
 import { OWNERSHIP_CHECK_VALID_MS } from "../../lib/limits.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
+import { ExitWatch } from "../../services/ownership/exit-watch.ts";
 import { Failover } from "../../services/ownership/failover.ts";
 import { canTakeOver } from "../../services/ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
@@ -37,6 +38,7 @@ type TakeoverDeps = Pick<
   | "sql"
   | "store"
   | "wal"
+  | "probePort"
   | "settings"
   | "metadata"
   | "engine"
@@ -66,11 +68,13 @@ export function createOwnershipGate(
 ): OwnershipGate {
   if (!canBeTakenOver(deps)) return OPEN_GATE;
   const { clock, metadata, engine, settings, stopping } = deps;
+  const { failoverTimeoutMs, hasFastFailover = false } = settings;
   return new OwnershipCheck({
     clock,
-    failoverTimeoutMs: settings.failoverTimeoutMs,
-    // A node that steps down is fenced before its failover timeout has passed.
-    lastHeartbeat: () => (isStepDown(stopping.reason) ? null : metadata.lastHeartbeat),
+    failoverTimeoutMs,
+    hasFastFailover,
+    // A node that steps down is fenced before its failover timeout has passed. Fast failover allows for such a fence anyway.
+    lastHeartbeat: () => (!hasFastFailover && isStepDown(stopping.reason) ? null : metadata.lastHeartbeat),
     notFencedAt: () => engine.notFencedAt,
     verifyNotFenced: () => engine.verifyNotFenced(),
   });
@@ -119,14 +123,18 @@ async function recoverFenced(
     if (isPicoError(error, "corrupt")) onFatal(error);
     throw error;
   });
-  // Streams are unavailable until recovery ends, so the two independent requests run concurrently.
-  const [reportedNumber] = await Promise.all([lastReportedSegment(victim, deps), markers]);
+  // Streams are unavailable until recovery ends, so the independent requests run concurrently.
+  const [reportedNumber, silentSinceMs] = await Promise.all([
+    lastReportedSegment(victim, deps),
+    metadata.heartbeatReader.silentSinceMs(victim),
+    markers,
+  ]);
   const { recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
   sendFenceNotice(deps, victim);
-  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, uploader, trimmer, batchBytes, warm };
+  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, silentSinceMs, uploader, trimmer, batchBytes, warm };
   return recoverPeer(recoveryDeps, victim, self, attempt);
 }
 
@@ -187,7 +195,8 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
   const readAhead = new WalPrefetcher({ store: wal, clock, random }, onFatal);
-  return new Failover({
+  const exitWatch = createExitWatch(deps, () => failover.wake());
+  const failover: Failover = new Failover({
     clock,
     log,
     view: metadata.view,
@@ -195,6 +204,7 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
     // A node with a private WAL cannot read the WAL of any peer.
     self: () => (isWalPrivate ? null : metadata.registration),
     monitor: () => metadata.heartbeatMonitor,
+    exitWatch,
     isStoreFailing,
     zoneOf,
     catchUp: () => metadata.catchUp(),
@@ -206,4 +216,11 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
     reportRecovering: (victims) => metadata.reportRecovering(victims),
     onFatal,
   });
+  return failover;
+}
+
+function createExitWatch({ clock, log, sql, probePort, metadata, settings }: TakeoverDeps, onExited: () => void): ExitWatch | undefined {
+  const { presence } = sql;
+  if (settings.hasFastFailover !== true || presence === undefined || probePort === undefined) return undefined;
+  return new ExitWatch({ clock, log, view: metadata.view, presence, probePort, onExited });
 }

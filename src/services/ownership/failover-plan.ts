@@ -22,6 +22,8 @@ export const RECOVERIES_MAX = 2;
 export interface FailoverKnowledge {
   /** Returns null if the registration has not been polled. */
   observation(name: RegistrationName): HeartbeatObservation | null;
+  /** Whether the node's process seems to have exited after the heartbeat with this counter. */
+  hasExited(name: RegistrationName, counter: number): boolean;
   /** Whether the node, which may be this one, currently fails to write to the store. */
   isStoreFailing(name: RegistrationName): boolean;
   zone(name: RegistrationName): string | null;
@@ -60,7 +62,7 @@ export interface FailoverInput {
 }
 
 export interface FailoverPlan {
-  /** Silent nodes whose WAL this node can take over, each with its stalled heartbeat counter. */
+  /** Silent or exited nodes whose WAL this node can take over, each with its stalled heartbeat counter. */
   readonly fence: readonly { readonly victim: RegistrationName; readonly counter: number }[];
   /** Fenced nodes to start recovering now. */
   readonly recover: readonly PlannedRecovery[];
@@ -87,7 +89,8 @@ export function planFailover(input: FailoverInput): FailoverPlan {
     if (state === "ended" || sameRegistration(name, self.name)) continue;
     if (state === "live") {
       const observation = knowledge.observation(name);
-      if (observation === null || !isSilent(observation)) continue;
+      if (observation === null) continue;
+      if (!isSilent(observation) && !knowledge.hasExited(name, observation.counter)) continue;
       if (canTakeOver(self, entry)) plan.fence.push({ victim: name, counter: observation.counter });
       else plan.stranded.push(entry);
     } else if (knowledge.running(name) !== null) {

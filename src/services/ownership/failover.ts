@@ -3,9 +3,9 @@
  * whose turn has come, reporting them in its own heartbeats. No lease or operator is needed.
  *
  * A fence carries the stalled heartbeat counter, and the database rejects it if the counter has changed. A fence delayed by a
- * database outage is therefore not withdrawn: if it is applied later, the victim was silent for its whole timeout and has sent
- * no heartbeat since, even if it has woken up. Fencing is permanent, so any node can retry the recovery until the registration
- * has ended.
+ * database outage is therefore not withdrawn: if it is applied later, the victim was silent for its whole timeout, or
+ * seemed to have exited, and has sent no heartbeat since, even if it has woken up. Fencing is permanent, so any node can retry the
+ * recovery until the registration has ended.
  */
 import { InvariantError } from "../../lib/assert.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -20,6 +20,7 @@ import type { Outcome } from "../../metadata/commands/command.ts";
 import type { HeartbeatMonitor } from "../../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
+import type { ExitWatch } from "./exit-watch.ts";
 import { type PlannedRecovery, planFailover, type RunningRecovery } from "./failover-plan.ts";
 import { withProgressTimeout } from "./recovery-attempt.ts";
 
@@ -31,7 +32,9 @@ export interface FailoverOptions {
   readonly databaseMovedFrom?: string | undefined;
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
-  readonly monitor: () => Pick<HeartbeatMonitor, "node" | "recovery"> | null;
+  readonly monitor: () => Pick<HeartbeatMonitor, "node" | "nodes" | "recovery"> | null;
+  /** Only a node with fast failover has one. */
+  readonly exitWatch?: Pick<ExitWatch, "check" | "hasExited"> | undefined;
   /** Whether this node currently fails to write to the store. */
   readonly isStoreFailing: () => boolean;
   readonly zoneOf: (name: RegistrationName) => string | null;
@@ -116,13 +119,14 @@ export class Failover {
   }
 
   #round(): void {
-    const { view, clock, databaseMovedFrom } = this.#options;
+    const { view, clock, databaseMovedFrom, exitWatch } = this.#options;
     const name = this.#options.self();
     const self = name === null ? null : view.registration(name);
     if (self?.state !== "live" || this.#stopping.signal.aborted) return;
     const registrations = Array.from(view.unendedRegistrations(), (entry) => followMove(entry, self.wal.description, databaseMovedFrom));
     this.#noteFenced(registrations);
     const monitor = this.#options.monitor();
+    exitWatch?.check(self, monitor?.nodes() ?? []);
     const plan = planFailover({
       nowMs: clock.monotonicMs(),
       self,
@@ -131,6 +135,7 @@ export class Failover {
       knowledge: {
         zone: this.#options.zoneOf,
         observation: (name) => monitor?.node(name) ?? null,
+        hasExited: (name, counter) => exitWatch?.hasExited(name, counter) === true,
         isStoreFailing: (name) =>
           sameRegistration(name, self.name) ? this.#options.isStoreFailing() : monitor?.node(name)?.reported.isStoreFailing === true,
         recovery: (victim) => monitor?.recovery(victim) ?? null,
@@ -187,16 +192,18 @@ export class Failover {
 
   /** Never rejects. */
   async #fence(victim: RegistrationName, counter: number): Promise<void> {
-    const { fence, log, clock, monitor } = this.#options;
+    const { fence, log, clock, monitor, exitWatch } = this.#options;
     const registration = formatRegistration(victim);
     if (this.#fencing.has(registration)) return;
     this.#fencing.add(registration);
     const stillMs = Math.round(monitor()?.node(victim)?.stalledMs ?? 0);
+    const hasExited = exitWatch?.hasExited(victim, counter) === true;
     const startedMs = clock.monotonicMs();
     try {
       const outcome = await fence(victim, counter);
       const durationMs = Math.round(clock.monotonicMs() - startedMs);
-      if (outcome.applied) log.warn("fenced a silent node; its streams will be recovered", { registration, stillMs, durationMs });
+      if (outcome.applied)
+        log.warn("fenced a silent node; its streams will be recovered", { registration, stillMs, hasExited, durationMs });
       else log.info("fence of a silent node was rejected", { registration, stillMs, reason: outcome.code });
     } catch (error) {
       log.warn("failed to fence a silent node; will retry", { registration, stillMs, error });

@@ -2,7 +2,7 @@
 export interface OwnershipGate {
   /** True if a response may be sent now. Only reads two clocks: no promise and no allocation. */
   readonly isOpen: boolean;
-  /** Resolves when a response may be sent. Rejects with `unavailable` if ownership cannot be verified in time. */
+  /** Resolves when a response that was built before the call may be sent. Rejects with `unavailable` if ownership cannot be verified in time. */
   whenOpen(): Promise<void>;
 }
 

@@ -81,6 +81,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     traffic: null,
     kafka: null,
     zone: null,
+    presence: null,
     state,
   });
   const nothing = {
@@ -94,6 +95,7 @@ test("the heartbeat payload round-trips, and missing or malformed fields decode 
     traffic: null,
     kafka: null,
     zone: null,
+    presence: null,
     state: null,
   };
   for (const text of ["", "{}", "null", "7", '{"isServing":1}', '{"openStreams":-1,"stateIndex":3}', '{"stateHash":"a"}']) {

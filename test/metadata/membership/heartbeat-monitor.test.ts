@@ -20,7 +20,7 @@ function setUp(names: readonly RegistrationName[] = [SELF, SECOND, THIRD], self 
   const store = new MemorySqlStore(database);
   const sender = { succeededSinceMs: 0 as number | null, lastSuccess: { monotonicMs: 0, wallMs: 0 } };
   let polls = 0;
-  const monitor = new HeartbeatMonitor({ self, store, clock, view: fixture.state, sender, onPolled: () => polls++ });
+  const monitor = new HeartbeatMonitor({ self, store, reader: store, clock, view: fixture.state, sender, onPolled: () => polls++ });
   const counters = new Map<RegistrationName, number>();
   const beat = (registration: RegistrationName, changes: Partial<Heartbeat> = {}) => {
     const counter = (counters.get(registration) ?? 0) + 1;

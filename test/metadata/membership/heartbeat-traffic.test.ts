@@ -3,7 +3,7 @@ import { HEARTBEAT_LOAD_BYTES_MAX } from "../../../src/io/sql/sqlite/limits.ts";
 import { decodeLoad, encodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
 
 const LOAD = { isServing: true, takesStreams: true, openStreams: 3, backlogBytes: 7, durableNumber: 9 };
-const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null, zone: null };
+const DECODED = { ...LOAD, isStoreFailing: null, storeWriteCount: null, kafka: null, zone: null, presence: null };
 const EARLIER_MEMBERS = '"isServing":true,"takesStreams":true,"openStreams":3,"backlogBytes":7,"durableNumber":9';
 
 test("the report is one more member of the payload, beside those that earlier versions read", () => {

@@ -77,6 +77,7 @@ function planOf(selfId: number, registrations: readonly RegistrationEntry[], sit
         stalledMs: stalledMs[nodeId] ?? 0,
         thresholdMs,
       }),
+      hasExited: () => false,
       zone: () => null,
       isStoreFailing: ({ nodeId }) => failing.includes(nodeId),
       progressMs: (victim) => at(fencedAgo, victim) ?? NOW_MS,

@@ -56,6 +56,8 @@ export interface PostgresConfig {
   readonly applicationName: string;
   /** @default "on" */
   readonly synchronousCommit: (typeof POSTGRES_COMMIT_MODES)[number];
+  /** An advisory lock that every session holds in shared mode. @default none */
+  readonly presenceKey?: number | undefined;
 }
 
 export function isSocketDirectory(host: string): boolean {

@@ -11,7 +11,7 @@
 import { assert } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import type { Random } from "../../../lib/random.ts";
+import { type Random, randomBelow } from "../../../lib/random.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -20,6 +20,7 @@ import type {
   Lease,
   LogPage,
   LogRow,
+  Presence,
   SnapshotHead,
   SnapshotRow,
   SnapshotWrite,
@@ -45,6 +46,9 @@ import { arrayLiteral, integer } from "./values.ts";
 
 /** Log rows deleted per statement. */
 export const POSTGRES_TRUNCATE_ROWS = 10_000;
+
+/** Presence keys are drawn below this, so that they are exact in JSON. */
+const PRESENCE_KEY_BOUND = 2 ** 52;
 
 export interface PostgresStoreOptions {
   readonly config: PostgresConfig;
@@ -100,6 +104,7 @@ interface HeartbeatColumns {
 
 export class PostgresStore implements SqlStore {
   readonly description: string;
+  readonly presence: Presence;
   readonly #pool: PostgresPool;
   /** A dedicated pool for heartbeats. Queued after slow calls, a heartbeat could be so late that the node gets fenced. */
   readonly #heartbeatPool: PostgresPool;
@@ -119,7 +124,10 @@ export class PostgresStore implements SqlStore {
   #insertedIndex = 0;
 
   constructor(options: PostgresStoreOptions) {
-    const { config, clock, random } = options;
+    const { clock, random } = options;
+    this.presence = { key: randomBelow(random, PRESENCE_KEY_BOUND), isHeld: (key) => this.#isPresenceHeld(key) };
+    // Every connection holds the key, because any single one is closed when its query times out.
+    const config: PostgresConfig = { ...options.config, presenceKey: this.presence.key };
     this.description = formatPostgresLocation(config);
     this.#clock = clock;
     this.#onWarning = options.onWarning ?? (() => undefined);
@@ -304,6 +312,16 @@ export class PostgresStore implements SqlStore {
   async close(): Promise<void> {
     this.#subscribers.clear();
     await Promise.all([this.#listener.stop(), this.#pool.close(), this.#heartbeatPool.close()]);
+  }
+
+  /**
+   * The exclusive lock is granted only if no session holds the shared one, and ends with the statement. A statement with parameters
+   * would hold it until the server gets a further message, so a frozen caller could keep the key's owner from reconnecting.
+   */
+  async #isPresenceHeld(key: number): Promise<boolean> {
+    const text = `SELECT pg_try_advisory_xact_lock(${integer(key)}) AS is_free`;
+    const row = await this.#readOne<{ is_free: boolean }>("isPresenceHeld", text);
+    return !row.is_free;
   }
 
   #read<Row>(name: string, text: string, parameters: readonly PostgresParameter[] = []): Promise<readonly Row[]> {

@@ -9,6 +9,7 @@ import {
   POSTGRES_STATEMENT_TIMEOUT_MS,
   POSTGRES_TRANSACTION_TIMEOUT_MS,
 } from "./limits.ts";
+import { integer } from "./values.ts";
 
 const FIXED_SETTINGS: Readonly<Record<string, string | number>> = {
   client_encoding: "UTF8",
@@ -44,7 +45,9 @@ const REJECTED_SETTING_STATES = /^(42|22023|55P02)/;
 /** Throws `incompatible` if the server rejects a setting from `options`. The driver's other errors are rethrown. */
 export async function applySessionSettings(connection: PostgresConnection, config: PostgresConfig): Promise<void> {
   const own = { ...FIXED_SETTINGS, synchronous_commit: config.synchronousCommit, application_name: config.applicationName };
-  await connection.setUp(`SELECT ${setCalls(Object.entries(own))}, ${SET_TRANSACTION_TIMEOUT}`);
+  const calls = [setCalls(Object.entries(own)), SET_TRANSACTION_TIMEOUT];
+  if (config.presenceKey !== undefined) calls.push(`pg_advisory_lock_shared(${integer(config.presenceKey)})`);
+  await connection.setUp(`SELECT ${calls.join(", ")}`);
   const given = config.options?.settings ?? [];
   if (given.length === 0) return;
   try {
