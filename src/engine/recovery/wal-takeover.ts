@@ -32,7 +32,8 @@ import { cacheCostBytes } from "../log-cache/log-cache.ts";
 import { stopping } from "../objects/put.ts";
 import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "../wal/limits.ts";
 import { type DecodedSegment, decodeSegment, describeSegment, encodeTombstone } from "../wal/segment-format.ts";
-import type { WalStore } from "../wal/wal-store.ts";
+import { readSmallSegments } from "../wal/small-segments.ts";
+import type { StoredSegment, WalStore } from "../wal/wal-store.ts";
 
 /** A takeover's concurrent reads are limited by count, and approximately by total size. */
 export const TAKEOVER_READS_MAX = 32;
@@ -159,7 +160,7 @@ class WalScan {
   /** Segment bytes cached from the scan for the replay. They are read in ascending order, so low numbers tend to be cached. */
   readonly #cached = new Map<number, Uint8Array>();
   #cachedBytes = 0;
-  /** Size of the largest segment read so far. */
+  /** Size of the largest segment that was read by itself so far. */
   #largestBytes = 0;
   /** Highest mark among the segments read so far. */
   #highestMark = 0;
@@ -221,7 +222,18 @@ class WalScan {
       assert(number > position, "a WAL store lists only numbers above the given one");
       if (!this.#found.has(number)) this.#adoptPrefetched(number);
     }
-    const unseen = numbers.filter((number) => !this.#found.has(number));
+    const isUnseen = (number: number): boolean => !this.#found.has(number);
+    await readSmallSegments({
+      store,
+      registration,
+      numbers: numbers.filter(isUnseen),
+      onRead: (segment) => {
+        // A corrupt one is left to `#read`, which tries it several times.
+        if (this.#accept(segment) === null) this.#options.onScanned?.(segment.bytes.length);
+      },
+      attempt: (request) => withRetries(this.#options, request),
+    });
+    const unseen = numbers.filter(isUnseen);
     // Segment sizes are unknown before reading, so assume that each is as large as the largest so far.
     for (let from = 0; from < unseen.length; ) {
       const fitting = Math.floor(TAKEOVER_READ_BYTES / (this.#largestBytes || SEGMENT_BYTES_DEFAULT));
@@ -257,27 +269,34 @@ class WalScan {
       if (bytes === null) return;
       this.#largestBytes = Math.max(this.#largestBytes, bytes.length);
       if (badReads === 1) this.#options.onScanned?.(bytes.length);
-      try {
-        const segment = decodeSegment(bytes, registration, number);
-        const mark = Math.max(segment.trimPoint, segment.durableNumber);
-        this.#highestMark = Math.max(this.#highestMark, mark);
-        this.#found.set(number, {
-          checksum: segment.checksum,
-          isTombstone: segment.tombstoneBy !== null,
-          durableNumber: segment.durableNumber,
-          trimPoint: segment.trimPoint,
-          mark,
-          sizeBytes: bytes.length,
-          cacheCostBytes: cacheCostBytes(segment.body),
-        });
-        this.#cache(number, bytes);
-        return;
-      } catch (error) {
-        if (!isPicoError(error, "corrupt")) throw error;
-        if (badReads < WAL_BAD_READS_MAX) continue;
-        this.#found.set(number, { corruption: error.message });
-        return;
-      }
+      const corruption = this.#accept({ number, bytes });
+      if (corruption === null) return;
+      if (badReads < WAL_BAD_READS_MAX) continue;
+      this.#found.set(number, { corruption });
+      return;
+    }
+  }
+
+  /** Records an intact segment and returns null. Returns what is wrong with any other. */
+  #accept({ number, bytes }: StoredSegment): string | null {
+    try {
+      const segment = decodeSegment(bytes, this.#options.registration, number);
+      const mark = Math.max(segment.trimPoint, segment.durableNumber);
+      this.#highestMark = Math.max(this.#highestMark, mark);
+      this.#found.set(number, {
+        checksum: segment.checksum,
+        isTombstone: segment.tombstoneBy !== null,
+        durableNumber: segment.durableNumber,
+        trimPoint: segment.trimPoint,
+        mark,
+        sizeBytes: bytes.length,
+        cacheCostBytes: cacheCostBytes(segment.body),
+      });
+      this.#cache(number, bytes);
+      return null;
+    } catch (error) {
+      if (!isPicoError(error, "corrupt")) throw error;
+      return error.message;
     }
   }
 

@@ -34,6 +34,11 @@ export interface WalReplicas {
   listSegments(registration: RegistrationName, above: number): Promise<readonly number[]>;
 }
 
+export interface StoredSegment {
+  readonly number: number;
+  readonly bytes: Uint8Array;
+}
+
 export interface WalStore {
   /** The WAL's location, for messages. */
   readonly description: string;
@@ -73,6 +78,12 @@ export interface WalStore {
 
   /** Returns the stored bytes without validating them, or null if absent. The caller owns the result. */
   read(registration: RegistrationName, number: number): Promise<Uint8Array | null>;
+
+  /**
+   * For a store that can read many segments with one request. Like `read`, for the lowest small segments in `[first, last]`, in
+   * ascending order. The store decides what is small, and limits their total size. The result is empty only if the range has none.
+   */
+  readSmall?(registration: RegistrationName, first: number, last: number): Promise<readonly StoredSegment[]>;
 
   /**
    * Resolves once all readable segments of the registration would survive a power cut. Call it before serving segments

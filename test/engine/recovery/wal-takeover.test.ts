@@ -503,3 +503,42 @@ test("a prefetched segment that has since disappeared is corruption, as it is wi
   store.of(OWNER).delete(2);
   expect(await codeOf(takeOverWal({ ...takeover(store), prefetched: scan }))).toBe("corrupt");
 });
+
+/** Lets `store` read up to 300 segments at a time, except the `large` ones, and counts its requests. */
+function withRanges(store: MemoryWal, large: readonly number[] = []) {
+  const requests = { ranges: 0, singles: [] as number[] };
+  store.beforeRead = (number) => void requests.singles.push(number);
+  const readSmall = async (registration: RegistrationName, first: number, last: number) => {
+    requests.ranges += 1;
+    return [...store.of(registration)]
+      .filter(([number]) => number >= first && number <= last && !large.includes(number))
+      .slice(0, 300)
+      .map(([number, bytes]) => ({ number, bytes: bytes.slice() }));
+  };
+  return { store: Object.assign(store, { readSmall }), requests };
+}
+
+test("thousands of small segments take a few reads of ranges, and only large ones are read by themselves", async () => {
+  const numbers = Array.from({ length: 2000 }, (_, at) => at + 1);
+  const { store, requests } = withRanges(filled(numbers), [1, 700, 2000]);
+  expect(await bodies(await takeOverWal(takeover(store)))).toEqual(numbers.map((number) => `${number}:b${number}`));
+  expect(requests.singles).toEqual([1, 700, 2000]);
+  expect(requests.ranges).toBeLessThan(15);
+});
+
+test("holes, corrupt segments and torn tails have the same outcome with reads of ranges", async () => {
+  const outcomeOf = (store: MemoryWal) => takeOverWal(takeover(store)).then(bodies, (error: PicoError) => error.message);
+  const damages = [
+    (store: MemoryWal) => store.of(OWNER).delete(2),
+    (store: MemoryWal) => flipBit(store, 2),
+    (store: MemoryWal) => flipBit(store, 4),
+  ];
+  for (const damage of damages) {
+    const damaged = (): MemoryWal => {
+      const store = filled([1, 2, 3, 4], { durable: (number) => number - 1 });
+      damage(store);
+      return store;
+    };
+    expect(await outcomeOf(withRanges(damaged()).store)).toEqual(await outcomeOf(damaged()));
+  }
+});

@@ -16,6 +16,7 @@ import { simCodec } from "../backends/sim-codec.ts";
 import { SimFileStore } from "../backends/sim-file-store.ts";
 import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
+import { SimRangeWal } from "../backends/sim-range-wal.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
 import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
 import { SimClock } from "../world/sim-clock.ts";
@@ -224,5 +225,5 @@ export async function openWal(
   }
   // Stands in for the node id lock that the server keeps next to a SQLite file.
   if (hasIncarnationLock(options, environment.nodeId)) await directory.lock();
-  return new ObjectWal(store, CLUSTER_ID);
+  return options.cluster?.database === "postgres" ? new SimRangeWal(store, CLUSTER_ID) : new ObjectWal(store, CLUSTER_ID);
 }

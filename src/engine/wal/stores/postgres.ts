@@ -15,7 +15,7 @@ import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { isTombstone } from "../segment-format.ts";
-import { ALL_NUMBERS, DELETE_ON_HOLD, type WalReplicas, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, DELETE_ON_HOLD, type StoredSegment, type WalReplicas, type WalStore } from "../wal-store.ts";
 
 export class PostgresWal implements WalStore {
   readonly kind = "postgres";
@@ -71,6 +71,10 @@ export class PostgresWal implements WalStore {
 
   read(registration: RegistrationName, number: number): Promise<Uint8Array | null> {
     return withStorageErrors(this.#table.read(registration, number));
+  }
+
+  readSmall(registration: RegistrationName, first: number, last: number): Promise<readonly StoredSegment[]> {
+    return withStorageErrors(this.#table.readSmall(registration, first, last));
   }
 
   async persist(): Promise<void> {

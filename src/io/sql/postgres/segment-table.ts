@@ -19,7 +19,9 @@ import { readExclusiveLocker, readTableBloat, type TableBloat } from "./table-bl
 import { integer } from "./values.ts";
 
 /** Segments are read in chunks of this size. Larger writes get a longer timeout. */
-const POSTGRES_CHUNK_BYTES = 512 * KIB;
+export const POSTGRES_CHUNK_BYTES = 512 * KIB;
+/** `readSmall` leaves out larger segments, for which a query of their own costs little more. */
+export const POSTGRES_SMALL_SEGMENT_BYTES = 64 * KIB;
 /** Limits on the segments and bytes deleted per statement. At least one segment is always deleted. */
 const POSTGRES_TRIM_ROWS = 100;
 const POSTGRES_TRIM_BYTES = 32 * MIB;
@@ -213,6 +215,24 @@ export class PostgresSegmentTable {
       length += row.part.length;
       if (length >= row.size) return concatBytes(chunks);
     }
+  }
+
+  /** Returns the lowest small segments in `[first, last]`, in ascending order. Together they are no larger than a chunk of `read`. */
+  readSmall(
+    registration: RegistrationName,
+    first: number,
+    last: number,
+  ): Promise<readonly { readonly number: number; readonly bytes: Uint8Array }[]> {
+    return this.#run(
+      "readSegments",
+      false,
+      `SELECT number, bytes FROM (
+         SELECT number, bytes, sum(octet_length(bytes)) OVER (ORDER BY number ROWS UNBOUNDED PRECEDING) AS bytes_so_far
+         FROM pico.wal_segments
+         WHERE ${REGISTRATION_FILTER} AND number BETWEEN $4 AND $5 AND octet_length(bytes) <= ${POSTGRES_SMALL_SEGMENT_BYTES}) AS small
+       WHERE bytes_so_far <= ${POSTGRES_CHUNK_BYTES} ORDER BY number`,
+      [...this.#keyOf(registration), integer(first), integer(last)],
+    );
   }
 
   /**

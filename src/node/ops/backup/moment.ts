@@ -5,6 +5,7 @@
  * database are listed together while the command log is unchanged. They then agree with the metadata, and with each other up to the
  * duration of one request. `local-wal.ts` reads a WAL on the node's disk.
  */
+import { readSmallSegments } from "../../../engine/wal/small-segments.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
 import type { DumpedWal } from "../../../io/sql/postgres/dump.ts";
 import { assert } from "../../../lib/assert.ts";
@@ -90,7 +91,9 @@ async function copyRemoteWals(live: SourceDatabase, wal: WalStore, copy: LoadedD
     // The first listing is long, and may take several requests.
     let isComplete = attempt > 0 && (await live.readLog(view.appliedIndex, 1)).head === view.appliedIndex;
     for (const { name, segments, numbers } of listed) {
-      const read = async (number: number) => ({ name, number, bytes: await wal.read(name, number) });
+      const small = new Map<number, Uint8Array>();
+      await readSmallSegments({ store: wal, registration: name, numbers, onRead: ({ number, bytes }) => small.set(number, bytes) });
+      const read = async (number: number) => ({ name, number, bytes: small.get(number) ?? (await wal.read(name, number)) });
       for (const { bytes, ...segment } of await mapConcurrently(numbers, CONCURRENT_COPIES, read)) {
         if (bytes === null) isComplete = false;
         else segments.push({ ...segment, bytes });

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { startPostgres } from "../../../../scripts/postgres.ts";
 import { PostgresWal } from "../../../../src/engine/wal/stores/postgres.ts";
 import type { PostgresConfig } from "../../../../src/io/sql/postgres/config.ts";
-import { PostgresSegmentTable } from "../../../../src/io/sql/postgres/segment-table.ts";
+import { POSTGRES_CHUNK_BYTES, POSTGRES_SMALL_SEGMENT_BYTES, PostgresSegmentTable } from "../../../../src/io/sql/postgres/segment-table.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { formatRegistration, type RegistrationName } from "../../../../src/lib/identity/registration.ts";
 import { isSameWal } from "../../../../src/lib/identity/wal-identity.ts";
@@ -48,6 +48,20 @@ describeOnPostgres("WAL in Postgres", (server) => {
       for (const reader of [owner, successor]) expect(await reader.read(OWNER, number)).toEqual(winner);
     }
     await Promise.all([owner.close(), successor.close()]);
+  });
+
+  test("a range leaves out large segments, and is no larger than a chunk", async () => {
+    await clearDatabase(server());
+    const wal = await open();
+    const fitting = POSTGRES_CHUNK_BYTES / POSTGRES_SMALL_SEGMENT_BYTES;
+    await wal.create(OWNER, 1, systemRandom.bytes(POSTGRES_SMALL_SEGMENT_BYTES + 1));
+    const small = Array.from({ length: fitting + 2 }, (_, at) => at + 2);
+    for (const number of small) await wal.create(OWNER, number, systemRandom.bytes(POSTGRES_SMALL_SEGMENT_BYTES));
+    const numbersIn = async (first: number, last: number) => (await wal.readSmall(OWNER, first, last)).map(({ number }) => number);
+    expect(await numbersIn(1, 100)).toEqual(small.slice(0, fitting));
+    expect(await numbersIn(fitting + 2, 100)).toEqual(small.slice(fitting));
+    expect(await numbersIn(1, 1)).toEqual([]);
+    await wal.close();
   });
 
   test("clusters that share a database are isolated", async () => {

@@ -1,6 +1,7 @@
 /** The contract of `WalStore`, run against every implementation. */
 import { afterEach, describe, expect, test } from "bun:test";
 import { TOMBSTONE_BYTES } from "../../../../src/engine/wal/segment-format.ts";
+import { readSmallSegments } from "../../../../src/engine/wal/small-segments.ts";
 import { ALL_NUMBERS, type WalStore } from "../../../../src/engine/wal/wal-store.ts";
 import type { RegistrationName } from "../../../../src/lib/identity/registration.ts";
 import { OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";
@@ -154,6 +155,18 @@ export function describeWalStore(name: string, makeStorage: () => Promise<WalSto
       expect(await reopened.list(OWNER, 0)).toEqual([1]);
       expect(await reopened.list(OTHER_NODE, 0)).toEqual([5]);
       expect(await reopened.read(OWNER, 1)).toEqual(segmentBytes(1, "mine"));
+    });
+
+    test("a store that reads ranges gives each wanted segment once, across gaps and with its tombstone", async () => {
+      const { store } = await openAndBegin();
+      const stored = new Map([1, 2, 3, 5, 6].map((number) => [number, segmentBytes(number, `body ${number}`)]));
+      stored.set(7, tombstoneBytes(7));
+      for (const [number, bytes] of stored) await store.create(OWNER, number, bytes);
+      await store.create(OTHER_NODE, 4, tombstoneBytes(4, { registration: OTHER_NODE }));
+      const read: unknown[] = [];
+      await readSmallSegments({ store, registration: OWNER, numbers: [2, 4, 5, 7, 8], onRead: (segment) => read.push(segment) });
+      const expected = store.readSmall === undefined ? [] : [2, 5, 7];
+      expect(read).toEqual(expected.map((number) => ({ number, bytes: stored.get(number) })));
     });
 
     test("an absent number reads as null", async () => {
