@@ -252,3 +252,13 @@ export const SIGNED_TOKEN_SECONDS_DEFAULT = 600;
 export const SIGNED_TOKEN_SECONDS_MAX = 86_400;
 /** A signed token must fit into the request line that common proxies accept. */
 export const SIGNED_TOKEN_BYTES_MAX = 4 * KIB;
+
+// The outbox.
+
+/** The stream's name, key, body and headers of one row together. The table's own check enforces it. */
+export const OUTBOX_ROW_BYTES_MAX = MIB;
+export const OUTBOX_POLL_MS_DEFAULT = 50;
+/** A row whose stream does not exist gets an error at this age. */
+export const OUTBOX_MISSING_STREAM_MS = 3600 * 1000;
+/** While this many streams wait, the rows of any further stream that does not exist get an error at once. */
+export const OUTBOX_WAITING_STREAMS_MAX = 10_000;

@@ -26,6 +26,7 @@ import { WebhookPolicy } from "../api/http/webhooks/policy.ts";
 import { threadedCodec } from "../engine/objects/block-codec.ts";
 import { createPortProbe } from "../io/port-probe.ts";
 import { connectToRegistry } from "../io/registry-connection.ts";
+import { PostgresOutbox } from "../io/sql/outbox/postgres-outbox.ts";
 import { findEmbeddedAssets } from "../io/storage/file/embedded-assets.ts";
 import { openTlsSources, type TlsSettings, type TlsSources } from "../io/tls/sources.ts";
 import { sharedAbortController } from "../lib/async/shared-abort.ts";
@@ -244,9 +245,11 @@ class Node implements RunningNode {
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
     const onTickStored = (token: TokenEntry, bytes: number) => this.#access?.authenticator.accounts.ofStored(token).countTick(bytes);
+    const given = this.#settings.outbox;
+    const outbox = given && { database: new PostgresOutbox(given.config, deps.clock), settings: given };
     const core = await awaitDatabase(
       "--meta-url",
-      () => NodeCore.open({ ...deps, peers, webhooks, onTickStored, secret: () => secret.value }),
+      () => NodeCore.open({ ...deps, peers, webhooks, outbox, onTickStored, secret: () => secret.value }),
       startupDeps,
     );
     this.#core = core;

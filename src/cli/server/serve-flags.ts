@@ -6,6 +6,7 @@
 import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
   LONG_POLL_SECONDS_DEFAULT,
+  OUTBOX_POLL_MS_DEFAULT,
   PAGE_BYTES_DEFAULT,
   REQUEST_BYTES_DEFAULT,
   SSE_SECONDS_DEFAULT,
@@ -108,6 +109,22 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ]),
 
   ...flagGroup("SQS:", [defineFlag("--sqs-listen", "HOST:PORT", "serve the queues to SQS clients at this address", null)]),
+
+  ...flagGroup("Outbox:", [
+    defineFlag(
+      "--outbox",
+      "URL",
+      "append the rows of the table pico_outbox in this database: postgres://USER:PASSWORD@HOST/DATABASE",
+      null,
+    ),
+    defineFlag(
+      "--outbox-allow",
+      "PREFIX...",
+      "prefixes of the streams that those rows may name, or / for all; required with --outbox",
+      null,
+    ),
+    defineFlag("--outbox-poll-ms", "MS", "how often to look for new rows", OUTBOX_POLL_MS_DEFAULT),
+  ]),
 
   ...flagGroup("TLS:", [
     defineFlag("--tls-cert", "FILE", "PEM certificate chain; turns on TLS for all listeners, and is reloaded when it changes", null),

@@ -64,6 +64,7 @@ import {
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
 import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
+import { readOutboxSettings } from "./serve-outbox.ts";
 import { readRegistryConfig } from "./serve-registry.ts";
 import { readSqsSettings } from "./serve-sqs.ts";
 import { readTlsSettings } from "./serve-tls.ts";
@@ -150,6 +151,7 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     ...locations,
     files: readStoreRoot(values, "--files", workingDirectory),
     schemaRegistry: readRegistryConfig(values),
+    outbox: readOutboxSettings(values, workingDirectory),
     isMirrored: readMirrored(values, locations),
     acceptsMissing: values.isOn("--accept-missing"),
     databaseMovedFrom: readMovedFrom(values, locations),

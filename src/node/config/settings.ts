@@ -11,6 +11,7 @@ import type { TlsSettings } from "../../io/tls/sources.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { LogFormat, LogLevel } from "../../lib/telemetry/log.ts";
+import type { OutboxSettings } from "../../services/outbox/rounds.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";
 import { BUCKET_ID_MIN, type BucketUri, readWalParameters, type WalParameters } from "./bucket-uri.ts";
 import { s3ConfigFromUri } from "./s3-uri.ts";
@@ -114,6 +115,8 @@ export interface Settings {
   readonly wal: WalSettings;
   /** `--schema-registry`. @default none */
   readonly schemaRegistry?: RegistryConfig | undefined;
+  /** `--outbox`, whose database is `config`. @default none */
+  readonly outbox?: (OutboxSettings & { readonly config: PostgresConfig }) | undefined;
   /** `--files`: the root of exported files. @default see `defaultFilesRoot` */
   readonly files?: StorageSettings | undefined;
 

@@ -42,6 +42,7 @@ import { withSpaceChecks } from "../../services/export/space-checked-store.ts";
 import { TableCommitter } from "../../services/export/table-committer.ts";
 import { GroupExpiry } from "../../services/groups/expiry.ts";
 import { Groups } from "../../services/groups/groups.ts";
+import { OutboxRelay } from "../../services/outbox/outbox-relay.ts";
 import { Balancer } from "../../services/ownership/balance/balancer.ts";
 import { ClusterHistory } from "../../services/ownership/cluster-history.ts";
 import type { Failover } from "../../services/ownership/failover.ts";
@@ -106,6 +107,8 @@ export class NodeCore {
   readonly cluster: ClusterStreams;
   readonly queues: Queues;
   readonly subscriptions: Subscriptions;
+  /** Null without `--outbox`. */
+  readonly outbox: OutboxRelay | null;
   readonly peers: PeerChannel;
   readonly tokens: Tokens;
   readonly committed: CommittedReads;
@@ -294,6 +297,7 @@ export class NodeCore {
       secret: context.secret,
     });
     this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
+    this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const store = withSpaceChecks(fileStore, context.space);
     const { clusterId, fileBytes, tableUpkeep } = settings;
@@ -316,6 +320,7 @@ export class NodeCore {
       this.topics.worker.loop,
       this.subscriptions.loop,
       this.queues.loop,
+      ...(this.outbox === null ? [] : [this.outbox]),
       this.exporter.loop,
       this.tableCommitter.loop,
       this.cleaner,

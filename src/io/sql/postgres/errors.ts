@@ -101,10 +101,15 @@ function isPoolerRejection(error: unknown, state: string): boolean {
   return POOLER_STATES.test(state) && POOLER_REJECTIONS.test(messageOf(error));
 }
 
-function adviceFor(error: unknown, sqlState: string): string | undefined {
+/** Returns the remedy if a pooler has rejected the connection, or the server's certificate cannot be verified. */
+export function connectionAdvice(error: unknown, sqlState: string): string | undefined {
   if (isPoolerRejection(error, sqlState)) return POOLER_ADVICE;
-  if (error instanceof Error && "code" in error && CERTIFICATE_CODES.test(String(error.code))) return CERTIFICATE_ADVICE;
-  return ADVICE.find(({ state }) => state.test(sqlState))?.advice;
+  const isCertificateError = error instanceof Error && "code" in error && CERTIFICATE_CODES.test(String(error.code));
+  return isCertificateError ? CERTIFICATE_ADVICE : undefined;
+}
+
+function adviceFor(error: unknown, sqlState: string): string | undefined {
+  return connectionAdvice(error, sqlState) ?? ADVICE.find(({ state }) => state.test(sqlState))?.advice;
 }
 
 function unknownOutcome(operation: PostgresOperation, reason: string, details: PicoError["details"], cause?: unknown): PicoError {

@@ -64,6 +64,6 @@ function setCalls(settings: readonly (readonly [string, string | number])[]): st
 }
 
 /** Bound parameters would cost another round trip. Hex digits are safe whatever the session's encoding and escape rules are. */
-function literal(text: string): string {
+export function literal(text: string): string {
   return /^[\w .]*$/.test(text) ? `'${text}'` : `convert_from(decode('${Buffer.from(text).toString("hex")}', 'hex'), 'UTF8')`;
 }

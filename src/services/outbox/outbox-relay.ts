@@ -1,0 +1,126 @@
+/**
+ * Appends the rows that an application commits to its outbox table, each exactly once. This is the loop, and `rounds.ts` has the steps.
+ *
+ * The lease holder runs it. Two relays at once are safe, so the lease only saves work. The application's database never endangers the
+ * node: none of its errors is fatal, and neither startup nor a stop waits for it.
+ */
+import { sleep } from "../../lib/clock.ts";
+import { isPicoError, messageOf } from "../../lib/errors.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
+import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import type { OutboxProblem, OutboxStatus } from "./outbox-status.ts";
+import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "./rounds.ts";
+
+/** How often a node that does not run the relay checks whether it should. */
+const STANDBY_MS = 250;
+
+export interface OutboxRelayDeps extends Omit<OutboxRoundsDeps, "onOutcome"> {
+  /** Whether this node should run the relay now. */
+  readonly isAllowed: () => boolean;
+}
+
+export class OutboxRelay {
+  readonly #rounds: OutboxRounds;
+  readonly #stats: LoopStatsRecorder;
+  readonly #stopped = new AbortController();
+  #isStarted = false;
+  #endPause: () => void = () => {};
+  #lastSuccessAtMs: number | null = null;
+  #problem: OutboxProblem | null = null;
+  /** The remedies that have been logged during the current outage. */
+  readonly #loggedRemedies = new Set<string>();
+
+  constructor(private readonly deps: OutboxRelayDeps) {
+    this.#rounds = new OutboxRounds({ ...deps, onOutcome: () => this.#endPause() });
+    this.#stats = new LoopStatsRecorder("outbox", RETRY_MS, deps.clock);
+  }
+
+  get loopStats(): LoopStats {
+    return this.#stats;
+  }
+
+  get status(): OutboxStatus {
+    const { appendedRows, failedRows, waiting } = this.#rounds;
+    return {
+      location: this.deps.database.location,
+      isActive: this.#isStarted && !this.#stopped.signal.aborted && this.deps.isAllowed(),
+      appendedRows,
+      failedRows,
+      lastSuccessAtMs: this.#lastSuccessAtMs,
+      problem: this.#problem,
+      waiting: waiting.list(),
+    };
+  }
+
+  start(): void {
+    if (this.#isStarted) return;
+    this.#isStarted = true;
+    void this.#run();
+  }
+
+  /** Does not wait for the round in progress. The next relay repeats the batches that stay open. */
+  async stop(): Promise<void> {
+    this.#stopped.abort();
+    this.#endPause();
+    this.deps.database.close();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#stopped;
+    while (!signal.aborted) {
+      if (!this.deps.isAllowed()) {
+        await this.#standBy();
+        continue;
+      }
+      try {
+        const pauseMs = await this.#rounds.run();
+        this.#noteSuccess();
+        if (pauseMs > 0) await this.#pause(pauseMs);
+      } catch (error) {
+        if (!signal.aborted) this.#noteFailure(error);
+        await sleep(this.deps.clock, RETRY_MS, signal);
+      }
+    }
+  }
+
+  #standBy(): Promise<void> {
+    this.#rounds.forget();
+    this.#rounds.waiting.clear();
+    this.#problem = null;
+    this.#loggedRemedies.clear();
+    this.#stats.succeeded();
+    return this.#pause(STANDBY_MS, "poll");
+  }
+
+  /** Ends early when an append ends, or the relay stops. */
+  #pause(delayMs: number, kind?: "poll"): Promise<void> {
+    if (this.#stopped.signal.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const timer = this.deps.clock.schedule(Math.ceil(delayMs), resolve, kind);
+      this.#endPause = () => {
+        timer.cancel();
+        resolve();
+      };
+    });
+  }
+
+  #noteSuccess(): void {
+    const { clock, log, database } = this.deps;
+    if (this.#problem !== null) log.info("the outbox works again", { database: database.location });
+    this.#problem = null;
+    this.#loggedRemedies.clear();
+    this.#lastSuccessAtMs = clock.nowMs();
+    this.#stats.succeeded();
+  }
+
+  #noteFailure(error: unknown): void {
+    const { clock, log } = this.deps;
+    const remedy = String((isPicoError(error) ? error.details.remedy : null) ?? "see the node's log");
+    if (!this.#loggedRemedies.has(remedy)) log.warn("the outbox's rows are not being sent; retrying", { error });
+    this.#loggedRemedies.add(remedy);
+    const message = boundedText(messageOf(error), PROBLEM_CHARACTERS_MAX);
+    this.#problem = { message, remedy, sinceMs: this.#problem?.sinceMs ?? clock.nowMs() };
+    this.#stats.failed(error);
+  }
+}

@@ -1,0 +1,330 @@
+/**
+ * The rounds of the outbox relay. Each reads rows, claims them in one batch for each stream, appends the open batches, and finishes
+ * those that have an outcome.
+ *
+ * Invariants:
+ * - A row is appended only as part of a batch that is durable in the database, under that batch's epoch. So a repeat by any relay is
+ *   the same request, and the stream recognizes it.
+ * - Every change is conditional on the state that was known before its rows were read. Of two relays, one therefore starts again.
+ * - A stream has at most one open batch, which keeps its rows in order.
+ * - Every scan starts at the lowest id, so a late commit is never skipped. A row that must precede another has a lower id, and is
+ *   visible whenever the other is. So the rows of one scan may be claimed over many rounds, and these share the cost of passing over
+ *   deleted and waiting rows.
+ */
+import {
+  LOCKED,
+  type OpenBatch,
+  type OutboxChange,
+  type OutboxDatabase,
+  type OutboxRow,
+  type OutboxState,
+  type ScannedRow,
+} from "../../io/sql/outbox/outbox-database.ts";
+import { type Clock, settlesWithin } from "../../lib/clock.ts";
+import { isPicoError } from "../../lib/errors.ts";
+import { MIB, OUTBOX_WAITING_STREAMS_MAX } from "../../lib/limits.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { ClusterStreams } from "../cluster/cluster-streams.ts";
+import { BatchSender, type RowRecord } from "./batch-sender.ts";
+import { planClaim } from "./claim-plan.ts";
+import { planFinish } from "./finish-plan.ts";
+import { missingProblem, nameProblem, queueHint, toRecord } from "./row-rules.ts";
+import { WaitingStreams } from "./waiting-streams.ts";
+
+const SCAN_ROWS_MAX = 20_000;
+const ROUND_ROWS_MAX = 1000;
+const ROUND_BYTES = 4 * MIB;
+/** Nothing more is claimed while the open batches have this many rows, because every change rewrites their ids. */
+const OPEN_ROWS_MAX = 50_000;
+/** After a scan that found nothing, the pause is at least this many times its duration. */
+const IDLE_PAUSE_FACTOR = 10;
+/** How long a round waits for the appends of its new batches. */
+export const APPEND_WAIT_MS = 1000;
+export const RETRY_MS = 1000;
+/** Much longer than the wait for a lock, which holds up all streams. */
+export const LOCKED_RETRY_MS = 5000;
+/** How often the relay checks that the streams that wait still have rows. */
+export const WAIT_REVIEW_MS = 5000;
+const FAILURE_LOG_INTERVAL_MS = 60_000;
+
+export interface OutboxSettings {
+  /** Rows may name only the streams that begin with one of these. */
+  readonly allowedPrefixes: readonly string[];
+  readonly pollMs: number;
+}
+
+export interface OutboxRoundsDeps {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly database: OutboxDatabase;
+  readonly settings: OutboxSettings;
+  readonly metadata: Pick<Metadata, "view">;
+  readonly cluster: Pick<ClusterStreams, "append" | "exists">;
+  /** Called when an append ends, which gives the next round work. */
+  readonly onOutcome: () => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Ends a round whose change found another state in the database. */
+class StateChanged extends Error {}
+
+export class OutboxRounds {
+  readonly waiting: WaitingStreams;
+  appendedRows = 0;
+  failedRows = 0;
+  readonly #sender: BatchSender;
+  /** Null if it must be read again. */
+  #state: OutboxState | null = null;
+  /** The rows of the last scan that have not been claimed yet. */
+  #scanned: readonly ScannedRow[] = [];
+  /** The database's time at the last scan. */
+  #nowUs = 0;
+  #nextScanAtMs = 0;
+  #nextReviewAtMs = 0;
+  #nextFailureLogAtMs = 0;
+
+  constructor(private readonly deps: OutboxRoundsDeps) {
+    this.waiting = new WaitingStreams(deps.clock, deps.log);
+    this.#sender = new BatchSender(deps);
+  }
+
+  /** Runs one round, and returns how long to pause before the next. Rejects if the database fails. */
+  async run(): Promise<number> {
+    const { clock, settings } = this.deps;
+    try {
+      this.#noticeCreatedStreams();
+      const isScanDue = clock.monotonicMs() >= this.#nextScanAtMs && this.#nextRows().length === 0;
+      if (this.#state === null || isScanDue) await this.#scan();
+      await this.#repeatOpenBatches();
+      await this.#claim();
+      await this.#finish();
+    } catch (error) {
+      this.forget();
+      if (error instanceof StateChanged) return settings.pollMs;
+      throw error;
+    }
+    const hasWork = this.#state === null || this.#nextRows().length > 0 || this.#dueBatches().length > 0;
+    return hasWork ? 0 : Math.min(RETRY_MS, Math.max(0, this.#nextScanAtMs - clock.monotonicMs()));
+  }
+
+  /** Makes the next round start from what the database has. */
+  forget(): void {
+    this.#state = null;
+    this.#scanned = [];
+  }
+
+  get #known(): OutboxState {
+    if (this.#state === null) throw new StateChanged();
+    return this.#state;
+  }
+
+  /** The time is part of it, so that it is not used again after a restore of the database. A stream would take that batch for a repeat. */
+  get #nextEpoch(): number {
+    return Math.max(this.#known.epoch + 1, this.#nowUs);
+  }
+
+  /** The streams that are missing and have no open batch. */
+  #missingStreams(): string[] {
+    const missing = this.waiting.list().filter(({ stream, cause }) => cause === "missing" && this.#state?.open.has(stream) !== true);
+    return missing.map(({ stream }) => stream);
+  }
+
+  #noticeCreatedStreams(): void {
+    const created = this.#missingStreams().filter((stream) => this.deps.cluster.exists(stream));
+    for (const stream of created) this.waiting.end(stream);
+    // The last scan has passed over their rows.
+    if (created.length > 0) this.forget();
+  }
+
+  async #scan(): Promise<void> {
+    const { clock, database, settings } = this.deps;
+    const startedMs = clock.monotonicMs();
+    const waitingStreams = this.waiting.list().map(({ stream }) => stream);
+    const skipped = waitingStreams.filter((stream) => this.waiting.isPaused(stream));
+    const request = { known: this.#state, skipped, missing: this.#missingStreams(), rowsMax: SCAN_ROWS_MAX };
+    const { state, rows, nowUs, durationMs } = await database.scan(request);
+    this.#state = state;
+    this.#nowUs = nowUs;
+    this.#scanned = this.#withoutMissingStreams(rows);
+    const restMs = rows.length === 0 ? IDLE_PAUSE_FACTOR * durationMs : durationMs;
+    const hasBacklog = rows.length >= ROUND_ROWS_MAX && this.#hasRoom;
+    this.#nextScanAtMs = hasBacklog ? startedMs : Math.max(startedMs + settings.pollMs, clock.monotonicMs() + restMs);
+    if (rows.length < SCAN_ROWS_MAX && startedMs >= this.#nextReviewAtMs) await this.#reviewWaits();
+  }
+
+  /** Lets the streams that do not exist wait. Their old rows stay in the list, to get an error. */
+  #withoutMissingStreams(rows: readonly ScannedRow[]): ScannedRow[] {
+    const { cluster, metadata, settings } = this.deps;
+    for (const stream of new Set(rows.filter(({ isOld }) => !isOld).map((row) => row.stream))) {
+      const mayWait = this.waiting.size < OUTBOX_WAITING_STREAMS_MAX && nameProblem(stream, settings.allowedPrefixes) === null;
+      if (mayWait && !cluster.exists(stream)) this.waiting.begin(stream, "missing", missingProblem(metadata.view, stream));
+    }
+    return rows.filter(({ stream, isOld }) => isOld || this.waiting.causeOf(stream) !== "missing");
+  }
+
+  /** Ends the waits that have lost their reason, because another relay or the application has dealt with the rows. */
+  async #reviewWaits(): Promise<void> {
+    const { clock, database } = this.deps;
+    const { open } = this.#known;
+    const unclaimed = this.waiting.list().filter(({ stream }) => !open.has(stream));
+    const withRows = new Set(unclaimed.length === 0 ? [] : await database.findStreamsWithRows(unclaimed.map(({ stream }) => stream)));
+    for (const { stream } of unclaimed) if (!withRows.has(stream)) this.waiting.end(stream);
+    this.#nextReviewAtMs = clock.monotonicMs() + WAIT_REVIEW_MS;
+  }
+
+  get #hasRoom(): boolean {
+    const openRows = this.#state?.open.values().reduce((sum, { ids }) => sum + ids.length, 0) ?? 0;
+    return openRows < OPEN_ROWS_MAX && !this.#sender.isFull;
+  }
+
+  /** Returns the first scanned rows whose streams can have a new batch. */
+  #nextRows(): ScannedRow[] {
+    if (!this.#hasRoom) return [];
+    const isFree = ({ stream }: ScannedRow) => this.#state?.open.has(stream) === false && !this.waiting.isPaused(stream);
+    return this.#scanned.values().filter(isFree).take(ROUND_ROWS_MAX).toArray();
+  }
+
+  async #claim(): Promise<void> {
+    const { clock, database, metadata } = this.deps;
+    const wanted = this.#nextRows();
+    if (wanted.length === 0) return;
+    const loaded = await database.load(
+      wanted.map(({ id }) => id),
+      ROUND_BYTES,
+    );
+    const streamOfId = new Map(wanted.slice(0, loaded.idCount).map(({ id, stream }) => [id, stream]));
+    // A row that has been given another stream since the scan is left to the next scan. A truncated name is too long in any case.
+    const isAsScanned = ({ id, stream }: OutboxRow) => stream === streamOfId.get(id) || this.#nameProblem(stream) !== null;
+    const rows = loaded.rows.filter((row) => !row.hasError && isAsScanned(row));
+    const epoch = this.#nextEpoch;
+    const { attempts, failed, postponed } = planClaim(metadata.view, rows, epoch, (stream) => this.#streamProblem(stream));
+    const opened = new Map(attempts.map(({ stream, batch }) => [stream, batch]));
+    if (rows.length > 0) await this.#change({ epoch, closed: [], opened, deleted: [], failed }, streamOfId);
+    this.#scanned = this.#scanned.filter(({ id }) => !streamOfId.has(id) || postponed.has(id));
+    const { producer } = this.#known;
+    const appends = attempts.map((attempt) => this.#sender.send(producer, attempt));
+    if (await settlesWithin(clock, Promise.all(appends), APPEND_WAIT_MS)) return;
+    // The finish that follows ends this wait for each stream whose append has ended.
+    for (const { stream } of attempts) this.waiting.begin(stream, "slow", "an append has not ended yet");
+  }
+
+  #nameProblem(stream: string): string | null {
+    const problem = nameProblem(stream, this.deps.settings.allowedPrefixes);
+    return problem === null ? null : problem + queueHint(this.deps.metadata.view, stream);
+  }
+
+  /** Returns why the scanned rows of this stream fail, or null. */
+  #streamProblem(stream: string): string | null {
+    const { cluster, metadata } = this.deps;
+    const problem = this.#nameProblem(stream);
+    if (problem !== null || cluster.exists(stream)) return problem;
+    // Only a stream that has been deleted since the scan has young rows here. They are claimed, and then wait in their batch.
+    const hasYoungRows = this.#scanned.some((row) => row.stream === stream && !row.isOld);
+    return hasYoungRows && this.waiting.size < OUTBOX_WAITING_STREAMS_MAX ? null : missingProblem(metadata.view, stream);
+  }
+
+  /** Returns the open batches that need another attempt, the longest due first. */
+  #dueBatches(): [string, OpenBatch][] {
+    if (this.#state === null || this.#sender.isFull) return [];
+    const due = [...this.#state.open].filter(([stream, batch]) => !this.#sender.has(stream, batch) && !this.waiting.isPaused(stream));
+    return due.sort(([left], [right]) => this.waiting.retryAtMs(left) - this.waiting.retryAtMs(right));
+  }
+
+  /** Does not wait for the appends, because they are likely to be slow or to fail again. */
+  async #repeatOpenBatches(): Promise<void> {
+    const { producer } = this.#known;
+    const chosen = new Map<string, OpenBatch>();
+    let rowCount = 0;
+    let sizeBytes = 0;
+    for (const [stream, batch] of this.#dueBatches()) {
+      if (rowCount >= ROUND_ROWS_MAX || sizeBytes >= ROUND_BYTES) break;
+      // The batch may have been claimed under other flags.
+      const problem = this.#nameProblem(stream);
+      if (problem === null) chosen.set(stream, batch);
+      else this.#sender.reject(stream, batch, problem);
+      rowCount += batch.ids.length;
+      sizeBytes += batch.sizeBytes;
+    }
+    const found = await this.#loadUnchanged([...chosen.values()]);
+    for (const [stream, batch] of chosen) {
+      const rows = batch.ids.flatMap((id) => found.get(id) ?? []).filter(({ row }) => row.stream === stream);
+      void this.#sender.send(producer, { stream, batch, rows, isRepeat: true });
+    }
+  }
+
+  /** An edited row is no longer part of its batch. With another key, it could go to a partition that has stored the batch without it. */
+  async #loadUnchanged(batches: readonly OpenBatch[]): Promise<Map<string, RowRecord>> {
+    const versionOf = (id: string, checksum: number | undefined) => `${id} ${checksum}`;
+    const claimed = new Set(batches.flatMap(({ ids, checksums }) => ids.map((id, at) => versionOf(id, checksums[at]))));
+    const ids = batches.flatMap((batch) => batch.ids);
+    const found = new Map<string, RowRecord>();
+    for (let at = 0; at < ids.length; ) {
+      const { rows, idCount } = await this.deps.database.load(ids.slice(at), ROUND_BYTES);
+      for (const row of rows.filter(({ id, checksum }) => claimed.has(versionOf(id, checksum)))) {
+        const record = toRecord(row);
+        if (typeof record !== "string") found.set(row.id, { row, record });
+      }
+      at += idCount;
+    }
+    return found;
+  }
+
+  async #finish(): Promise<void> {
+    const { log, metadata } = this.deps;
+    const outcomes = this.#sender.takeOutcomes();
+    const { waits, fenced, ...change } = planFinish(this.#known, outcomes, (stream) => missingProblem(metadata.view, stream));
+    for (const { stream, cause, reason } of waits) this.waiting.begin(stream, cause, reason, RETRY_MS);
+    if (change.closed.length === 0 && change.opened.size === 0) return;
+    const epoch = Math.max(this.#nextEpoch, ...fenced.values());
+    const streamOfId = new Map(outcomes.flatMap(({ stream, rows }) => rows.map(({ id }) => [id, stream] as const)));
+    await this.#change({ ...change, epoch }, streamOfId);
+    for (const stream of change.closed) {
+      // Scans have passed over its other rows meanwhile.
+      if (this.waiting.causeOf(stream) !== null) this.#nextScanAtMs = 0;
+      this.waiting.end(stream);
+    }
+    if (fenced.size === 0) return;
+    // Only now is it certain that this relay was not merely slower than another.
+    log.warn("the outbox's database has gone back in time; some rows may be sent twice", { streams: [...fenced.keys()].slice(0, 10) });
+    // Their rows precede the scanned ones.
+    this.forget();
+  }
+
+  /** Throws `StateChanged` unless it was applied. `streamOfId` covers the rows that it deletes or fails. */
+  async #change(change: OutboxChange, streamOfId: ReadonlyMap<string, string>): Promise<void> {
+    const from = this.#known;
+    try {
+      if (!(await this.deps.database.change(from, change))) throw new StateChanged();
+    } catch (error) {
+      const isLocked = isPicoError(error) && error.details.what === LOCKED;
+      throw isLocked && (await this.#pauseLockedStreams(change, streamOfId)) ? new StateChanged() : error;
+    }
+    const open = new Map(from.open);
+    for (const stream of change.closed) open.delete(stream);
+    for (const [stream, batch] of change.opened) open.set(stream, batch);
+    this.#state = { producer: from.producer, epoch: change.epoch, open };
+    this.#count(change);
+  }
+
+  /** Returns whether the application has locked any of the change's rows. The other streams can then go on without theirs. */
+  async #pauseLockedStreams({ deleted, failed }: OutboxChange, streamOfId: ReadonlyMap<string, string>): Promise<boolean> {
+    const locked = await this.deps.database.findLocked([...deleted, ...failed].map(({ id }) => id));
+    for (const id of locked) {
+      const reason = `a transaction has locked row ${id} of pico_outbox; commit it or roll it back`;
+      this.waiting.begin(streamOfId.get(id) ?? "", "locked", reason, LOCKED_RETRY_MS);
+    }
+    return locked.length > 0;
+  }
+
+  #count({ deleted, failed }: OutboxChange): void {
+    const { clock, log } = this.deps;
+    this.appendedRows += deleted.length;
+    this.failedRows += failed.length;
+    const [first] = failed;
+    if (first === undefined || clock.monotonicMs() < this.#nextFailureLogAtMs) return;
+    this.#nextFailureLogAtMs = clock.monotonicMs() + FAILURE_LOG_INTERVAL_MS;
+    const fields = { rows: failed.length, id: first.id, reason: first.error };
+    log.warn("rows of the outbox cannot be sent; correct them, and SET error = NULL to send them again", fields);
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * Decides what a row may append. `ClusterStreams` checks no rights and reaches hidden streams too, so these rules stand in for those of
+ * an HTTP request. A problem is returned as the text for the row's `error`. Pure.
+ */
+import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
+import type { OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { isPicoError } from "../../lib/errors.ts";
+import { isObject } from "../../lib/json-value.ts";
+import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { isCompacted } from "../../metadata/commands/stream-options.ts";
+import type { View } from "../../metadata/state/view.ts";
+import { quoteInput } from "../../wire/quote-input.ts";
+import { checkStreamName, reservedSegmentOf } from "../../wire/stream-name.ts";
+import { streamsOf } from "../cluster/units.ts";
+import { sourceOfQueue } from "../queues/directory.ts";
+import { queueStreamName } from "../queues/queue-service.ts";
+
+export const MISSING_KEY_PROBLEM = "the stream is compacted, so the row needs a key";
+
+/** Returns why no row may have this `stream`, or null if one may. */
+export function nameProblem(stream: string, allowedPrefixes: readonly string[]): string | null {
+  try {
+    checkStreamName(stream);
+  } catch (error) {
+    if (!isPicoError(error)) throw error;
+    return error.message;
+  }
+  if (reservedSegmentOf(stream) !== null) return `stream name ${quoteInput(stream)} is reserved for the server`;
+  if (allowedPrefixes.some((prefix) => stream.startsWith(prefix))) return null;
+  return `stream ${quoteInput(stream)} is not allowed; add a prefix of it to --outbox-allow`;
+}
+
+/** Returns the remedy if `stream` was probably meant as the name of a queue, and otherwise an empty string. */
+export function queueHint(view: View, stream: string): string {
+  for (const queue of [stream, stream.slice(1)]) {
+    const [entry] = streamsOf(view, queueStreamName(queue));
+    if (entry === undefined || sourceOfQueue(entry) === stream) continue;
+    return `; to send to the queue ${quoteInput(queue)}, set stream to its source ${JSON.stringify(sourceOfQueue(entry))}`;
+  }
+  return "";
+}
+
+export function missingProblem(view: View, stream: string): string {
+  return `stream ${quoteInput(stream)} does not exist${queueHint(view, stream) || "; create it, or the queue that reads it"}`;
+}
+
+export function needsKeys(view: View, stream: string): boolean {
+  const settings = (view.topics.byName(stream) ?? view.streamByName(stream))?.settings;
+  return settings !== undefined && isCompacted(settings);
+}
+
+/** Returns the row's record, or why it cannot be one. */
+export function toRecord(row: OutboxRow): NewRecord | string {
+  // The table's own check may have been dropped.
+  if (row.sizeBytes > OUTBOX_ROW_BYTES_MAX) return `the row has ${row.sizeBytes} bytes, the limit is ${OUTBOX_ROW_BYTES_MAX}`;
+  const headers = toHeaders(row.headers);
+  return typeof headers === "string" ? headers : { key: toBytes(row.key), headers, body: toBytes(row.body) };
+}
+
+function toHeaders(json: string | null): RecordHeader[] | string {
+  // Some drivers store a missing value as JSON's null.
+  if (json === null || json === "null") return [];
+  const parsed: unknown = JSON.parse(json);
+  if (!isObject(parsed)) return `headers is ${quoteInput(json)}; it must be a JSON object of texts, such as {"trace": "7f"}`;
+  const members = Object.entries(parsed);
+  if (members.length > RECORD_HEADERS_MAX) return `the row has ${members.length} headers, the limit is ${RECORD_HEADERS_MAX}`;
+  const headers: RecordHeader[] = [];
+  for (const [name, value] of members) {
+    if (typeof value !== "string") return `header ${quoteInput(name)} is not a text; put its value in quotes, or cast it with ::text`;
+    headers.push({ name, value: utf8Encoder.encode(value) });
+  }
+  return headers;
+}
+
+function toBytes(text: string | null): Uint8Array | null {
+  return text === null ? null : utf8Encoder.encode(text);
+}
