@@ -151,6 +151,7 @@ class Run {
     const history = new TopicHistory(world, topicNames);
     const topicModel = new TopicModel(world, history);
     this.#checker = new LogChecker(world, cluster.database, cluster.bucket, CLUSTER_ID, cluster.databaseService, history);
+    cluster.exitHints.onAbsent = (key, isAlive) => this.#checker.fences.noteAbsent(key, isAlive);
     if (cluster.volume !== null) this.#checker.store.promptDeleterId = cluster.nodes[0]?.nodeId ?? null;
     // Any node serves a list from its own view, which can be very stale if the node is cut off from the database.
     const listLagMs = (): number => {

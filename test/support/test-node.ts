@@ -8,7 +8,7 @@ import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../src/engine/read/object-reader.ts";
 import { RECOVERY_BATCH_BYTES } from "../../src/engine/recovery/batch-replay.ts";
-import { SelfRecovery } from "../../src/engine/recovery/self-recovery.ts";
+import { SelfRecovery, type SelfRecoveryDeps } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
@@ -122,13 +122,13 @@ export class TestNode {
     return this;
   }
 
-  recovery(victim: RegistrationName, signal = new AbortController().signal): SelfRecovery {
+  recovery(victim: RegistrationName, signal = new AbortController().signal, report: SelfRecoveryDeps["report"] = () => {}): SelfRecovery {
     const { clock, metadata, wal, uploader } = this;
     const { cache, trimmer } = this.engine;
     const stores = { metadata, wal, cache, uploader, trimmer, reportedNumber: async () => 0 };
     const { settings, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = this.options;
     const limits = { backlogBytesMax: settings?.backlogBytesMax ?? BACKLOG_BYTES_DEFAULT, batchBytes };
-    return new SelfRecovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report: () => {} }, victim);
+    return new SelfRecovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report }, victim);
   }
 
   /** Kills the node and starts a new incarnation on the same store and state. */

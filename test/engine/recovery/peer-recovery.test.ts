@@ -39,14 +39,14 @@ async function fencedNode(prepare: (node: TestNode) => Promise<void>): Promise<T
 }
 
 /** Sets up a recovery of `node`, and the successor that serves its streams afterwards. */
-function setUpRecovery(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES }: { readonly batchBytes?: number } = {}) {
+function setUpRecovery(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES, silentSinceMs = null } = {}) {
   const successor = node.successor();
   successor.own.add(formatRegistration(SECOND));
   const clock = new RecordingClock();
   const { metadata, uploader } = successor;
   const stores = { metadata, wal: successor.wal, uploader, trimmer: successor.engine.trimmer };
   const { log, lines } = noted();
-  const deps: PeerRecoveryDeps = { clock, random: systemRandom, log, ...stores, reportedNumber: 0, batchBytes };
+  const deps: PeerRecoveryDeps = { clock, random: systemRandom, log, ...stores, reportedNumber: 0, batchBytes, silentSinceMs };
   const run = (signal = new AbortController().signal) => recoverPeer(deps, VICTIM, SECOND, { signal });
   return { successor, clock, run, lines };
 }
@@ -91,6 +91,13 @@ describe("peer recovery", () => {
     }
     expect(objectCounts).toEqual([8, expect.any(Number), 1]);
     expect(objectCounts[1]).toBeLessThan(8);
+  });
+
+  test("counts its wait from the victim's last heartbeat, if that is all that the victim relies on", async () => {
+    const node = await fencedNode((victim) => fill(victim, 1));
+    const { clock, run } = setUpRecovery(node, { silentSinceMs: -400 });
+    await run();
+    expect(clock.waits.at(-1)).toBe(1100);
   });
 
   test("puts nothing into this node's log cache", async () => {

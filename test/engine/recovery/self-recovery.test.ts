@@ -266,6 +266,20 @@ test("recovery stops retrying a failing store once the node stops", async () => 
   expect(lists).toBe(1);
 });
 
+test("a node that stops while it waits for its predecessor's last responses does not end that registration", async () => {
+  const node = await new TestNode().start(1);
+  node.kill();
+  const next = node.successor();
+  const self = { nodeId: 1, nodeEpoch: 2 };
+  next.metadata.register(self);
+  const stop = new AbortController();
+  const onProgress = ({ step }) => {
+    if (step === "end") stop.abort();
+  };
+  expect(await codeOf(() => next.recovery(SELF, stop.signal, onProgress).run(self, 60_000))).toBe("unavailable");
+  expect(next.metadata.view.registration(SELF)?.state).toBe("fenced");
+});
+
 describe("a retried recovery", () => {
   /** Fails all but the first read of this number, so that the scan succeeds and the replay fails. */
   function failReplayAt(number: number) {

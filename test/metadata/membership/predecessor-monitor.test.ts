@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { awaitHeartbeatStall } from "../../../src/metadata/membership/predecessor-monitor.ts";
@@ -56,14 +56,14 @@ function victimEntry(): RegistrationEntry {
   return { ...entry, failoverTimeoutMs: LIMIT_MS };
 }
 
-function makeHost() {
+function makeHost(load = "{}") {
   const clock = new ManualClock();
   const database = new MemoryDatabase(clock);
   const [sql, victimSql] = [new SlowSqlStore(database, clock), new SlowSqlStore(database, clock)];
   database.statements.open("0".repeat(32));
   let counter = 0;
   let isAlive = true;
-  const beat = () => victimSql.heartbeat({ registration: VICTIM, counter: ++counter, appliedIndex: 0, recovering: null, load: "{}" });
+  const beat = () => victimSql.heartbeat({ registration: VICTIM, counter: ++counter, appliedIndex: 0, recovering: null, load });
   /** The victim's heartbeat loop. Each heartbeat is sent one second after the previous one completes. */
   const live = async () => {
     while (isAlive) {
@@ -72,10 +72,10 @@ function makeHost() {
     }
   };
   /** Starts waiting for the heartbeat to stall. `verdict` is null until the wait ends. */
-  const watch = () => {
+  const watch = (presence = undefined) => {
     const seen: { verdict: string | null } = { verdict: null };
     const signal = new AbortController().signal;
-    const isOver = codeOf(() => awaitHeartbeatStall(victimEntry(), { sql, clock, log: silentLog, signal }));
+    const isOver = codeOf(() => awaitHeartbeatStall(victimEntry(), { sql, clock, log: silentLog, signal, presence }));
     void isOver.then((code) => {
       seen.verdict = code ?? "stalled";
     });
@@ -166,4 +166,45 @@ test("a read-only database gives no result, and a live predecessor is not replac
   expect(seen.verdict).toBe("locked");
   die();
   await clock.advance(BEAT_MS);
+});
+
+describe("a predecessor with fast failover", () => {
+  const ANNOUNCED = '{"presence":42}';
+  const FREE = { isHeld: async (key) => key !== 42 };
+
+  test("is dead after a second if this process has its address and its presence is free", async () => {
+    const { clock, beat, watch } = makeHost(ANNOUNCED);
+    await beat();
+    const seen = watch(FREE);
+    await clock.advance(900);
+    expect(seen.verdict).toBeNull();
+    await clock.advance(400);
+    expect(seen.verdict).toBe("stalled");
+  });
+
+  test.each([
+    ["its presence is held", ANNOUNCED, { isHeld: async () => true }],
+    ["its presence cannot be checked", ANNOUNCED, { isHeld: () => Promise.reject(new Error("the database is down")) }],
+    ["this process has another address", ANNOUNCED, undefined],
+    ["it has announced none", "{}", { isHeld: async () => false }],
+  ])("gets the whole timeout if %s", async (_name, load, presence) => {
+    const { clock, beat, watch } = makeHost(load);
+    await beat();
+    const seen = watch(presence);
+    await clock.advance(LIMIT_MS - 500);
+    expect(seen.verdict).toBeNull();
+    await clock.advance(1500);
+    expect(seen.verdict).toBe("stalled");
+  });
+
+  test("is not waited for once a peer has fenced it", async () => {
+    const { clock, sql, beat, watch } = makeHost(ANNOUNCED);
+    await beat();
+    const seen = watch();
+    await clock.advance(300);
+    const fences = [{ victim: VICTIM, counter: 1 }];
+    await sql.insertBatch({ rowId: "1".repeat(32), proposer: nodeName(2), batch: 1, payload: new Uint8Array(1), fences });
+    await clock.advance(300);
+    expect(seen.verdict).toBe("stalled");
+  });
 });

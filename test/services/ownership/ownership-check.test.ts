@@ -1,4 +1,4 @@
-import { expect, spyOn, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../../src/lib/clock-reading.ts";
 import { PicoError, unavailable } from "../../../src/lib/errors.ts";
 import { FENCE_SAFETY_MARGIN_MS, OWNERSHIP_CHECK_VALID_MS } from "../../../src/lib/limits.ts";
@@ -9,7 +9,7 @@ import { ManualClock, settled } from "../../support/manual-clock.ts";
 const LIMIT_MS = 5000;
 const VALID_MS = LIMIT_MS - FENCE_SAFETY_MARGIN_MS;
 
-function setUp() {
+function setUp({ hasFastFailover = false } = {}) {
   const clock = new ManualClock();
   const state = {
     heartbeat: null as ClockReading | null,
@@ -24,6 +24,7 @@ function setUp() {
   const check = new OwnershipCheck({
     clock,
     failoverTimeoutMs: LIMIT_MS,
+    hasFastFailover,
     lastHeartbeat: () => state.heartbeat,
     notFencedAt: () => state.notFencedAt,
     verifyNotFenced: () => {
@@ -139,4 +140,72 @@ test("an error that wraps another states the remedy only once", async () => {
   const { state, check } = setUp();
   state.failure = unavailable("the node cannot take appends");
   await expect(check.whenOpen()).rejects.toThrow(/: the node cannot take appends; try again$/);
+});
+
+describe("with fast failover", () => {
+  /** Starts a wait, and returns an object whose `outcome` is null until the wait ends. */
+  function startWait(check: OwnershipCheck) {
+    const wait = { outcome: null };
+    void codeOf(() => check.whenOpen()).then((code) => {
+      wait.outcome = code ?? "open";
+    });
+    return wait;
+  }
+
+  test("a heartbeat is valid for a second, and an earlier WAL segment not at all", async () => {
+    const { clock, state, check } = setUp({ hasFastFailover: true });
+    state.heartbeat = readClocks(clock);
+    await clock.advance(999);
+    expect(check.isOpen).toBe(true);
+    state.notFencedAt = readClocks(clock);
+    await clock.advance(1);
+    expect(check.isOpen).toBe(false);
+  });
+
+  test("a segment that was sent after the wait began releases that response, however slow it was, and no later one", async () => {
+    const { clock, state, check } = setUp({ hasFastFailover: true });
+    state.createMs = 1200;
+    const wait = startWait(check);
+    await clock.advance(1199);
+    expect(wait.outcome).toBeNull();
+    await clock.advance(101);
+    expect([wait.outcome, check.isOpen]).toEqual(["open", false]);
+  });
+
+  test("a slow heartbeat releases only the responses that were waiting when it was sent", async () => {
+    const { clock, state, check } = setUp({ hasFastFailover: true });
+    state.createMs = null;
+    const before = startWait(check);
+    await clock.advance(10);
+    const sentAt = readClocks(clock);
+    await clock.advance(10);
+    const after = startWait(check);
+    await clock.advance(1200);
+    state.heartbeat = sentAt;
+    state.notFencedAt = sentAt;
+    await clock.advance(200);
+    expect([before.outcome, after.outcome]).toEqual(["open", null]);
+  });
+
+  test("evidence from before a suspend releases nothing, although the monotonic clock stood still", async () => {
+    const { clock, state, check } = setUp({ hasFastFailover: true });
+    state.createMs = null;
+    state.heartbeat = readClocks(clock);
+    clock.stepWall(60_000);
+    const wait = startWait(check);
+    await clock.advance(200);
+    expect(wait.outcome).toBeNull();
+  });
+
+  test("a response outlasts as long an outage of the database as without it", async () => {
+    const { clock, state, check } = setUp({ hasFastFailover: true });
+    state.createMs = null;
+    state.heartbeat = readClocks(clock);
+    await clock.advance(1000);
+    const wait = startWait(check);
+    await clock.advance(VALID_MS + OWNERSHIP_CHECK_WAIT_MS - 1001);
+    expect(wait.outcome).toBeNull();
+    await clock.advance(200);
+    expect(wait.outcome).toBe("unavailable");
+  });
 });

@@ -8,6 +8,7 @@ import type {
   ImportPart,
   Lease,
   LogPage,
+  Presence,
   SnapshotHead,
   SnapshotRow,
   SnapshotWrite,
@@ -16,6 +17,7 @@ import type {
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { SimProcess } from "../world/process.ts";
+import type { ExitHints } from "./exit-hints.ts";
 import type { ServiceLink } from "./service-link.ts";
 import type { SimDatabase } from "./sim-database.ts";
 
@@ -26,6 +28,7 @@ const LOSE_WAKE_CHANCE = 0.2;
 
 export class SimSqlStore implements SqlStore {
   readonly description = "sim://database";
+  readonly presence?: Presence;
   readonly #lossCount: number;
   readonly #heartbeatTimeout = new AdaptiveTimeout();
   readonly #fenceTimeout = new AdaptiveTimeout();
@@ -34,8 +37,11 @@ export class SimSqlStore implements SqlStore {
     private readonly database: SimDatabase,
     private readonly link: ServiceLink,
     private readonly process: SimProcess,
+    hints?: ExitHints,
   ) {
     this.#lossCount = database.lossCount;
+    if (hints === undefined) return;
+    this.presence = { key: hints.add(process), isHeld: (key) => this.#call(`isPresenceHeld ${key}`, "read", () => hints.isHeld(key)) };
   }
 
   open(clusterIdentity: string): Promise<{ readonly clusterIdentity: string }> {

@@ -53,7 +53,7 @@ export class LogChecker implements StreamHistory {
   readonly #unmodelledStreamIds = new Set<number>();
   readonly store: StoreChecker;
   readonly cluster: ClusterWatch;
-  readonly #fences: FenceChecker;
+  readonly fences: FenceChecker;
   /** Called when a node has acquired a stream. */
   onAcquired: (streamId: number, by: RegistrationName) => void = () => {};
   /** Called for each applied command, with the time of its row. */
@@ -75,14 +75,15 @@ export class LogChecker implements StreamHistory {
     };
     database.onBeat = (beat) => {
       this.store.noteBeat(beat);
-      this.#fences.noteHeartbeat(beat.registration, beat.counter);
+      this.fences.noteHeartbeat(beat.registration, beat.counter);
+      this.fences.notePresence(beat);
       this.cluster.noteBeat(beat);
     };
-    database.onFence = (victim) => this.#fences.checkFence(this.state, victim);
+    database.onFence = (victim) => this.fences.checkFence(this.state, victim);
     database.onSnapshot = (write) => this.#checkSnapshot(write);
     this.store = new StoreChecker(world, bucket, clusterId, this.state);
     this.cluster = new ClusterWatch(world);
-    this.#fences = new FenceChecker(world, service);
+    this.fences = new FenceChecker(world, service);
   }
 
   get state(): MetadataState {
@@ -218,7 +219,7 @@ export class LogChecker implements StreamHistory {
       for (const incarnation of this.#incarnations.values()) incarnation.isRemovalUnseen = false;
     switch (command.type) {
       case "register":
-        this.#fences.noteHeartbeat(command.node, 0);
+        this.fences.noteHeartbeat(command.node, 0);
         break;
       case "acquire_stream":
         this.onAcquired(command.streamId, row.proposer);

@@ -1,5 +1,6 @@
 /** The nodes of a run and what they share: the bucket, the database, and the simulated networks in front of both and between the nodes. */
 
+import { ExitHints } from "../backends/exit-hints.ts";
 import { NO_FAULTS } from "../backends/fault-profile.ts";
 import { PeerNetwork } from "../backends/peer-network.ts";
 import { SimService } from "../backends/service-link.ts";
@@ -50,6 +51,7 @@ export class Cluster implements Entrance {
   readonly fileService: SimService;
   readonly peers: PeerNetwork;
   readonly webhooks: WebhookNetwork;
+  readonly exitHints: ExitHints;
   readonly nodes: readonly SimNode[];
   /** Null if space has no limit. */
   readonly volume: SimVolume | null;
@@ -73,6 +75,8 @@ export class Cluster implements Entrance {
     this.fileService = new SimService(world, "files", options.files?.store ?? NO_FAULTS, "storage_failed");
     this.peers = new PeerNetwork(world, options.topics?.peers ?? NO_FAULTS, (address) => this.at(address));
     this.webhooks = new WebhookNetwork(world, options.subscriptions?.webhooks ?? NO_FAULTS);
+    const isListening = (address: string) => this.nodes.some(({ nodeId, process }) => addressOf(nodeId) === address && process !== null);
+    this.exitHints = new ExitHints(world, options.cluster?.hintLieChance ?? 0, isListening);
     const prng = world.prng.branch("hosts");
     const build = makeBuild(this);
     this.nodes = Array.from({ length: options.nodeCount }, (_, at) => {

@@ -18,6 +18,7 @@ import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
 import { SimRangeWal } from "../backends/sim-range-wal.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
+import { hasFastFailover } from "../scenario/cluster-options.ts";
 import { type SimulationOptions, walKindOf } from "../scenario/options.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { BuiltNode, NodeAdmin, NodeEnvironment } from "./build-node.ts";
@@ -57,7 +58,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const clock = new SimClock(world.scheduler, host, process);
     const random = world.prng.branch(`random of ${process.name}`);
     const store = new SimObjectStore(cluster.bucket, new ServiceLink(cluster.store, process, nodeId));
-    const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process);
+    const sql = new SimSqlStore(cluster.database, new ServiceLink(cluster.databaseService, process, nodeId), process, cluster.exitHints);
     const fileStore = new SimFileStore(cluster.fileRoot, new ServiceLink(cluster.fileService, process, nodeId));
     const incarnationLock = hasIncarnationLock(options, nodeId) ? EXCLUSIVE_INCARNATION_LOCK : NO_INCARNATION_LOCK;
     const peers = cluster.peers.transportOf(process, nodeId);
@@ -74,6 +75,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       store,
       fileStore,
       peers,
+      probePort: cluster.exitHints.probeOf(process),
       webhooks,
       secret,
       codec: simCodec(clock, world.prng.branch(`codec of ${process.name}`), world.trace),
@@ -199,6 +201,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       clusterId: CLUSTER_ID,
       slots: 1,
       failoverTimeoutMs: options.cluster?.failoverTimeoutMs ?? 5000,
+      hasFastFailover: hasFastFailover(options, nodeId),
       sessionsMax: options.sessionsMax,
       recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? RECOVERY_BATCH_BYTES,
       scrubIntervalMs: 0,

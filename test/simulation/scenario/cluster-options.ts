@@ -2,6 +2,7 @@
  * The options of a cluster run. They are drawn from a separate generator, on top of the single-node options, so that changing
  * them does not affect single-node seeds.
  */
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
 import type { PauseRange } from "../actors/pauser.ts";
 import type { DatabaseKind } from "../backends/sim-database.ts";
 import { Prng } from "../world/prng.ts";
@@ -20,6 +21,10 @@ export interface ClusterOptions {
    */
   readonly database: DatabaseKind;
   readonly failoverTimeoutMs: number;
+  /** Per node: whether it has fast failover, if its WAL, the database and the timeout allow that. A mix is like a rolling upgrade. */
+  readonly wantsFastFailover: readonly boolean[];
+  /** Probability that a hint about a node's exit is wrong. */
+  readonly hintLieChance: number;
   /** Probability that a dead node restarts only long after the others could have taken over. */
   readonly lateRestartChance: number;
   /** Probability that a dead node stays dead until the end. At least one node always restarts. */
@@ -72,6 +77,7 @@ export function drawClusterOptions(
     moveEveryMs: sometimes(0.6, 500, 20_000),
     resizeEveryMs: sometimes(0.5, 2000, 30_000),
     removeEveryMs: sometimes(0.5, 1000, 20_000),
+    ...drawFastFailover(prng, nodeCount),
     ...fixedOfCluster,
   };
   const drawn = drawOptions(seed);
@@ -89,4 +95,18 @@ export function drawClusterOptions(
     settling: prng.chance(0.1) && new Set(cluster.walKinds).size === 1 ? "early" : "never",
     ...fixed,
   };
+}
+
+function drawFastFailover(prng: Prng, nodeCount: number): Pick<ClusterOptions, "wantsFastFailover" | "hintLieChance"> {
+  const fastChance = prng.pick([0, 0.6, 1, 1]);
+  return {
+    wantsFastFailover: Array.from({ length: nodeCount }, () => prng.chance(fastChance)),
+    hintLieChance: prng.pick([0, 0.1, 0.5]),
+  };
+}
+
+/** The simulator has no WAL in the database. A WAL in the bucket is the harder case, because a node can lose the one and keep the other. */
+export function hasFastFailover({ cluster }: SimulationOptions, nodeId: number): boolean {
+  if (cluster?.database !== "postgres" || cluster.failoverTimeoutMs > FAILOVER_TIMEOUT_MS_DEFAULT) return false;
+  return cluster.walKinds[nodeId - 1] === "object" && cluster.wantsFastFailover[nodeId - 1] === true;
 }

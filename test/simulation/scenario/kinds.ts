@@ -169,6 +169,8 @@ const CLUSTER_KINDS: readonly string[] = [
   "command finish_transfer",
   "command hand_over_stream",
   "peer recovery",
+  "early fence of an exited node",
+  "early fence of a live node",
   "second recoverer",
   "crash after a fence",
   "zombie rejected by a tombstone",

@@ -30,6 +30,7 @@ import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
 import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment, freeRevokedUnits } from "./group-faults.ts";
 import { acceptAnyFirstSequence } from "./kafka-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
+import { trustOldHeartbeats } from "./long-trust.ts";
 import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "./merge-drops.ts";
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
@@ -86,6 +87,7 @@ const PEER_RECOVERIES: Partial<ClusterOptions> = {
   walKinds: Array.from({ length: NODES_MAX }, () => "object" as const),
   database: "postgres",
   failoverTimeoutMs: 2000,
+  wantsFastFailover: [],
 };
 
 /** Nodes recover their peers' WALs in small batches, and crash or pause while doing so. */
@@ -121,6 +123,30 @@ const LOST_SEGMENTS: ClusterConditions = {
 const PARTITIONS: ClusterConditions = {
   options: { appenders: 5, thinkMs: 50, crashEveryMs: 20_000, pauseEveryMs: null, databaseOutageEveryMs: null },
   cluster: { ...PEER_RECOVERIES, partitionEveryMs: 1000, databaseRestartEveryMs: null },
+};
+
+/** The same with fast failover and hints that often lie, so that a node is replaced soon after it is cut off. */
+const WRONG_FENCES: ClusterConditions = {
+  options: {
+    ...PARTITIONS.options,
+    streamCount: 3,
+    readers: 8,
+    operations: 6000,
+    ttlChance: 0,
+    settling: "never",
+    storeOutageEveryMs: null,
+    store: NO_FAULTS,
+    database: NO_FAULTS,
+  },
+  cluster: {
+    ...PARTITIONS.cluster,
+    startCount: 3,
+    lateRestartChance: 0,
+    neverRestartChance: 0,
+    failoverTimeoutMs: 5000,
+    wantsFastFailover: Array.from({ length: NODES_MAX }, () => true),
+    hintLieChance: 0.5,
+  },
 };
 
 /** One elastic topic that keeps its records and is reshaped all the time. */
@@ -350,6 +376,13 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     cluster: PARTITIONS,
     install: acquireBeforeEnd,
+  },
+  {
+    name: "fast-failover-trusts-old-heartbeats",
+    fault: "a node with fast failover trusts a heartbeat for 4 s",
+    factory: composeNodeFactory({ core: trustOldHeartbeats }),
+    cluster: WRONG_FENCES,
+    install: nothing,
   },
   {
     name: "late-is-refused",
