@@ -245,8 +245,8 @@ class Node implements RunningNode {
     this.#stopping.signal.addEventListener("abort", () => peers.close(), { once: true });
     const webhooks = new WebhookClient(deps.clock, webhookPolicyOf(this.#settings));
     const onTickStored = (token: TokenEntry, bytes: number) => this.#access?.authenticator.accounts.ofStored(token).countTick(bytes);
-    const given = this.#settings.outbox;
-    const outbox = given && { database: new PostgresOutbox(given.config, deps.clock), settings: given };
+    const { outbox: given, requestBytesMax } = this.#settings;
+    const outbox = given && { database: new PostgresOutbox(given.config, deps.clock), settings: given, requestBytesMax };
     const core = await awaitDatabase(
       "--meta-url",
       () => NodeCore.open({ ...deps, peers, webhooks, outbox, onTickStored, secret: () => secret.value }),

@@ -7,7 +7,6 @@ import type { BlockCodec } from "../../engine/objects/block-codec.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { PortProbe } from "../../io/port-probe.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
-import type { OutboxDatabase } from "../../io/sql/outbox/outbox-database.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
@@ -17,7 +16,7 @@ import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { FileStore } from "../../services/export/file-service.ts";
 import type { OpenFileBuilder } from "../../services/export/formats/file-builder.ts";
 import type { UpkeepLimits } from "../../services/export/iceberg/upkeep.ts";
-import type { OutboxSettings } from "../../services/outbox/rounds.ts";
+import type { OutboxRoundsDeps } from "../../services/outbox/rounds.ts";
 import type { PeerTransport } from "../../services/ownership/peer-channel.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";
 import type { StreamStats } from "../../services/streams/stats/stream-stats.ts";
@@ -99,7 +98,7 @@ export interface NodeDeps extends Backends {
   /** @default none */
   readonly schemaRegistry?: RegistryConnection | undefined;
   /** The application's database. The node closes it when it stops. @default none */
-  readonly outbox?: { readonly database: OutboxDatabase; readonly settings: OutboxSettings } | undefined;
+  readonly outbox?: Pick<OutboxRoundsDeps, "database" | "settings" | "requestBytesMax"> | undefined;
   /** Delivers the webhooks of subscriptions. @default every URL is rejected */
   readonly webhooks?: WebhookTransport;
   /** Returns the cluster secret, or null until it is loaded. @default it is never loaded */

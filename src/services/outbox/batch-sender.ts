@@ -1,5 +1,5 @@
 /**
- * Appends open batches in the background, and keeps what became of each until a round takes it. An append may outlive its round, and
+ * Appends open batches in the background, and keeps what became of each until a round has recorded it. An append may outlive its round, and
  * even its batch, so each outcome names the epoch that was sent.
  */
 import type { NewRecord } from "../../engine/records/record.ts";
@@ -59,9 +59,9 @@ export interface BatchSenderDeps {
 }
 
 export class BatchSender {
-  /** The epoch of each stream's latest attempt, until its outcome is taken. */
+  /** The epoch of each stream's latest attempt, until its outcome is dropped. */
   readonly #epochs = new Map<string, number>();
-  #outcomes: Outcome[] = [];
+  readonly #outcomes = new Set<Outcome>();
   #inFlightBytes = 0;
 
   constructor(private readonly deps: BatchSenderDeps) {}
@@ -70,7 +70,7 @@ export class BatchSender {
     return this.#inFlightBytes >= IN_FLIGHT_BYTES_MAX;
   }
 
-  /** Whether the batch is being appended, or has an outcome that has not been taken. */
+  /** Whether the batch is being appended, or has an outcome that has not been dropped. */
   has(stream: string, { epoch }: OpenBatch): boolean {
     return this.#epochs.get(stream) === epoch;
   }
@@ -83,22 +83,27 @@ export class BatchSender {
     const end = await this.#append(producer, attempt);
     this.#inFlightBytes -= batch.sizeBytes;
     const rows = attempt.rows.map(({ row }) => ({ id: row.id, checksum: row.checksum, hasKey: row.key !== null, isOld: row.isOld }));
-    this.#outcomes.push({ stream, epoch: batch.epoch, rows, end });
+    this.#outcomes.add({ stream, epoch: batch.epoch, rows, end });
     this.deps.onOutcome();
   }
 
   /** Ends a batch that must not be appended. */
   reject(stream: string, { epoch, ids, checksums }: OpenBatch, reason: string): void {
     const rows = ids.map((id, at) => ({ id, checksum: checksums[at] ?? 0, hasKey: false, isOld: false }));
-    this.#outcomes.push({ stream, epoch, rows, end: { kind: "rejected", reason, mayBeStored: true } });
+    this.#epochs.set(stream, epoch);
+    this.#outcomes.add({ stream, epoch, rows, end: { kind: "rejected", reason, mayBeStored: true } });
   }
 
-  /** If the caller fails to record an outcome, the batch is simply repeated. */
-  takeOutcomes(): Outcome[] {
-    const outcomes = this.#outcomes;
-    this.#outcomes = [];
-    for (const { stream, epoch } of outcomes) if (this.#epochs.get(stream) === epoch) this.#epochs.delete(stream);
-    return outcomes;
+  get outcomes(): Outcome[] {
+    return [...this.#outcomes];
+  }
+
+  /** A batch that is still open after this is due for another attempt. */
+  drop(outcomes: readonly Outcome[]): void {
+    for (const outcome of outcomes) {
+      this.#outcomes.delete(outcome);
+      if (this.#epochs.get(outcome.stream) === outcome.epoch) this.#epochs.delete(outcome.stream);
+    }
   }
 
   async #append(producer: string, { stream, batch, rows, isRepeat }: Attempt): Promise<AppendEnd> {

@@ -3,7 +3,7 @@ import type { FailedRow, OpenBatch, OutboxRow } from "../../io/sql/outbox/outbox
 import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Attempt, RowRecord } from "./batch-sender.ts";
-import { MISSING_KEY_PROBLEM, needsKeys, toRecord } from "./row-rules.ts";
+import { needsKeys, rowProblem, toRecord } from "./row-rules.ts";
 
 export interface ClaimPlan {
   readonly attempts: Attempt[];
@@ -12,22 +12,33 @@ export interface ClaimPlan {
   readonly postponed: Set<string>;
 }
 
-/** `problemOf` returns why all rows of a stream fail, or null. The batches get `epoch`. */
-export function planClaim(view: View, rows: readonly OutboxRow[], epoch: number, problemOf: (stream: string) => string | null): ClaimPlan {
+export interface ClaimTerms {
+  readonly view: View;
+  /** Of the new batches. */
+  readonly epoch: number;
+  /** Bounds a batch, because another node accepts no larger message. */
+  readonly requestBytesMax: number;
+  /** Returns why all these rows of one stream fail, or null. */
+  readonly problemOf: (stream: string, rows: readonly OutboxRow[]) => string | null;
+}
+
+export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestBytesMax, problemOf }: ClaimTerms): ClaimPlan {
   const plan: ClaimPlan = { attempts: [], failed: [], postponed: new Set() };
   for (const [stream, streamRows] of Map.groupBy(rows, (row) => row.stream)) {
-    const problem = problemOf(stream);
+    const problem = problemOf(stream, streamRows);
     const isKeyNeeded = needsKeys(view, stream);
     const accepted: RowRecord[] = [];
     let headerCount = 0;
+    let sizeBytes = 0;
     for (const row of streamRows) {
-      const record = problem ?? (isKeyNeeded && row.key === null ? MISSING_KEY_PROBLEM : toRecord(row));
+      const record = problem ?? rowProblem(row, isKeyNeeded, requestBytesMax) ?? toRecord(row);
       if (typeof record === "string") {
         plan.failed.push({ id: row.id, checksum: row.checksum, error: record });
         continue;
       }
       headerCount += record.headers.length;
-      if (headerCount > BATCH_HEADERS_MAX) plan.postponed.add(row.id);
+      sizeBytes += row.sizeBytes;
+      if (headerCount > BATCH_HEADERS_MAX || sizeBytes > requestBytesMax) plan.postponed.add(row.id);
       else accepted.push({ row, record });
     }
     if (accepted.length > 0) plan.attempts.push({ stream, batch: toBatch(view, stream, accepted, epoch), rows: accepted, isRepeat: false });

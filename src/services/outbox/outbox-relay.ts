@@ -4,18 +4,24 @@
  * The lease holder runs it. Two relays at once are safe, so the lease only saves work. The application's database never endangers the
  * node: none of its errors is fatal, and neither startup nor a stop waits for it.
  */
+import { backoffMs } from "../../lib/async/backoff.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
+import type { Random } from "../../lib/random.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
 import type { OutboxProblem, OutboxStatus } from "./outbox-status.ts";
 import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "./rounds.ts";
 
 /** How often a node that does not run the relay checks whether it should. */
 const STANDBY_MS = 250;
+/** The pause after a failure of the database, which logs each of them. */
+const BACKOFF_MS_MIN = 100;
+const BACKOFF_MS_MAX = 4000;
 
 export interface OutboxRelayDeps extends Omit<OutboxRoundsDeps, "onOutcome"> {
+  readonly random: Random;
   /** Whether this node should run the relay now. */
   readonly isAllowed: () => boolean;
 }
@@ -67,7 +73,9 @@ export class OutboxRelay {
   }
 
   async #run(): Promise<void> {
+    const { clock, random } = this.deps;
     const { signal } = this.#stopped;
+    let failureCount = 0;
     while (!signal.aborted) {
       if (!this.deps.isAllowed()) {
         await this.#standBy();
@@ -75,11 +83,13 @@ export class OutboxRelay {
       }
       try {
         const pauseMs = await this.#rounds.run();
+        failureCount = 0;
         this.#noteSuccess();
         if (pauseMs > 0) await this.#pause(pauseMs);
       } catch (error) {
         if (!signal.aborted) this.#noteFailure(error);
-        await sleep(this.deps.clock, RETRY_MS, signal);
+        failureCount += 1;
+        await sleep(clock, backoffMs(random, failureCount, BACKOFF_MS_MIN, BACKOFF_MS_MAX), signal);
       }
     }
   }

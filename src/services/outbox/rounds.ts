@@ -20,13 +20,14 @@ import {
   type OutboxState,
   type ScannedRow,
 } from "../../io/sql/outbox/outbox-database.ts";
+import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { MIB, OUTBOX_WAITING_STREAMS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
-import { BatchSender, type RowRecord } from "./batch-sender.ts";
+import { type Attempt, BatchSender, type RowRecord } from "./batch-sender.ts";
 import { planClaim } from "./claim-plan.ts";
 import { planFinish } from "./finish-plan.ts";
 import { missingProblem, nameProblem, queueHint, toRecord } from "./row-rules.ts";
@@ -59,6 +60,8 @@ export interface OutboxRoundsDeps {
   readonly log: Logger;
   readonly database: OutboxDatabase;
   readonly settings: OutboxSettings;
+  /** `--max-request-size`. */
+  readonly requestBytesMax: number;
   readonly metadata: Pick<Metadata, "view">;
   readonly cluster: Pick<ClusterStreams, "append" | "exists">;
   /** Called when an append ends, which gives the next round work. */
@@ -66,8 +69,8 @@ export interface OutboxRoundsDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Ends a round whose change found another state in the database. */
-class StateChanged extends Error {}
+/** Ends a round whose change was not applied, because another relay came first or the application has locked a row. */
+class NotApplied extends Error {}
 
 export class OutboxRounds {
   readonly waiting: WaitingStreams;
@@ -101,7 +104,7 @@ export class OutboxRounds {
       await this.#finish();
     } catch (error) {
       this.forget();
-      if (error instanceof StateChanged) return settings.pollMs;
+      if (error instanceof NotApplied) return Math.min(RETRY_MS, settings.pollMs);
       throw error;
     }
     const hasWork = this.#state === null || this.#nextRows().length > 0 || this.#dueBatches().length > 0;
@@ -115,7 +118,7 @@ export class OutboxRounds {
   }
 
   get #known(): OutboxState {
-    if (this.#state === null) throw new StateChanged();
+    assert(this.#state !== null, "a round reads the state first");
     return this.#state;
   }
 
@@ -142,7 +145,7 @@ export class OutboxRounds {
     const startedMs = clock.monotonicMs();
     const waitingStreams = this.waiting.list().map(({ stream }) => stream);
     const skipped = waitingStreams.filter((stream) => this.waiting.isPaused(stream));
-    const request = { known: this.#state, skipped, missing: this.#missingStreams(), rowsMax: SCAN_ROWS_MAX };
+    const request = { known: this.#state, skipped, missing: this.#missingStreams(), rowsMax: this.#hasRoom ? SCAN_ROWS_MAX : 0 };
     const { state, rows, nowUs, durationMs } = await database.scan(request);
     this.#state = state;
     this.#nowUs = nowUs;
@@ -186,27 +189,31 @@ export class OutboxRounds {
   }
 
   async #claim(): Promise<void> {
-    const { clock, database, metadata } = this.deps;
+    const { database, metadata, requestBytesMax } = this.deps;
     const wanted = this.#nextRows();
     if (wanted.length === 0) return;
     const loaded = await database.load(
       wanted.map(({ id }) => id),
-      ROUND_BYTES,
+      Math.min(ROUND_BYTES, requestBytesMax),
     );
     const streamOfId = new Map(wanted.slice(0, loaded.idCount).map(({ id, stream }) => [id, stream]));
     // A row that has been given another stream since the scan is left to the next scan. A truncated name is too long in any case.
     const isAsScanned = ({ id, stream }: OutboxRow) => stream === streamOfId.get(id) || this.#nameProblem(stream) !== null;
     const rows = loaded.rows.filter((row) => !row.hasError && isAsScanned(row));
     const epoch = this.#nextEpoch;
-    const { attempts, failed, postponed } = planClaim(metadata.view, rows, epoch, (stream) => this.#streamProblem(stream));
+    const problemOf = (stream: string, streamRows: readonly OutboxRow[]) => this.#streamProblem(stream, streamRows);
+    const { attempts, failed, postponed } = planClaim(rows, { view: metadata.view, epoch, requestBytesMax, problemOf });
     const opened = new Map(attempts.map(({ stream, batch }) => [stream, batch]));
     if (rows.length > 0) await this.#change({ epoch, closed: [], opened, deleted: [], failed }, streamOfId);
     this.#scanned = this.#scanned.filter(({ id }) => !streamOfId.has(id) || postponed.has(id));
-    const { producer } = this.#known;
-    const appends = attempts.map((attempt) => this.#sender.send(producer, attempt));
-    if (await settlesWithin(clock, Promise.all(appends), APPEND_WAIT_MS)) return;
-    // The finish that follows ends this wait for each stream whose append has ended.
-    for (const { stream } of attempts) this.waiting.begin(stream, "slow", "an append has not ended yet");
+    await Promise.all(attempts.map((attempt) => this.#send(attempt)));
+  }
+
+  /** Resolves when the append has ended, or when it has taken so long that the other streams must go on without it. */
+  async #send(attempt: Attempt): Promise<void> {
+    const hasEnded = await settlesWithin(this.deps.clock, this.#sender.send(this.#known.producer, attempt), APPEND_WAIT_MS);
+    if (!hasEnded && this.waiting.causeOf(attempt.stream) === null)
+      this.waiting.begin(attempt.stream, "slow", "an append has not ended yet");
   }
 
   #nameProblem(stream: string): string | null {
@@ -214,13 +221,13 @@ export class OutboxRounds {
     return problem === null ? null : problem + queueHint(this.deps.metadata.view, stream);
   }
 
-  /** Returns why the scanned rows of this stream fail, or null. */
-  #streamProblem(stream: string): string | null {
+  /** Returns why these rows of one stream all fail, or null. */
+  #streamProblem(stream: string, rows: readonly OutboxRow[]): string | null {
     const { cluster, metadata } = this.deps;
     const problem = this.#nameProblem(stream);
     if (problem !== null || cluster.exists(stream)) return problem;
     // Only a stream that has been deleted since the scan has young rows here. They are claimed, and then wait in their batch.
-    const hasYoungRows = this.#scanned.some((row) => row.stream === stream && !row.isOld);
+    const hasYoungRows = rows.some(({ isOld }) => !isOld);
     return hasYoungRows && this.waiting.size < OUTBOX_WAITING_STREAMS_MAX ? null : missingProblem(metadata.view, stream);
   }
 
@@ -233,7 +240,6 @@ export class OutboxRounds {
 
   /** Does not wait for the appends, because they are likely to be slow or to fail again. */
   async #repeatOpenBatches(): Promise<void> {
-    const { producer } = this.#known;
     const chosen = new Map<string, OpenBatch>();
     let rowCount = 0;
     let sizeBytes = 0;
@@ -249,7 +255,7 @@ export class OutboxRounds {
     const found = await this.#loadUnchanged([...chosen.values()]);
     for (const [stream, batch] of chosen) {
       const rows = batch.ids.flatMap((id) => found.get(id) ?? []).filter(({ row }) => row.stream === stream);
-      void this.#sender.send(producer, { stream, batch, rows, isRepeat: true });
+      void this.#send({ stream, batch, rows, isRepeat: true });
     }
   }
 
@@ -272,13 +278,13 @@ export class OutboxRounds {
 
   async #finish(): Promise<void> {
     const { log, metadata } = this.deps;
-    const outcomes = this.#sender.takeOutcomes();
+    const outcomes = this.#sender.outcomes.filter(({ stream }) => !this.waiting.isPaused(stream));
     const { waits, fenced, ...change } = planFinish(this.#known, outcomes, (stream) => missingProblem(metadata.view, stream));
-    for (const { stream, cause, reason } of waits) this.waiting.begin(stream, cause, reason, RETRY_MS);
-    if (change.closed.length === 0 && change.opened.size === 0) return;
     const epoch = Math.max(this.#nextEpoch, ...fenced.values());
     const streamOfId = new Map(outcomes.flatMap(({ stream, rows }) => rows.map(({ id }) => [id, stream] as const)));
-    await this.#change({ ...change, epoch }, streamOfId);
+    if (change.closed.length > 0 || change.opened.size > 0) await this.#change({ ...change, epoch }, streamOfId);
+    this.#sender.drop(outcomes);
+    for (const { stream, cause, reason } of waits) this.waiting.begin(stream, cause, reason, RETRY_MS);
     for (const stream of change.closed) {
       // Scans have passed over its other rows meanwhile.
       if (this.waiting.causeOf(stream) !== null) this.#nextScanAtMs = 0;
@@ -291,14 +297,14 @@ export class OutboxRounds {
     this.forget();
   }
 
-  /** Throws `StateChanged` unless it was applied. `streamOfId` covers the rows that it deletes or fails. */
+  /** Throws `NotApplied` unless it was applied. `streamOfId` covers the rows that it deletes or fails. */
   async #change(change: OutboxChange, streamOfId: ReadonlyMap<string, string>): Promise<void> {
     const from = this.#known;
     try {
-      if (!(await this.deps.database.change(from, change))) throw new StateChanged();
+      if (!(await this.deps.database.change(from, change))) throw new NotApplied();
     } catch (error) {
       const isLocked = isPicoError(error) && error.details.what === LOCKED;
-      throw isLocked && (await this.#pauseLockedStreams(change, streamOfId)) ? new StateChanged() : error;
+      throw isLocked && (await this.#pauseLockedStreams(change, streamOfId)) ? new NotApplied() : error;
     }
     const open = new Map(from.open);
     for (const stream of change.closed) open.delete(stream);

@@ -50,10 +50,16 @@ export function needsKeys(view: View, stream: string): boolean {
   return settings !== undefined && isCompacted(settings);
 }
 
-/** Returns the row's record, or why it cannot be one. */
-export function toRecord(row: OutboxRow): NewRecord | string {
+/** Returns why an append would reject the row, apart from its headers, or null. */
+export function rowProblem({ key, sizeBytes }: OutboxRow, isKeyNeeded: boolean, requestBytesMax: number): string | null {
   // The table's own check may have been dropped.
-  if (row.sizeBytes > OUTBOX_ROW_BYTES_MAX) return `the row has ${row.sizeBytes} bytes, the limit is ${OUTBOX_ROW_BYTES_MAX}`;
+  if (sizeBytes > OUTBOX_ROW_BYTES_MAX) return `the row has ${sizeBytes} bytes, the limit is ${OUTBOX_ROW_BYTES_MAX}`;
+  if (sizeBytes > requestBytesMax) return `the row has ${sizeBytes} bytes, the limit is ${requestBytesMax}; raise --max-request-size`;
+  return isKeyNeeded && key === null ? MISSING_KEY_PROBLEM : null;
+}
+
+/** Returns the row's record, or what is wrong with its headers. */
+export function toRecord(row: OutboxRow): NewRecord | string {
   const headers = toHeaders(row.headers);
   return typeof headers === "string" ? headers : { key: toBytes(row.key), headers, body: toBytes(row.body) };
 }

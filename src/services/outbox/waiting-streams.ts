@@ -46,7 +46,7 @@ export class WaitingStreams {
   begin(stream: string, cause: WaitingStream["cause"], reason: string, pauseMs = 0): void {
     const before = this.#waits.get(stream);
     const wasLogged = before?.isLogged === true;
-    // A slow append is ordinary with a busy bucket, and fails by itself if it takes much longer.
+    // A slow append is ordinary with a busy bucket. If the bucket or a node is down, that is logged where it is noticed.
     const isLogged = wasLogged || (cause !== "slow" && this.#waits.size < LOGGED_STREAMS_MAX);
     if (isLogged && !wasLogged) this.log.warn("the outbox's rows for a stream are waiting", { stream, reason });
     const sinceMs = before?.sinceMs ?? this.clock.nowMs();

@@ -36,6 +36,8 @@ export class OutboxConnection {
   #opening: Promise<PostgresConnection> | null = null;
   /** Set as soon as it has a socket, so that `close` can end an attempt to connect. */
   #connection: PostgresConnection | null = null;
+  /** Set if what the server commits on the current connection may be lost in a failover. */
+  #invalidReason: string | null = null;
   #isClosed = false;
 
   constructor(
@@ -56,7 +58,10 @@ export class OutboxConnection {
       connection = await this.#open();
       const sent = connection.sql.unsafe(`${this.#preamble} ${statement}`);
       const results = await withTimeout(this.clock, OUTBOX_RESPONSE_TIMEOUT_MS, sent, () => new Error("timed out waiting for a response"));
-      if (connection !== this.#connection) throw new Error("the connection has become unusable");
+      if (this.#invalidReason !== null) {
+        this.#discard(connection);
+        throw outboxFailure(this.location, this.#invalidReason, READ_ONLY_REMEDY);
+      }
       // The driver returns a list of rows for each statement that has a result.
       return results.at(-1) as unknown as Row[];
     } catch (error) {
@@ -112,18 +117,22 @@ export class OutboxConnection {
     if (this.#isClosed) throw new Error("the connection is closed");
     const { config, clock } = this;
     let isOpen = false;
-    const discard = (): void => {
-      if (isOpen) this.#discard(connection);
+    const events = {
+      onClosed: (): void => {
+        if (isOpen) this.#discard(connection);
+      },
+      onInvalid: (reason: string): void => {
+        this.#invalidReason = reason;
+      },
     };
-    const connection = connect(
-      { config, address, clock, untilMs: clock.monotonicMs() + timeoutMs },
-      { onClosed: discard, onInvalid: discard },
-    );
+    const connection = connect({ config, address, clock, untilMs: clock.monotonicMs() + timeoutMs }, events);
     this.#connection = connection;
     try {
       const [server] = await connection.setUp<{ is_read_only: boolean }>(`SELECT ${IS_READ_ONLY} AS is_read_only`);
       if (server?.is_read_only !== false) throw readOnlyFailure(this.location);
       connection.cancelDeadline();
+      // A pooler replays an old handshake, so only what the server reports from here on counts.
+      this.#invalidReason = null;
       isOpen = true;
       return connection;
     } catch (error) {
