@@ -48,6 +48,8 @@ export interface PostgresServer {
   makeDatabase(): Promise<string>;
   /** Opens a client for direct access to the database. The caller must close it. */
   client(database?: string): postgres.Sql;
+  /** Returns the ids of the server's processes, the postmaster first. */
+  processIds(): number[];
   /** Stops the server and keeps its data. `SIGINT` notifies the clients; `SIGKILL` simulates a crash. */
   halt(signal: "SIGINT" | "SIGKILL"): Promise<void>;
   /** Restarts the server with the same port and data. */
@@ -131,6 +133,10 @@ class Server implements PostgresServer {
 
   client(database = POSTGRES_DATABASE): postgres.Sql {
     return postgres(this.url(database), { max: 1, onnotice: () => {} });
+  }
+
+  processIds(): number[] {
+    return this.#child === null ? [] : [this.#child.pid, ...childrenOf(this.#child.pid).map(Number)];
   }
 
   async halt(signal: "SIGINT" | "SIGKILL"): Promise<void> {

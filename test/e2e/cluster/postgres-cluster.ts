@@ -2,12 +2,15 @@
 import { copyFileSync, mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
 import type { NodeProcess, Program } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
 
+export type Failover = (typeof ClusterResponse.static)["failovers"][number];
+
 export interface ClusterOptions {
-  /** URL of the database. */
-  readonly metadata: string;
+  /** URL of the database, or a function that returns each node's own. */
+  readonly metadata: string | ((nodeId: number) => string);
   /** URI of the bucket. */
   readonly storage: string;
   /** Variables added to the nodes' environment. */
@@ -30,7 +33,8 @@ export class PostgresCluster implements AsyncDisposable {
     const { metadata, storage, environment, program, size = 3, flagsOf = () => [] } = options;
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
     for (const node of nodes) node.program = program ?? node.program;
-    const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", metadata, "--storage", storage, ...flagsOf(nodeId)]);
+    const urlOf = typeof metadata === "string" ? () => metadata : metadata;
+    const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", urlOf(nodeId), "--storage", storage, ...flagsOf(nodeId)]);
     try {
       for (const at of nodes.keys()) await cluster.spawn(at + 1).ready();
     } catch (error) {
@@ -55,6 +59,12 @@ export class PostgresCluster implements AsyncDisposable {
   portsFrom(nodeId: number): number[] {
     const ports = this.nodes.map((node) => node.ports.pico);
     return [...ports.slice(nodeId - 1), ...ports.slice(0, nodeId - 1)];
+  }
+
+  /** Returns the recent failovers that this node has seen since it started, newest first. */
+  async failoversSeenBy(nodeId: number): Promise<readonly Failover[]> {
+    const { body } = await this.node(nodeId).admin("/admin/cluster");
+    return JSON.parse(body.toString()).failovers;
   }
 
   /** Copies the logs to a directory that outlives the cluster, and returns its path. */
