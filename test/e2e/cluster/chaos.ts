@@ -1,10 +1,11 @@
 /**
  * Runs three nodes on a real Postgres and MinIO under appends, reads and creates, and injects one kind of fault repeatedly.
  *
- *   bun test/e2e/cluster/chaos.ts --mode MODE [--seconds N] [--within SECONDS] [--seed N]
+ *   bun test/e2e/cluster/chaos.ts --mode MODE [--wal meta] [--seconds N] [--within SECONDS] [--seed N]
  *
  * - `kill`: every few seconds a random node gets `kill -9` and is restarted immediately.
- * - `pause`: a random node is paused for 20 s. Once resumed it must exit on its own, and is restarted.
+ * - `pause`: a random node is paused for 20 s. Once resumed it must exit on its own without a stale response to the reads that
+ *   wait for it, and is restarted.
  * - `database-restart`: the database is stopped or killed for up to 12 s. No node may be fenced or exit.
  * - `database-set-back`: the database is rolled back by 30 s. Every node must exit and log why. With the newer database back in
  *   place, nothing may be missing.
@@ -25,6 +26,8 @@ import { problemsOf } from "./problems-of.ts";
 const STREAMS = 24;
 /** Longer than any timeout of the nodes. */
 const PAUSE_MS = 20_000;
+/** The time for requests to reach the sockets of a paused node. */
+const DELIVERY_MS = 100;
 const ROLLBACK_MS = 30_000;
 const KILL_PAUSE_MS_MIN = 2000;
 const KILL_PAUSE_MS_MAX = 12_000;
@@ -40,6 +43,9 @@ const MODES = {
   "database-set-back": rollBackDatabase,
 } as const;
 
+/** The database of a chaos run does not sync. */
+const WAL_FLAGS: Readonly<Record<string, readonly string[]>> = { bucket: [], meta: ["--wal", "meta?allowUnsafe=true"] };
+
 interface Scenario {
   readonly cluster: PostgresCluster;
   readonly load: ClusterLoad;
@@ -51,15 +57,26 @@ interface Scenario {
 }
 
 const { values: flags } = parseArgs({
-  options: { ...CHAOS_FLAGS, mode: { type: "string", default: "kill" }, within: { type: "string", default: "Infinity" } },
+  options: {
+    ...CHAOS_FLAGS,
+    mode: { type: "string", default: "kill" },
+    wal: { type: "string", default: "bucket" },
+    within: { type: "string", default: "Infinity" },
+  },
 });
 const { mode } = flags;
 if (!isMode(mode)) {
   console.error(`--mode must be one of ${Object.keys(MODES).join(", ")}`);
   process.exit(2);
 }
+const walFlags = WAL_FLAGS[flags.wal];
+if (walFlags === undefined) {
+  console.error(`--wal must be one of ${Object.keys(WAL_FLAGS).join(", ")}`);
+  process.exit(2);
+}
 
-process.exit(await runChaos({ title: `chaos: --mode ${mode}`, flags }, (chaos) => run(mode, chaos)));
+const options = { title: `chaos: --mode ${mode} --wal ${flags.wal}`, flags, flagsOf: () => walFlags };
+process.exit(await runChaos(options, (chaos) => run(mode, chaos)));
 
 async function run(mode: keyof typeof MODES, { cluster, database, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const load = await ClusterLoad.start(cluster, STREAMS);
@@ -107,7 +124,7 @@ async function killNodes({ cluster, losses, random, endMs }: Scenario): Promise<
   return problems;
 }
 
-async function pauseNodes({ cluster, losses, random, endMs }: Scenario): Promise<readonly string[]> {
+async function pauseNodes({ cluster, load, losses, random, endMs }: Scenario): Promise<readonly string[]> {
   const problems: string[] = [];
   while (performance.now() < endMs) {
     await Bun.sleep(random.below(KILL_PAUSE_MS_MAX));
@@ -116,8 +133,12 @@ async function pauseNodes({ cluster, losses, random, endMs }: Scenario): Promise
     process.signal("SIGSTOP");
     losses.add(victim, ports.pico);
     await Bun.sleep(PAUSE_MS);
+    // The load's own readers have long since turned to other nodes.
+    const reads = load.readEachAt(victim);
+    await Bun.sleep(DELIVERY_MS);
     process.signal("SIGCONT");
     problems.push(...(await checkExit(cluster, victim, /fenced/)));
+    await reads;
     await cluster.spawn(victim).ready(RESTART_MS_MAX);
   }
   return problems;

@@ -4,7 +4,7 @@
  * belongs at offset *n*.
  */
 import { ClusterClient, ClusterProducer, producedBody } from "./cluster-client.ts";
-import type { HttpResponse } from "./http-connection.ts";
+import { HttpConnection, type HttpResponse } from "./http-connection.ts";
 import type { PostgresCluster } from "./postgres-cluster.ts";
 
 const TEXT = { "content-type": "text/plain" };
@@ -78,6 +78,22 @@ export class ClusterLoad {
     return problems;
   }
 
+  /**
+   * Reads the tail of each stream at this node alone, without retries or redirects. The node may decline, but a tail that lacks an
+   * acknowledged record is added to `problems`.
+   */
+  async readEachAt(nodeId: number): Promise<void> {
+    const read = async ({ stream, acknowledged }: ClusterProducer): Promise<void> => {
+      const connection = new HttpConnection(this.#cluster.node(nodeId).ports.pico);
+      const known = acknowledged.length;
+      // A read from a known offset would fail at a stale node instead of showing its tail.
+      const response = await connection.request({ method: "GET", path: `${stream}?format=raw&last=1` });
+      connection.close();
+      if (response !== null) checkTail(stream, known, response, this.problems);
+    };
+    await Promise.all(this.producers.map(read));
+  }
+
   async #run(work: (client: ClusterClient) => Promise<void>): Promise<void> {
     const client = new ClusterClient(this.#cluster.portsFrom(1 + (this.#clients.length % this.#cluster.nodes.length)));
     try {
@@ -113,9 +129,7 @@ export class ClusterLoad {
     const next = checkPage(stream, offset, response, this.problems);
     this.reads += 1;
     if (next === null) throw new Error(`cannot continue reading ${stream}`);
-    if (response.headers.get("pico-up-to-date") === "true" && next < known) {
-      this.problems.push(`${stream} reported the tail ${next}, but ${known} records were already acknowledged`);
-    }
+    checkTail(stream, known, response, this.problems);
     return next;
   }
 
@@ -146,6 +160,14 @@ async function verifyCreated(client: ClusterClient, name: string, problems: stri
   const response = await client.request({ method: "GET", path: `${name}?format=raw` });
   if (response.status !== 200 || response.body.toString() !== name)
     problems.push(`${name} was created, but reading it returned ${describe(response)}`);
+}
+
+/** `known` is the number of records that were acknowledged before the read was sent. */
+function checkTail(stream: string, known: number, { headers }: HttpResponse, problems: string[]): void {
+  const tail = Number(headers.get("pico-next-seq"));
+  if (headers.get("pico-up-to-date") === "true" && tail < known) {
+    problems.push(`${stream} reported the tail ${tail}, but ${known} records were already acknowledged`);
+  }
 }
 
 /** Returns the offset after the page, or null if the response is an error or has the wrong records. */
