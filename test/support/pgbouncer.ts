@@ -13,6 +13,8 @@ const START_MS_MAX = 30_000;
 
 export interface Pgbouncer {
   readonly port: number;
+  /** Kills it, and starts it on the same port after `downMs`. */
+  restart(downMs: number): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -32,28 +34,41 @@ export async function startPgbouncer(server: PostgresServer, settings: readonly 
     copyFileSync(PGBOUNCER_PATH, program);
     giveToUnprivilegedUser(program);
   }
-  const log = openSync(logPath, "a");
-  const child = Bun.spawn([program, configPath], {
-    cwd: directory,
-    env: { PATH: process.env.PATH ?? "" },
-    stdio: ["ignore", log, log],
-    ...UNPRIVILEGED_USER,
-  });
+  const spawn = (): Bun.Subprocess => {
+    const log = openSync(logPath, "a");
+    return Bun.spawn([program, configPath], {
+      cwd: directory,
+      env: { PATH: process.env.PATH ?? "" },
+      stdio: ["ignore", log, log],
+      ...UNPRIVILEGED_USER,
+    });
+  };
+  let child = spawn();
   const stop = async () => {
     child.kill("SIGTERM");
     await child.exited;
     rmSync(directory, { recursive: true, force: true });
   };
-  const limitMs = performance.now() + START_MS_MAX;
-  while (!(await acceptsConnections(port))) {
-    if (performance.now() > limitMs || child.exitCode !== null) {
-      const logTail = readFileSync(logPath, "utf8").slice(-2000);
-      await stop();
-      throw new Error(`pgbouncer did not start: ${logTail}`);
+  const untilListening = async () => {
+    const limitMs = performance.now() + START_MS_MAX;
+    while (!(await acceptsConnections(port))) {
+      if (performance.now() > limitMs || child.exitCode !== null) {
+        const logTail = readFileSync(logPath, "utf8").slice(-2000);
+        await stop();
+        throw new Error(`pgbouncer did not start: ${logTail}`);
+      }
+      await Bun.sleep(10);
     }
-    await Bun.sleep(10);
-  }
-  return { port, stop };
+  };
+  const restart = async (downMs: number) => {
+    child.kill("SIGKILL");
+    await child.exited;
+    await Bun.sleep(downMs);
+    child = spawn();
+    await untilListening();
+  };
+  await untilListening();
+  return { port, restart, stop };
 }
 
 function acceptsConnections(port: number): Promise<boolean> {
