@@ -279,6 +279,17 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         20,
       ),
     ],
+    ...["kill", "pause", "database-restart"].map((mode) => [
+      program(
+        `chaos with the WAL in Postgres: ${mode}`,
+        "test/e2e/cluster/chaos.ts",
+        ["--mode", mode, "--wal", "meta", "--seconds", "300"],
+        6,
+        15,
+      ),
+    ]),
+    // One per fault, and a final check of the cluster with pgbouncer and of the one without.
+    [program("faults that must cause no failover", "test/e2e/cluster/false-failovers/run.ts", [], 10, 10)],
     [program("chaos: topics, 10 minutes", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
     [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],

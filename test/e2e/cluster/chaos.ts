@@ -26,8 +26,6 @@ import { problemsOf } from "./problems-of.ts";
 const STREAMS = 24;
 /** Longer than any timeout of the nodes. */
 const PAUSE_MS = 20_000;
-/** The time for requests to reach the sockets of a paused node. */
-const DELIVERY_MS = 100;
 const ROLLBACK_MS = 30_000;
 const KILL_PAUSE_MS_MIN = 2000;
 const KILL_PAUSE_MS_MAX = 12_000;
@@ -133,12 +131,8 @@ async function pauseNodes({ cluster, load, losses, random, endMs }: Scenario): P
     process.signal("SIGSTOP");
     losses.add(victim, ports.pico);
     await Bun.sleep(PAUSE_MS);
-    // The load's own readers have long since turned to other nodes.
-    const reads = load.readEachAt(victim);
-    await Bun.sleep(DELIVERY_MS);
-    process.signal("SIGCONT");
+    await load.readOnResuming(victim);
     problems.push(...(await checkExit(cluster, victim, /fenced/)));
-    await reads;
     await cluster.spawn(victim).ready(RESTART_MS_MAX);
   }
   return problems;

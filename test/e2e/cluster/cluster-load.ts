@@ -9,6 +9,8 @@ import type { PostgresCluster } from "./postgres-cluster.ts";
 
 const TEXT = { "content-type": "text/plain" };
 const CREATE_PAUSE_MS = 100;
+/** The time for requests to reach the sockets of a paused node. */
+const DELIVERY_MS = 100;
 const PAGE_BYTES = 100_000;
 const READERS = 4;
 const CREATORS = 2;
@@ -53,6 +55,12 @@ export class ClusterLoad {
     return this.#created.length;
   }
 
+  /** Resolves once each stream has acknowledged an append that was sent after this call. */
+  async untilAppended(): Promise<void> {
+    const sinceMs = performance.now();
+    await Promise.all(this.producers.map((producer) => producer.acknowledgedSince(sinceMs)));
+  }
+
   /** Resolves once every client has received its last response. */
   async stop(): Promise<void> {
     this.#isStopped = true;
@@ -79,19 +87,23 @@ export class ClusterLoad {
   }
 
   /**
-   * Reads the tail of each stream at this node alone, without retries or redirects. The node may decline, but a tail that lacks an
-   * acknowledged record is added to `problems`.
+   * Resumes a paused node while a read of each stream's tail waits in its sockets. The other readers have long since turned to other
+   * nodes. The node may decline, but a tail that lacks an acknowledged record is added to `problems`.
    */
-  async readEachAt(nodeId: number): Promise<void> {
+  async readOnResuming(nodeId: number): Promise<void> {
+    const { ports, process } = this.#cluster.node(nodeId);
     const read = async ({ stream, acknowledged }: ClusterProducer): Promise<void> => {
-      const connection = new HttpConnection(this.#cluster.node(nodeId).ports.pico);
+      const connection = new HttpConnection(ports.pico);
       const known = acknowledged.length;
       // A read from a known offset would fail at a stale node instead of showing its tail.
       const response = await connection.request({ method: "GET", path: `${stream}?format=raw&last=1` });
       connection.close();
       if (response !== null) checkTail(stream, known, response, this.problems);
     };
-    await Promise.all(this.producers.map(read));
+    const reads = Promise.all(this.producers.map(read));
+    await Bun.sleep(DELIVERY_MS);
+    process.signal("SIGCONT");
+    await reads;
   }
 
   async #run(work: (client: ClusterClient) => Promise<void>): Promise<void> {

@@ -15,8 +15,8 @@ export interface ClusterOptions {
   readonly storage: string;
   /** Variables added to the nodes' environment. */
   readonly environment?: Readonly<Record<string, string>>;
-  /** What the nodes run at first. @default the executable under test */
-  readonly program?: Program;
+  /** What the nodes run at first, or a function that returns each node's own. @default the executable under test */
+  readonly program?: Program | ((nodeId: number) => Program);
   /** @default 3 */
   readonly size?: number;
   /** Returns additional flags for a node. */
@@ -32,7 +32,7 @@ export class PostgresCluster implements AsyncDisposable {
   static async start(options: ClusterOptions): Promise<PostgresCluster> {
     const { metadata, storage, environment, program, size = 3, flagsOf = () => [] } = options;
     const nodes = await Promise.all(Array.from({ length: size }, () => TestNode.create(undefined, environment)));
-    for (const node of nodes) node.program = program ?? node.program;
+    for (const [at, node] of nodes.entries()) node.program = typeof program === "function" ? program(at + 1) : (program ?? node.program);
     const urlOf = typeof metadata === "string" ? () => metadata : metadata;
     const cluster = new PostgresCluster(nodes, (nodeId) => ["--meta-url", urlOf(nodeId), "--storage", storage, ...flagsOf(nodeId)]);
     try {

@@ -15,9 +15,10 @@ test("a flood of appends causes no failover, even while an idle node watches", a
     storage: `1@file://${folder.path}`,
     flagsOf: () => ["--wal", "meta"],
   });
-  const storedMib = await flood(cluster.nodes.slice(1), FLOOD_MS);
+  const { storedMib, unansweredCount } = await flood(cluster.nodes.slice(1), FLOOD_MS);
   console.log(`the flood stored ${Math.round(storedMib)} MiB`);
   expect(storedMib).toBeGreaterThan(0);
+  expect(unansweredCount).toBe(0);
   expect(await cluster.failoversSeenBy(1)).toEqual([]);
   for (const node of cluster.nodes) expect((await node.admin("/ready")).status).toBe(200);
 }, 300_000);

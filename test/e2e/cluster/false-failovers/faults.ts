@@ -46,7 +46,8 @@ export const FAULTS: readonly Fault[] = [
     isExclusive: true,
     async inject({ cluster }) {
       // Node 1 is spared, so that it has the time to watch the others.
-      await Promise.all([flood(cluster.nodes.slice(1), FLOOD_MS), occupyCores(FLOOD_MS)]);
+      const [{ storedMib, unansweredCount }] = await Promise.all([flood(cluster.nodes.slice(1), FLOOD_MS), occupyCores(FLOOD_MS)]);
+      console.log(`the flood stored ${Math.round(storedMib)} MiB, and ${unansweredCount} of its requests got no response`);
     },
   },
   { name: "pgbouncer-restart", rounds: 3, isPooled: true, inject: async ({ pooler }) => pooler?.restart(POOLER_DOWN_MS) },

@@ -4,24 +4,33 @@ import type { TestNode } from "../test-node.ts";
 
 /** One writer for each. */
 const BODY_BYTES = [100, 100, 100, 100, MIB, MIB, MIB, MIB, MIB, MIB, 16 * MIB];
+const RETRY_MS = 100;
 
-/** Floods a new stream through each node. Returns the MiB that were acknowledged. */
-export async function flood(nodes: readonly TestNode[], durationMs: number): Promise<number> {
-  for (const node of nodes) await node.create(`/flood-${node.ports.pico}`);
-  const stored = await Promise.all(nodes.flatMap((node) => BODY_BYTES.map((bytes) => write(node, bytes, durationMs))));
-  return stored.reduce((sum, bytes) => sum + bytes) / MIB;
+export interface FloodResult {
+  storedMib: number;
+  /** Requests whose connection was refused or closed. */
+  unansweredCount: number;
 }
 
-/** Returns the bytes that were acknowledged. */
-async function write({ ports }: TestNode, bodyBytes: number, durationMs: number): Promise<number> {
-  const url = `http://127.0.0.1:${ports.pico}/flood-${ports.pico}`;
-  const headers = { "content-type": "text/plain" };
-  const body = new Uint8Array(bodyBytes).fill(120);
-  let storedBytes = 0;
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
-    const response = await fetch(url, { method: "POST", headers, body });
-    await response.bytes();
-    if (response.ok) storedBytes += bodyBytes;
-  }
-  return storedBytes;
+/** Floods a new stream through each node. */
+export async function flood(nodes: readonly TestNode[], durationMs: number): Promise<FloodResult> {
+  for (const node of nodes) await node.create(`/flood-${node.ports.pico}`);
+  const result = { storedMib: 0, unansweredCount: 0 };
+  const write = async ({ ports }: TestNode, bodyBytes: number): Promise<void> => {
+    const url = `http://127.0.0.1:${ports.pico}/flood-${ports.pico}`;
+    const headers = { "content-type": "text/plain" };
+    const body = new Uint8Array(bodyBytes).fill(120);
+    for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
+      try {
+        const response = await fetch(url, { method: "POST", headers, body });
+        await response.bytes();
+        if (response.ok) result.storedMib += bodyBytes / MIB;
+      } catch {
+        result.unansweredCount += 1;
+        await Bun.sleep(RETRY_MS);
+      }
+    }
+  };
+  await Promise.all(nodes.flatMap((node) => BODY_BYTES.map((bytes) => write(node, bytes))));
+  return result;
 }

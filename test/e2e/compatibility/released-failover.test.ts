@@ -1,0 +1,59 @@
+/** Release 0.4.0 knows no early fence. Its nodes and new ones must still take over from each other, with `--wal meta`. */
+import { expect, test } from "bun:test";
+import type { PostgresServer } from "../../../scripts/postgres.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
+import { describeOnPostgres } from "../../support/postgres.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { ClusterLoad } from "../cluster/cluster-load.ts";
+import { PostgresCluster } from "../cluster/postgres-cluster.ts";
+import { program } from "../cluster/test-node.ts";
+import { awaitAcquaintance, awaitFences, type LoggedFence } from "../cluster/wal-meta/fence-log.ts";
+import { extractRelease, FOURTH_RELEASE, isReleaseThere } from "./release.ts";
+
+const TEST_MS = 300_000;
+const FLAGS = ["--wal", "meta?allowUnsafe=true", "--long-poll-timeout-sec", "1"];
+
+/** Kills the last node under load, and checks that nothing is lost. The first node is the successor. */
+async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]): Promise<LoggedFence | undefined> {
+  using release = await extractRelease(FOURTH_RELEASE);
+  await using folder = await makeTemporaryFolder();
+  await using cluster = await PostgresCluster.start({
+    metadata: server.url(await server.makeDatabase()),
+    storage: `1@file://${folder.path}`,
+    size: ages.length,
+    program: (nodeId) => (ages[nodeId - 1] === "old" ? release.program : program),
+    flagsOf: () => FLAGS,
+  });
+  await awaitAcquaintance(cluster);
+  const load = await ClusterLoad.start(cluster, 2 * ages.length);
+  try {
+    await load.untilAppended();
+    await cluster.node(ages.length).process.kill();
+    await load.untilAppended();
+  } finally {
+    await load.stop();
+  }
+  expect([...load.problems, ...(await load.verify(1))]).toEqual([]);
+  return (await awaitFences(cluster))[0];
+}
+
+describeOnPostgres("a cluster with nodes of 0.4.0 loses nothing under load", (server) => {
+  test.skipIf(!isReleaseThere()).concurrent.each([
+    ["new", "old"],
+    ["old", "new"],
+  ] as const)(
+    "if the %s node waits for the whole timeout of the killed %s one",
+    async (survivor, victim) => {
+      expect((await killLast(server(), [survivor, victim]))?.stillMs).toBeGreaterThanOrEqual(FAILOVER_TIMEOUT_MS_DEFAULT);
+    },
+    TEST_MS,
+  );
+
+  test.skipIf(!isReleaseThere())(
+    "if a new node fences a killed one early, and an old one takes over",
+    async () => {
+      expect(await killLast(server(), ["old", "new", "new"])).toMatchObject({ hasExited: true });
+    },
+    TEST_MS,
+  );
+});
