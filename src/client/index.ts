@@ -61,6 +61,7 @@ export {
 } from "./pico/group.ts";
 export type { Latest, LatestOptions } from "./pico/latest.ts";
 export type { PicoListItem, PicoListPage } from "./pico/list.ts";
+export type { OutboxHeader, OutboxRecord, OutboxRecordFields, OutboxStatement } from "./pico/outbox-statement.ts";
 export type { PicoPage, PicoPageOptions } from "./pico/page.ts";
 export type { PayloadRecordOptions } from "./pico/payload-record.ts";
 export type { JsonRecordOptions, PicoHeaderInput, PicoRecordFields, PicoRecordInput } from "./pico/record-input.ts";
@@ -93,6 +94,7 @@ export type { ProducerOptions, TakenBatch } from "./producer/options.ts";
 export { Producer, type ProducerLink } from "./producer/producer.ts";
 export { JobError, type JobStatus, PicoJob, type ResultOptions } from "./queue/job.ts";
 export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/message.ts";
+export type { OutboxJob, OutboxJobOptions, OutboxSourceOptions } from "./queue/outbox-jobs.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
 export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/schedules.ts";

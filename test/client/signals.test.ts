@@ -131,6 +131,8 @@ const NEVER_WAITING = [
   "PicoTopic.segment",
   "PicoTopic.partition",
   "PicoQueue.job",
+  ...["PicoStream", "PicoTopic", "PicoQueue"].map((name) => `${name}.outboxStatement`),
+  "PicoQueue.outboxBatchStatement",
   "StreamError.with",
 ];
 /** The methods of records and pages that only decode what has arrived. */

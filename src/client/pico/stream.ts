@@ -38,6 +38,7 @@ import { Producer } from "../producer/producer.ts";
 import { hasSeveralParts, readTopicAppend } from "../topic/append.ts";
 import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
 import { PicoLiveSource } from "./live-source.ts";
+import { type OutboxRecord, type OutboxStatement, toRecordsStatement } from "./outbox-statement.ts";
 import type { PicoPage, PicoPageOptions } from "./page.ts";
 import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
 import {
@@ -248,6 +249,17 @@ export class PicoStream implements StreamHandle<number, PicoPage> {
     options: JsonRecordOptions<Value> & PicoAppendOptions = {},
   ): Promise<PicoAppendResult> {
     return this.#post(toJsonRecords(values, options).map(encodePicoNewRecord), options, options.producer !== undefined, "application/json");
+  }
+
+  /**
+   * Returns the SQL that appends records through the outbox, without sending a request. Run it in your own Postgres transaction: the
+   * records are appended if that commits. See `docs/guides/outbox.md`.
+   *
+   * Throws `bad_request` for anything but text; `payload_too_large` for a record beyond 1 MiB.
+   */
+  outboxStatement(records: OutboxRecord | readonly OutboxRecord[], extra?: never): OutboxStatement {
+    assertWholeStream(this.#path, "outbox");
+    return toRecordsStatement(this.name, records, extra);
   }
 
   /**

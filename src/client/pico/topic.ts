@@ -17,6 +17,7 @@ import { TopicHandle } from "../topic/handle.ts";
 import { lookUpShape } from "../topic/look-up-shape.ts";
 import { TopicProducer, type TopicProducerOptions } from "../topic/producer.ts";
 import { followLatest, type Latest, type LatestOptions } from "./latest.ts";
+import { type OutboxRecord, type OutboxStatement, toRecordsStatement } from "./outbox-statement.ts";
 import type { PicoPageOptions } from "./page.ts";
 import { type PayloadRecordOptions, sendPayloadRecord, uploadPayloadRecord } from "./payload-record.ts";
 import {
@@ -120,6 +121,11 @@ export class PicoTopic extends TopicHandle {
     options: JsonRecordOptions<Value> & TopicAppendOptions = {},
   ): Promise<TopicAppendResult> {
     return this.#post(toJsonRecords(values, options), options);
+  }
+
+  /** Like `PicoStream.outboxStatement`. Each record goes to the segment of its key. */
+  outboxStatement(records: OutboxRecord | readonly OutboxRecord[], extra?: never): OutboxStatement {
+    return toRecordsStatement(this.name, records, extra);
   }
 
   async #post(records: readonly NewRecord[], options: TopicAppendOptions): Promise<TopicAppendResult> {

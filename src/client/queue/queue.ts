@@ -2,7 +2,7 @@
 
 import { type JobState, LISTED_STATES } from "../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
-import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
+import { defaultSource, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { checkQueueSettings } from "../core/create-options.ts";
 import { HAS_ISOLATED_REQUESTS } from "../core/environment.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
@@ -13,11 +13,13 @@ import { isStreamError, readOutcome, unretryableIfStored } from "../core/stream-
 import { queryOf } from "../core/stream-path.ts";
 import { readObjects } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
+import { type OutboxStatement, toStatement } from "../pico/outbox-statement.ts";
 import { type JobStatus, PicoJob, readJob } from "./job.ts";
 import type { DeadLetter, QueueMessage } from "./message.ts";
+import { type OutboxJob, type OutboxJobOptions, type OutboxSourceOptions, toJobRow, toJobRows, toSourceName } from "./outbox-jobs.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
 import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./schedules.ts";
-import { type SendOptions, toMessageRecord } from "./send-options.ts";
+import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./send-options.ts";
 import { type MessageSender, QueueSender } from "./sender.ts";
 import { SenderPool } from "./sender-pool.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
@@ -82,6 +84,8 @@ export class PicoQueue<Value = unknown> {
   readonly #transport: Transport;
   readonly #routes: QueueRoutes;
   readonly #senders: QueueSenders;
+  /** The source that the server last reported to this handle. It only serves to catch a missing `source` of an outbox statement. */
+  #reportedSource: string | null = null;
 
   /** Use `PicoClient.queue` instead of calling this constructor. */
   constructor(
@@ -102,14 +106,14 @@ export class PicoQueue<Value = unknown> {
   async create({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
     checkQueueSettings("create", settings);
     this.#senders.get(this.name)?.forgetSource();
-    return this.#transport.repeat(() => this.#routes.create(settings, signal), signal);
+    return this.#noteSource(await this.#transport.repeat(() => this.#routes.create(settings, signal), signal));
   }
 
   /** Like `create`, but changes the settings named if the queue exists with others. */
   async ensure({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
     checkQueueSettings("ensure", settings);
     this.#senders.get(this.name)?.forgetSource();
-    return this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal);
+    return this.#noteSource(await this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal));
   }
 
   /**
@@ -124,7 +128,7 @@ export class PicoQueue<Value = unknown> {
 
   /** Returns the settings, and the number of messages in each state. */
   describe({ signal }: CallOptions = {}): Promise<QueueStatus> {
-    return this.#transport.repeat(() => this.#routes.describe(signal), signal);
+    return this.#transport.repeat(() => this.#routes.describe(signal), signal).then((status) => this.#noteSource(status));
   }
 
   /**
@@ -142,6 +146,23 @@ export class PicoQueue<Value = unknown> {
     } catch (error) {
       throw options.id === undefined ? unretryableIfStored(error) : error;
     }
+  }
+
+  /**
+   * Returns the SQL that sends one job through the outbox, without sending a request. Run it in your own Postgres transaction: the job is
+   * sent if that commits. The value is sent as JSON. See `docs/guides/outbox.md`.
+   *
+   * Throws `bad_request` as `send` does, and for bytes; `payload_too_large` beyond 1 MiB.
+   */
+  outboxStatement(value: Value, options: OutboxJobOptions & OutboxSourceOptions = {}): OutboxStatement {
+    checkOptionNames("outboxStatement", options, [...JOB_OPTION_NAMES, "source"]);
+    return toStatement([toJobRow(this.#outboxSource(options), value, options, this.#transport.seams.clock.nowMs())]);
+  }
+
+  /** Like `outboxStatement`, for any number of jobs, each with its own options. They keep their order. */
+  outboxBatchStatement(jobs: readonly OutboxJob<Value>[], options: OutboxSourceOptions = {}): OutboxStatement {
+    checkOptionNames("outboxBatchStatement", options, ["source"]);
+    return toStatement(toJobRows(this.#outboxSource(options), jobs, this.#transport.seams.clock.nowMs()));
   }
 
   /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */
@@ -267,6 +288,22 @@ export class PicoQueue<Value = unknown> {
     } finally {
       this.#senders.get(this.name)?.forgetSource();
     }
+  }
+
+  #noteSource<Status extends QueueStatus>(status: Status): Status {
+    this.#reportedSource = status.source;
+    return status;
+  }
+
+  /** Never uses the reported source, or a program would send its jobs elsewhere whenever it starts while the server is down. */
+  #outboxSource({ source }: OutboxSourceOptions): string {
+    if (source !== undefined) return toSourceName(source);
+    const assumed = defaultSource(this.name);
+    if (this.#reportedSource === null || this.#reportedSource === assumed) return toSourceName(assumed);
+    const remedy = `pass { source: ${JSON.stringify(this.#reportedSource)} }`;
+    throw invalidInput(
+      `the source of the queue ${JSON.stringify(this.name)} is not ${assumed}, and the outbox cannot look it up; ${remedy}`,
+    );
   }
 
   #sender(): MessageSender {

@@ -26,7 +26,8 @@ export interface SendOptions extends PicoRecordFields, CallOptions {
   readonly output?: boolean;
 }
 
-const OPTION_NAMES = [
+/** The options that describe the job, and not the call. */
+export const JOB_OPTION_NAMES = [
   "key",
   "headers",
   "delayMs",
@@ -35,8 +36,8 @@ const OPTION_NAMES = [
   "unique",
   "attemptsMax",
   "output",
-  "signal",
 ] satisfies (keyof SendOptions)[];
+const OPTION_NAMES = [...JOB_OPTION_NAMES, "signal"];
 
 /** Throws `bad_request`. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {

@@ -1,0 +1,49 @@
+/** Turns a job into a row of the outbox, with the body and headers that `send` would give it. */
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
+import { encodeJson } from "../core/json-input.ts";
+import { checkOptionNames } from "../core/option-names.ts";
+import { normalizeName } from "../core/stream-path.ts";
+import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../pico/outbox-statement.ts";
+import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders } from "./send-options.ts";
+
+/** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */
+export interface OutboxJobOptions extends OutboxRecordFields, Omit<SendOptions, "key" | "headers" | "signal"> {
+  readonly signal?: never;
+}
+
+/** One job of a batch. */
+export interface OutboxJob<Value = unknown> extends OutboxJobOptions {
+  readonly value: Value;
+}
+
+export interface OutboxSourceOptions {
+  /** The queue's source, if it has another name than the queue. It is the full name, with any automatic prefix of a token. */
+  readonly source?: string;
+}
+
+export function toSourceName(source: unknown): string {
+  if (typeof source === "string") return normalizeName(source);
+  throw invalidInput(`option source is ${describeValue(source)}; pass the name of a stream or topic`);
+}
+
+export function toJobRow(source: string, value: unknown, options: OutboxJobOptions, nowMs: number, subject = "the job"): OutboxRow {
+  rejectBytes(value, subject);
+  const body = utf8Decoder.decode(encodeJson(value));
+  const { key = null, headers = [] } = options;
+  const steering = steeringHeaders(options, nowMs);
+  return toRow(source, { key, headers: Array.isArray(headers) ? [...headers, ...steering] : headers, body }, subject);
+}
+
+export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: number): OutboxRow[] {
+  const form = "[{ value, delayMs }, { value }]";
+  if (!Array.isArray(jobs)) throw invalidInput(`the jobs are ${describeValue(jobs)}; pass a list such as ${form}`);
+  // Unlike `map`, this visits the holes of a sparse array.
+  return Array.from(jobs, (job: OutboxJob, index) => {
+    const subject = `job ${index}`;
+    if (!isObject(job) || job.value === undefined) throw invalidInput(`${subject} has no value; pass a list such as ${form}`);
+    checkOptionNames(subject, job, ["value", ...JOB_OPTION_NAMES]);
+    return toJobRow(source, job.value, job, nowMs, subject);
+  });
+}
