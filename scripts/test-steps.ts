@@ -149,6 +149,8 @@ const processes: Stage = [
   program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   // One for the senders and workers, and two per queue.
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 5, 5),
+  // One each for the faults, the logs and the worker, and one per target.
+  program("chaos: the outbox, one failover", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "1"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
   bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 17, 8),
   { ...bunTests("tables in PyIceberg", ["test/e2e/interop/tables"], 5, 8), ignore: ["test/e2e/interop/tables/chaos.test.ts"] },
@@ -294,6 +296,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("chaos: groups, 10 minutes", "test/e2e/cluster/groups/chaos.ts", ["--seconds", "300"], 2, 25)],
     [program("a schedule through ten kills", "test/e2e/cluster/queues/schedule-kills.ts", [], 1, 10)],
     [program("chaos: queues, 5 minutes", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "300"], 5, 15)],
+    [program("chaos: the outbox, 10 minutes", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "600"], 7, 25)],
     [program("chaos: Kafka's consumer protocol", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "300", "--consumer-protocol"], 8, 20)],
     [program("chaos: Kafka clients, 10 minutes", "test/e2e/cluster/kafka/chaos.ts", ["--seconds", "600"], 8, 25)],
     [program("loss of an owner of 20,000 streams", "test/e2e/cluster/owner-loss.ts", ["--streams", "20000"], 2, 15)],
