@@ -10,7 +10,7 @@ import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
 const THIS_CHECKOUT = join(import.meta.dir, "../..");
-const PACKAGES = ["bullmq@6.9.0", "ioredis@6.2.0", "pg-boss@12.40.0"];
+const PACKAGES = ["bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 
 export interface Job {
@@ -144,14 +144,14 @@ async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
   };
 }
 
-interface PgBossPackage {
+export interface PgBossPackage {
   PgBoss: new (
     options: object,
   ) => {
     start(): Promise<unknown>;
     createQueue(name: string, options: object): Promise<unknown>;
-    send(name: string, job: Job): Promise<unknown>;
-    insert(name: string, jobs: object[]): Promise<unknown>;
+    send(name: string, job: Job, options?: object): Promise<unknown>;
+    insert(name: string, jobs: object[], options?: object): Promise<unknown>;
     work(name: string, options: object, handle: (jobs: { data: Job }[]) => Promise<void>): Promise<unknown>;
     offWork(name: string, options: object): Promise<unknown>;
     stop(options: object): Promise<unknown>;
@@ -187,7 +187,7 @@ async function startPgBoss(): Promise<JobSystem> {
 }
 
 /** Installs the peers' clients on first use. */
-async function importPeer<Package>(name: string): Promise<Package> {
+export async function importPeer<Package>(name: string): Promise<Package> {
   const manifest = join(PACKAGES_DIRECTORY, "package.json");
   if (!existsSync(join(PACKAGES_DIRECTORY, "node_modules", name))) {
     mkdirSync(PACKAGES_DIRECTORY, { recursive: true });
