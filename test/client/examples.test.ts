@@ -19,7 +19,9 @@ interface Example {
 const files = readdirSync(sources, { recursive: true, encoding: "utf8" })
   .filter((file) => file.endsWith(".ts"))
   .sort();
-const guides = [...new Bun.Glob("docs/guides/*.md").scanSync(root)].sort();
+/** Its examples need Postgres and its drivers, so `test/e2e/interop/outbox` runs them. */
+const OUTBOX_GUIDE = "docs/guides/outbox.md";
+const guides = [...new Bun.Glob("docs/guides/*.md").scanSync(root)].filter((guide) => guide !== OUTBOX_GUIDE).sort();
 const examples = [
   ...files.flatMap((file) => label(file, examplesOf(file))),
   ...guides.flatMap((guide) => label(guide, blocksOf(readFileSync(join(root, guide), "utf8")))),
