@@ -159,6 +159,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/server",
   "cli/config",
   "cli/admin",
+  "cli/outbox",
   "cli/auth",
   "cli/completion",
   "cli",

@@ -290,6 +290,56 @@ groups:
           summary: "Unfinished messages of the queue {{ $labels.queue }} were removed from its source."
           remedy: Raise or remove the retention of the source, and stop any program that trims it.
 
+  # Only the lease holder reports the database and the rows, so the rules drop `instance`, and outlast a move of the lease.
+  - name: picomq-outbox
+    rules:
+      - alert: PicoOutboxNotRelayed
+        expr: max by (job) (pico_outbox_relay_active{job="picomq"}) == 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: An outbox is configured, but no node relays its rows.
+          remedy: Only the lease holder relays, so give --outbox to every node. pico outbox status names those without it.
+
+      # The delay leaves time for the rolling restart that adds the flag.
+      - alert: PicoOutboxFlagMissing
+        expr: >-
+          (pico_ready{job="picomq"} == 1 unless on (job, instance) pico_outbox_relay_active{job="picomq"})
+          and on (job) pico_outbox_relay_active{job="picomq"}
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has no --outbox, although another node has."
+          remedy: Restart it with the other nodes' --outbox and --outbox-allow. Nothing is relayed while it holds the lease.
+
+      - alert: PicoOutboxDatabaseFailing
+        expr: max by (job) (pico_outbox_database_up{job="picomq"}) == 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: The relay cannot use the application's database.
+          remedy: pico outbox status has the error. Run pico doctor with the node's settings, which checks the connection, the tables and the rights.
+
+      - alert: PicoOutboxBehind
+        expr: max by (job) (pico_outbox_oldest_age_seconds{job="picomq"}) > 300
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A row of the outbox has been waiting for {{ $value | humanizeDuration }}."
+          remedy: pico outbox status says why. If its stream is missing, create it; rows that have waited an hour for one fail.
+
+      - alert: PicoOutboxRowsFailed
+        expr: max by (job) (max_over_time(pico_outbox_failed_rows{job="picomq"}[2m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "At least {{ $value }} rows of the outbox have failed."
+          remedy: pico outbox status prints their errors, and the statement that sends them again. Delete those that are not needed.
+
   - name: picomq-latency
     rules:
       - alert: PicoAppendsSlow

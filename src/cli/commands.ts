@@ -9,6 +9,7 @@ import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
 import { GROUP_COMMANDS } from "./group/group.ts";
 import { IMPORT_COMMAND } from "./import/import.ts";
+import { OUTBOX_GROUP } from "./outbox/outbox.ts";
 import { QUEUE_COMMANDS } from "./queue/queue.ts";
 import { BACKUP_COMMAND } from "./server/backup.ts";
 import { DOCTOR_COMMAND } from "./server/doctor.ts";
@@ -43,6 +44,7 @@ export const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   GROUP_COMMANDS,
   SUBSCRIPTION_COMMANDS,
   QUEUE_COMMANDS,
+  OUTBOX_GROUP,
   AUTH_GROUP,
   CONFIG_GROUP,
   ADMIN_GROUP,

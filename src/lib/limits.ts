@@ -257,6 +257,8 @@ export const SIGNED_TOKEN_BYTES_MAX = 4 * KIB;
 
 /** The stream's name, key, body and headers of one row together. The table's own check enforces it. */
 export const OUTBOX_ROW_BYTES_MAX = MIB;
+/** How many waiting rows the status and the metrics count at most, and how many rows they search for failed ones. */
+export const OUTBOX_SURVEY_ROWS_MAX = 10_000;
 export const OUTBOX_POLL_MS_DEFAULT = 50;
 /** A row whose stream does not exist gets an error at this age. */
 export const OUTBOX_MISSING_STREAM_MS = 3600 * 1000;

@@ -266,6 +266,7 @@ class Node implements RunningNode {
     // The stream listeners get the full wait, however long the stores and the database took.
     this.#startGate.close();
     this.#metrics.startHistory(core);
+    this.#metrics.startOutbox(core, this.#settings.outbox?.config);
     const addresses = this.#startListeners(core, secret);
     this.#isServing = true;
     await core.start(addresses, () => this.#startGate.open());

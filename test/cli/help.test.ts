@@ -7,7 +7,7 @@ import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
 
 const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group subscription queue auth config admin backup restore doctor bench completion".split(
+  "serve create head append read tail ls close delete trim export import topic group subscription queue outbox auth config admin backup restore doctor bench completion".split(
     " ",
   );
 const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
@@ -16,6 +16,7 @@ const QUEUE_COMMANDS =
   "create set ls describe send work pause resume jobs job cancel retry result schedule schedules unschedule dead redrive purge delete".split(
     " ",
   );
+const OUTBOX_COMMANDS = ["sql", "status"];
 const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
 const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
 const ADMIN_COMMANDS = "cluster nodes stream space transfer set-slots remove-node scrub gc transactions tokens".split(" ");
@@ -36,11 +37,12 @@ test("the help lists every command", async () => {
 
 /** The commands that have their own examples: every command except the groups. */
 const LEAVES = [
-  ...COMMANDS.filter((name) => !["admin", "topic", "group", "subscription", "queue", "auth", "config"].includes(name)),
+  ...COMMANDS.filter((name) => !["admin", "topic", "group", "subscription", "queue", "outbox", "auth", "config"].includes(name)),
   ...TOPIC_COMMANDS.map((name) => `topic ${name}`),
   ...GROUP_COMMANDS.map((name) => `group ${name}`),
   ...["ls", "describe", "create", "set", "delete"].map((name) => `subscription ${name}`),
   ...QUEUE_COMMANDS.map((name) => `queue ${name}`),
+  ...OUTBOX_COMMANDS.map((name) => `outbox ${name}`),
   ...AUTH_COMMANDS.map((name) => `auth ${name}`),
   ...CONFIG_COMMANDS.map((name) => `config ${name}`),
   ...ADMIN_COMMANDS.filter((name) => name !== "tokens").map((name) => `admin ${name}`),
@@ -76,6 +78,7 @@ test("serve --help groups its flags by subject, with the common ones first", asy
     "Network:",
     "Kafka:",
     "SQS:",
+    "Outbox:",
     "TLS:",
     "Access control:",
     "Cluster:",
@@ -153,6 +156,8 @@ const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
   ["pico topic set --ret", ["--retention", "--retention-bytes"]],
   ["pico topic set /s --files ", ["parquet", "jsonl", "iceberg", "off"]],
   ["pico create --seg", ["--segments"]],
+  ["pico outbox ", [...OUTBOX_COMMANDS, "help"]],
+  ["pico outbox status --ad", ["--admin-endpoint"]],
   ["pico config ", [...CONFIG_COMMANDS, "help"]],
   ["pico auth log", ["login", "logout"]],
   ["pico ls --tls", ["--tls-ca"]],

@@ -280,3 +280,61 @@ tests:
         exp_samples:
           - { labels: '{alertname="PicoGroupFallingBehind", group="assign"}', value: 1 }
           - { labels: '{alertname="PicoGroupStopped", group="died"}', value: 1 }
+
+  - name: a rolling restart adds an outbox, its relay moves to another node, and its database restarts
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1x60 }
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x60 }
+      - { series: 'pico_outbox_relay_active{job="picomq", instance="a"}', values: 0 1x19 0x40 }
+      - { series: 'pico_outbox_relay_active{job="picomq", instance="b"}', values: _x10 0x12 1x37 }
+      - { series: 'pico_outbox_database_up{job="picomq", instance="a"}', values: _ 1x19 stale }
+      - { series: 'pico_outbox_database_up{job="picomq", instance="b"}', values: _x23 1x10 0 0 1x24 }
+      - { series: 'pico_outbox_oldest_age_seconds{job="picomq", instance="a"}', values: _ 0x19 stale }
+      - { series: 'pico_outbox_oldest_age_seconds{job="picomq", instance="b"}', values: _x23 120 0x36 }
+      - { series: 'pico_outbox_failed_rows{job="picomq", instance="a"}', values: _ 0x19 stale }
+      - { series: 'pico_outbox_failed_rows{job="picomq", instance="b"}', values: _x23 0x37 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 60m
+        exp_samples: []
+
+  - name: the lease holder has no outbox, although another node has
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1x40 }
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x40 }
+      - { series: 'pico_outbox_relay_active{job="picomq", instance="a"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PicoOutboxNotRelayed"}', value: 1 }
+          - { labels: '{alertname="PicoOutboxFlagMissing", instance="b"}', value: 1 }
+
+  - name: the relay cannot reach the application's database
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_outbox_relay_active{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_outbox_database_up{job="picomq", instance="a"}', values: 1 1 0x18 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoOutboxDatabaseFailing"}', value: 1 }
+
+  - name: rows of the outbox wait for a missing stream, and others have failed
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_outbox_relay_active{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_outbox_database_up{job="picomq", instance="a"}', values: 1x20 }
+      - { series: 'pico_outbox_oldest_age_seconds{job="picomq", instance="a"}', values: 0+60x20 }
+      - { series: 'pico_outbox_failed_rows{job="picomq", instance="a"}', values: 0x5 3x15 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PicoOutboxBehind"}', value: 1 }
+          - { labels: '{alertname="PicoOutboxRowsFailed"}', value: 1 }

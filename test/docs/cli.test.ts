@@ -49,7 +49,7 @@ test("the page names every command, and only flags that exist", async () => {
   };
   const commands = (
     await Promise.all(
-      [[], ["topic"], ["group"], ["subscription"], ["queue"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed),
+      [[], ["topic"], ["group"], ["subscription"], ["queue"], ["outbox"], ["auth"], ["config"], ["admin"], ["admin", "tokens"]].map(listed),
     )
   ).flat();
   expect(commands.length).toBeGreaterThan(15);

@@ -10,6 +10,7 @@ import { makeHistory, makeNodes, makeTransfers } from "./cluster-tables.js";
 import { makeErrors } from "./errors.js";
 import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
+import { makeOutbox } from "./outbox.js";
 import { makeSubscriptions } from "./subscriptions.js";
 import { makeThisNode } from "./this-node.js";
 import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
@@ -34,8 +35,9 @@ export function showOverview(root, _route, { feed, signal }) {
     thisNode: makeThisNode(),
     subscriptions: makeSubscriptions(),
     transactions: makeTransactions(signal),
+    outbox: makeOutbox(signal),
   };
-  const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions } = tables;
+  const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions, outbox } = tables;
   const sections = [
     element("section", { class: "tiles", "aria-label": "Summary" }, summary.nodes),
     element(
@@ -46,6 +48,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, makeBacklogs({ feed, signal })),
     element("div", { class: "panels" }, busiest.node, errors.node),
     element("div", {}, transactions.node),
+    element("div", {}, outbox.node),
     element("h2", { class: "section-title" }, "Cluster"),
     nodes.node,
     element("div", { class: "panels" }, history.node, transfers.node),
@@ -56,7 +59,7 @@ export function showOverview(root, _route, { feed, signal }) {
     element("div", { class: "panels" }, thisNode.node, loops.node),
   ];
   const head = element("div", { class: "page-head" }, element("h1", { tabindex: "-1" }, "Overview"), headline, subline);
-  root.append(head, denied, loops.alert, subscriptions.alert, ...sections);
+  root.append(head, denied, loops.alert, subscriptions.alert, outbox.alert, ...sections);
   const show = () => {
     const { state, long } = nodeState(feed);
     setState(headline, state);

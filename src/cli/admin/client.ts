@@ -15,6 +15,7 @@ import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "../../node/admin/schemas/cluster.ts";
 import { type GcRequest, GcResponse } from "../../node/admin/schemas/gc.ts";
+import { OutboxResponse, type OutboxStatus } from "../../node/admin/schemas/outbox.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../node/admin/schemas/scrub.ts";
 import { type Space, SpaceResponse } from "../../node/admin/schemas/space.ts";
 import { IssuedTokenResponse, TokensResponse } from "../../node/admin/schemas/tokens.ts";
@@ -93,6 +94,10 @@ export class AdminClient {
 
   transactions(): Promise<AdminReply<Static<typeof TransactionsResponse>>> {
     return this.#call(TransactionsResponse, { method: "GET", path: "/admin/transactions" });
+  }
+
+  outbox(): Promise<AdminReply<OutboxStatus>> {
+    return this.#call(OutboxResponse, { method: "GET", path: "/admin/outbox" });
   }
 
   scrub(): Promise<AdminReply<Static<typeof ScrubResponse>>> {

@@ -18,8 +18,9 @@ export const DOCTOR_COMMAND: CommandDefinition = {
   summary: "check that a node can run here",
   description: [
     "Pass the same flags and environment as to pico serve. Checks directories, free space, file systems, the node lock, buckets, the " +
-      "database with its snapshot and command log, listener ports, TLS files, the open file limit and the clock. It changes nothing, " +
-      "apart from creating and deleting one small object in a bucket. You can run it while the node is running, as the same user.",
+      "database with its snapshot and command log, the outbox's tables and rights, listener ports, TLS files, the open file limit and " +
+      "the clock. It changes nothing, apart from creating and deleting one small object in a bucket. You can run it while the " +
+      "node is running, as the same user.",
     "Prints one line per check: ok, warn or fail, the name of the check, the result, and a remedy for any problem. A summary goes to " +
       "stderr. Exits with 1 if a check fails.",
   ],

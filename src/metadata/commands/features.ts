@@ -62,6 +62,7 @@ const FEATURES = {
   typePaths: { version: 11, label: "@type for the records of a schema" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
+  outboxStatus: { version: 11, label: "asking another node about the outbox" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

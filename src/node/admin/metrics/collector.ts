@@ -6,6 +6,8 @@ import { KafkaStats } from "../../../api/kafka/server/stats.ts";
 import { SqsStats } from "../../../api/sqs/server/stats.ts";
 import type { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import type { BlockCache } from "../../../engine/read/block-cache.ts";
+import { OutboxConnection } from "../../../io/sql/outbox/outbox-connection.ts";
+import type { PostgresConfig } from "../../../io/sql/postgres/config.ts";
 import type { StoreStats } from "../../../io/storage/metered-object-store.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { TopicView } from "../../../metadata/state/view.ts";
@@ -14,10 +16,12 @@ import type { NodeCore } from "../../core/node-core.ts";
 import type { Activity } from "../schemas/activity.ts";
 import { describeActivity } from "./activity.ts";
 import { ActivitySampler } from "./activity-sampler.ts";
+import { ClusterOutbox } from "./cluster-outbox.ts";
 import { GroupSampler } from "./group-sampler.ts";
 import { HistorySampler } from "./history-sampler.ts";
 import type { CacheStats, CoreStats, NodeStats, TopicCounts } from "./node-stats.ts";
 import { countOpenFiles } from "./open-files.ts";
+import { OutboxSampler } from "./outbox-sampler.ts";
 import type { PrometheusRenderer } from "./prometheus.ts";
 import { QueueSampler } from "./queue-sampler.ts";
 import type { RecentErrorLogger } from "./recent-errors.ts";
@@ -46,6 +50,8 @@ export class MetricsCollector {
   readonly streams = new StreamStats();
   readonly walTable: WalTableSampler;
   history: HistorySampler | null = null;
+  outbox: ClusterOutbox | null = null;
+  #outboxSampler: OutboxSampler | null = null;
   readonly #deps: MetricsCollectorDeps;
   readonly #sampler: ActivitySampler;
   readonly #groupSampler: GroupSampler;
@@ -74,7 +80,18 @@ export class MetricsCollector {
     this.history = new HistorySampler(this.#deps.clock, core, this.#groupSampler, this.#queueSampler);
   }
 
+  /** Every node calls this, also without `--outbox`, because its peers ask it about the outbox. */
+  startOutbox(core: NodeCore, config: PostgresConfig | undefined): void {
+    const { clock, log } = this.#deps;
+    this.#outboxSampler?.stop();
+    if (core.outbox !== null && config !== undefined) {
+      this.#outboxSampler = new OutboxSampler({ clock, log, relay: core.outbox, connection: new OutboxConnection(config, clock) });
+    }
+    this.outbox = new ClusterOutbox(clock, core, this.#outboxSampler);
+  }
+
   stop(): void {
+    this.#outboxSampler?.stop();
     this.history?.stop();
     this.#sampler.stop();
     this.#groupSampler.stop();
@@ -122,6 +139,7 @@ export class MetricsCollector {
       core: core === null ? null : coreStats(core),
       groups: this.#groupSampler.latest,
       queues: this.#queueSampler.latest,
+      outbox: this.#outboxSampler?.stats ?? null,
       walTable: this.walTable.latest,
       store: this.#deps.storeStats(),
       toWallMs: (monotonicMs) => this.#sampler.toWallMs(monotonicMs),

@@ -20,6 +20,7 @@ import {
   type Value,
 } from "./metric.ts";
 import type { CoreStats, NodeStats } from "./node-stats.ts";
+import { OUTBOX_METRICS } from "./outbox-metrics.ts";
 import { QUEUE_METRICS } from "./queue-metrics.ts";
 import { SPACE_METRICS } from "./space-metrics.ts";
 import { SQS_METRICS } from "./sqs-metrics.ts";
@@ -467,6 +468,7 @@ export const METRICS: readonly MetricDefinition[] = [
   ...TOPICS,
   ...GROUPS,
   ...QUEUE_METRICS,
+  ...OUTBOX_METRICS,
   ...TRANSACTION_METRICS,
   ...SUBSCRIPTIONS,
   ...FILES,

@@ -27,6 +27,7 @@ import type { ReshapeStats } from "../../../services/topics/service/segment-work
 import type { TransactionStats } from "../../../services/transactions/transactions.ts";
 import type { Cache } from "../schemas/activity.ts";
 import type { GroupSamples } from "./group-sampler.ts";
+import type { OutboxStats } from "./outbox-sampler.ts";
 import type { QueueSamples } from "./queue-sampler.ts";
 import type { WalTableStats } from "./wal-table-sampler.ts";
 
@@ -103,6 +104,8 @@ export interface NodeStats {
   readonly core: CoreStats | null;
   readonly groups: GroupSamples;
   readonly queues: QueueSamples;
+  /** Null without `--outbox`. */
+  readonly outbox: OutboxStats | null;
   /** Null unless the WAL is in Postgres. */
   readonly walTable: WalTableStats | null;
   /** Calls to the object stores; null until the stores are opened. */

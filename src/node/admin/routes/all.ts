@@ -12,6 +12,7 @@ import { historyRoutes } from "./history.ts";
 import { metricsRoutes } from "./metrics.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { documentRoutes } from "./openapi.ts";
+import { outboxRoutes } from "./outbox.ts";
 import { scrubRoutes } from "./scrub.ts";
 import { settingRoutes } from "./settings.ts";
 import { spaceRoutes } from "./space.ts";
@@ -36,6 +37,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(scrubRoutes(source))
     .use(gcRoutes(source))
     .use(transactionRoutes(source))
+    .use(outboxRoutes(source))
     .use(activityRoutes(source))
     .use(historyRoutes(source))
     .use(metricsRoutes(source))

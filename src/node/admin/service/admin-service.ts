@@ -85,6 +85,11 @@ export function createAdminService(deps: AdminServiceDeps) {
     },
     /** As an exception, this acquires a coordinator's stream that has no owner. */
     transactions: async () => requireReady(core()).transactions.listUnfinished(),
+    outbox: async () => {
+      const { outbox } = deps.collector;
+      if (outbox === null || core()?.metadata.registration == null) throw starting();
+      return outbox.read();
+    },
     gcHold: () => describeHold(core()),
     setGcHold: async (request: typeof GcRequest.static) => {
       const node = requireReady(core());

@@ -6,7 +6,7 @@ import type { ClusterResponse, StreamResponse } from "../schemas/cluster.ts";
 type Cluster = typeof ClusterResponse.static;
 type Stream = typeof StreamResponse.static;
 
-const HIDDEN = "hidden from a token that is limited to some streams";
+export const HIDDEN = "hidden from a token that is limited to some streams";
 
 /** Throws `permission_denied` if the token is limited to other streams. */
 export function checkConfinement(grant: Grant | null, name: string): void {

@@ -12,6 +12,7 @@
  * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
  * - `wal.ts`: the cost of a WAL in a bucket, and the durability of one in Postgres.
  * - `wal-table.ts`: long transactions that bloat a WAL in Postgres.
+ * - `outbox.ts`: the application's database, its tables and the rights on them.
  * - `ports.ts`: the listeners' addresses.
  * - `tls.ts`: the certificate, its key and the trusted roots.
  * - `system.ts`: open files, and the clock.
@@ -25,6 +26,7 @@ import { checkDatabase } from "./database.ts";
 import { checkDatabaseAddress } from "./database-address.ts";
 import { checkDirectories, findHolder } from "./directories.ts";
 import type { Finding } from "./finding.ts";
+import { checkOutbox } from "./outbox.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
 import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
@@ -47,6 +49,7 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const isLogReadable = absence === null && findings.every(({ level }) => level !== "fail");
   if (isLogReadable) yield* await checkDatabaseAddress(settings, clock);
   yield* await checkWal(settings, clock);
+  yield* checkOutbox(settings, clock);
   // No node can be running on a missing database.
   const isRunning = lockDirectory === null && absence === null ? await isNodeOf(settings, clusterIdentity) : holder?.isAlive === true;
   yield* checkPorts(settings, isRunning);

@@ -1,0 +1,30 @@
+/** `pico outbox sql`: the statements that create the outbox's tables. */
+import { OUTBOX_PRIVILEGES, OUTBOX_TABLES, OUTBOX_TABLES_SQL } from "../../io/sql/outbox/tables.ts";
+import { utf8Encoder } from "../../lib/bytes.ts";
+import type { CommandDefinition } from "../framework/command-definition.ts";
+
+/** They have no semicolons, because some migration tools split a file at each one, even in a comment. */
+const GRANTS = `-- Unless the role in --outbox owns these tables, it needs:
+-- GRANT ${OUTBOX_PRIVILEGES.join(", ")} ON ${OUTBOX_TABLES.join(", ")} TO pico
+-- The application needs only INSERT on pico_outbox.
+`;
+
+export const OUTBOX_SQL_COMMAND: CommandDefinition = {
+  name: "sql",
+  summary: "print the SQL that creates the outbox's tables",
+  description: [
+    "Add it to your application's migrations, because a node never creates the tables. A comment has the GRANT for the node's role. " +
+      "The command needs no node and no database.",
+  ],
+  operands: [],
+  flags: [],
+  isClient: false,
+  examples: [
+    { line: "pico outbox sql > migrations/outbox.sql", description: "write a migration" },
+    { line: "pico outbox sql | psql shop", description: "create the tables in the database shop" },
+  ],
+  async run({ self }) {
+    await self.output.write(utf8Encoder.encode(`${GRANTS}\n${OUTBOX_TABLES_SQL}`));
+    return 0;
+  },
+};

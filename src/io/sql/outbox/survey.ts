@@ -1,0 +1,80 @@
+/**
+ * Counts the rows that wait and those that have failed, for operators. The cost does not depend on the table's size: only the rows at
+ * both ends of each index are read, so the counts of a large table are lower bounds.
+ */
+import { assert } from "../../../lib/assert.ts";
+import { OUTBOX_SURVEY_ROWS_MAX, PROBLEM_CHARACTERS_MAX, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import type { OutboxConnection } from "./outbox-connection.ts";
+
+const GROUPS_MAX = 1000;
+const IDS_MAX = 5;
+
+export interface WaitingGroup {
+  readonly stream: string;
+  readonly count: number;
+  readonly oldestAgeMs: number;
+}
+
+export interface FailedGroup {
+  readonly stream: string;
+  /** The rows' `error`. In a message between nodes, a field of that name would be decoded as an exception. */
+  readonly reason: string;
+  readonly count: number;
+  /** The lowest few, in decimal digits. */
+  readonly ids: readonly string[];
+}
+
+export interface RowGroups<Group> {
+  readonly rowCount: number;
+  /** False if rows were left unread. */
+  readonly isComplete: boolean;
+  readonly groups: readonly Group[];
+  /** Includes the groups that are not listed. */
+  readonly groupCount: number;
+}
+
+export interface OutboxSurvey {
+  /** By stream, oldest first. */
+  readonly waiting: RowGroups<WaitingGroup>;
+  /** By stream and error, lowest id first. */
+  readonly failed: RowGroups<FailedGroup>;
+}
+
+/** The application may write any time into `created_at`, even an infinite one. */
+const AGE_MS = `least(greatest((extract(epoch FROM now()) - extract(epoch FROM min(created_at))) * 1000, 0), ${Number.MAX_SAFE_INTEGER})`;
+
+/** No index has only the failed rows, so they are picked from the ends of the whole table. */
+const SURVEY_SQL = `
+  WITH waiting_rows AS (${bothEnds("error IS NULL")}),
+  all_rows AS (${bothEnds("true")}),
+  waiting AS (SELECT stream, count(*) AS count, ${AGE_MS}::bigint AS "oldestAgeMs" FROM waiting_rows GROUP BY stream),
+  failed AS (
+    SELECT stream, error AS reason, count(*) AS count, (array_agg(id ORDER BY id))[1:${IDS_MAX}]::text[] AS ids
+    FROM all_rows WHERE error IS NOT NULL GROUP BY stream, error
+  )
+  SELECT ${toRowGroups("waiting", '"oldestAgeMs" DESC, stream', "waiting_rows")} AS waiting,
+    ${toRowGroups("failed", "ids[1]::bigint", "all_rows")} AS failed`;
+
+/** Rejects with `database_failed`. */
+export async function surveyOutbox(connection: Pick<OutboxConnection, "query">): Promise<OutboxSurvey> {
+  const [survey] = await connection.query<OutboxSurvey>(SURVEY_SQL);
+  assert(survey !== undefined, "a query without FROM returns a row");
+  return survey;
+}
+
+/** The application may also write long texts, so they are cut. */
+function bothEnds(condition: string): string {
+  const rows = `SELECT id, left(stream, ${STREAM_NAME_BYTES_MAX + 1}) AS stream, created_at, left(error, ${PROBLEM_CHARACTERS_MAX}) AS error
+    FROM pico_outbox WHERE ${condition}`;
+  const limit = `LIMIT ${OUTBOX_SURVEY_ROWS_MAX / 2}`;
+  return `(${rows} ORDER BY id ${limit}) UNION (${rows} ORDER BY id DESC ${limit})`;
+}
+
+/** If fewer rows were read than the limit allows, the two ends overlap, so none was left out. */
+function toRowGroups(groups: string, order: string, rowsRead: string): string {
+  return `json_build_object(
+    'rowCount', (SELECT coalesce(sum(count), 0) FROM ${groups}),
+    'isComplete', (SELECT count(*) < ${OUTBOX_SURVEY_ROWS_MAX} FROM ${rowsRead}),
+    'groups', ARRAY(SELECT to_json(${groups}) FROM ${groups} ORDER BY ${order} LIMIT ${GROUPS_MAX}),
+    'groupCount', (SELECT count(*) FROM ${groups}))`;
+}
