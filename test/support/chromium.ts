@@ -5,6 +5,26 @@ import { closeSuite } from "./test-report.ts";
 
 export const CHROMIUM_PATH = process.env.PICO_TEST_CHROMIUM ?? "/usr/bin/chromium";
 
+/** Playwright disables these. Chromium reads only the last `--disable-features`, so ours must repeat them. */
+const FEATURES_DISABLED_BY_PLAYWRIGHT = [
+  "AimEnabled",
+  "AvoidCorsURLLoaderRestartOnRedirect",
+  "AvoidUnnecessaryBeforeUnloadCheckSync",
+  "DestroyProfileOnBrowserClose",
+  "HttpsFirstBalancedModeAutoEnable",
+  "HttpsUpgrades",
+  "LensOverlay",
+  "MediaRouter",
+  "NetworkTimeServiceQuerying",
+  "OptimizationHints",
+  "PaintHolding",
+  "PreconnectToSearch",
+  "ThirdPartyStoragePartitioning",
+];
+
+/** For every session, these prepare the address bar's popups and a spare process, which takes more CPU time than most tests. */
+const PRELOADING_FEATURES = ["PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "WebUIOmniboxAimPopup", "WebUIOmniboxPopup"];
+
 const FLAGS = [
   "--no-sandbox",
   "--disable-gpu",
@@ -13,6 +33,7 @@ const FLAGS = [
   "--disable-background-networking",
   "--disable-component-update",
   "--disable-sync",
+  `--disable-features=${[...FEATURES_DISABLED_BY_PLAYWRIGHT, ...PRELOADING_FEATURES].join(",")}`,
 ];
 
 /** Launches Chromium with any extra flags. Returns null if it is not installed. */
