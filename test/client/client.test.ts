@@ -1,6 +1,6 @@
 /** The client's cases under Bun; `run-node.ts` runs the same under Node. */
 import { afterAll, beforeAll, test } from "bun:test";
-import { dirname } from "node:path";
+import { CURRENT_PROGRAM } from "../support/pico-program.ts";
 import { clientCases } from "./client-cases.ts";
 import { ClientSuite } from "./client-suite.ts";
 import { processStage } from "./serve-process.ts";
@@ -11,7 +11,7 @@ const CASE_MS_MAX = 120_000;
 let suite: ClientSuite;
 
 beforeAll(async () => {
-  suite = await ClientSuite.start(processStage({ bunPath: process.execPath, root: dirname(dirname(import.meta.dir)) }));
+  suite = await ClientSuite.start(processStage(CURRENT_PROGRAM));
 });
 
 afterAll(() => suite.close());

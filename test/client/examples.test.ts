@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { CURRENT_PROGRAM } from "../support/pico-program.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../support/temporary-folder.ts";
 import { ServeProcess } from "./serve-process.ts";
 
@@ -45,7 +46,7 @@ let folder: TemporaryFolder;
 
 beforeAll(async () => {
   folder = await makeTemporaryFolder();
-  server = await ServeProcess.start({ bunPath: process.execPath, root });
+  server = await ServeProcess.start(CURRENT_PROGRAM);
 });
 
 afterAll(async () => {

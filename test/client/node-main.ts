@@ -11,11 +11,10 @@ const CASE_MS_MAX = 120_000;
 process.exit(await main());
 
 async function main(): Promise<number> {
-  const { CLIENT_SUITE_BUN: bunPath, CLIENT_SUITE_ROOT: root } = process.env;
-  if (bunPath === undefined || root === undefined)
-    throw new Error("CLIENT_SUITE_BUN or CLIENT_SUITE_ROOT is not set; start this suite with run-node.ts");
+  const program = process.env.CLIENT_SUITE_PROGRAM;
+  if (program === undefined) throw new Error("CLIENT_SUITE_PROGRAM is not set; start this suite with run-node.ts");
   console.log(`Node ${process.version}`);
-  const suite = await ClientSuite.start(processStage({ bunPath, root }));
+  const suite = await ClientSuite.start(processStage(JSON.parse(program)));
   const verdicts = new SuiteVerdicts();
   for (const testCase of clientCases) {
     const error = await runCase(suite, testCase);

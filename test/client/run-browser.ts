@@ -2,9 +2,10 @@
  * Runs the client's cases in a Chromium page. Servers and proxies run in this process, at the page's request. If Chromium is
  * missing, the cases are skipped with a message, or fail when `CI` is set.
  */
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import type { Page } from "playwright-core";
 import { closeWithoutChromium, launchChromium } from "../support/chromium.ts";
+import { CURRENT_PROGRAM } from "../support/pico-program.ts";
 import { SuiteVerdicts } from "../support/test-report.ts";
 import type { CasePage } from "./browser-main.ts";
 import type { PageCallbacks, PageFunctions, RequestInfo } from "./browser-stage.ts";
@@ -21,7 +22,7 @@ async function main(): Promise<number> {
   if (browser === null) return closeWithoutChromium();
   const script = await bundle();
   const pages = Bun.serve({ port: 0, hostname: "127.0.0.1", fetch: (request) => respond(request, script) });
-  const stage = new HostStage({ bunPath: process.execPath, root: dirname(dirname(import.meta.dir)) });
+  const stage = new HostStage(CURRENT_PROGRAM);
   try {
     console.log(`Chromium ${browser.version()}`);
     const page = await browser.newPage();

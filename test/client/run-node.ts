@@ -1,10 +1,8 @@
-/**
- * Runs the client's cases under Node. They are bundled first because not every Node version runs TypeScript. The servers run on
- * the same Bun as this script.
- */
+/** Runs the client's cases under Node. They are bundled first because not every Node version runs TypeScript. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
+import { CURRENT_PROGRAM } from "../support/pico-program.ts";
 
 process.exit(await main());
 
@@ -15,7 +13,7 @@ async function main(): Promise<number> {
     const built = await Bun.build({ entrypoints: [entry], target: "node", outdir: directory, naming: "[name].mjs" });
     if (!built.success) throw new AggregateError(built.logs, "the suite could not be bundled");
     const child = Bun.spawn(["node", "--enable-source-maps", join(directory, "node-main.mjs")], {
-      env: { ...process.env, CLIENT_SUITE_BUN: process.execPath, CLIENT_SUITE_ROOT: dirname(dirname(import.meta.dir)) },
+      env: { ...process.env, CLIENT_SUITE_PROGRAM: JSON.stringify(CURRENT_PROGRAM) },
       stdio: ["ignore", "inherit", "inherit"],
     });
     return await child.exited;

@@ -11,12 +11,8 @@ import { cleanEnvironment } from "../support/clean-environment.ts";
 import type { CaseStage, TestServer } from "./case-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 
-export interface ServeProgram {
-  /** The Bun executable that runs the server, even when the suite runs under Node. */
-  readonly bunPath: string;
-  /** Root of the project. */
-  readonly root: string;
-}
+/** The command that runs `pico`. */
+export type ServeProgram = readonly string[];
 
 /** The test environment for a suite that runs under Bun or Node. */
 export function processStage(program: ServeProgram): CaseStage {
@@ -82,18 +78,10 @@ export class ServeProcess implements TestServer {
   }
 
   async #spawn(): Promise<void> {
-    const { bunPath, root } = this.#program;
-    const args = [
-      join(root, "src/cli/main.ts"),
-      "serve",
-      "--data-dir",
-      join(this.#directory, "data"),
-      "--no-admin",
-      "--log-level",
-      "error",
-    ];
+    const [file = "", ...words] = this.#program;
+    const args = [...words, "serve", "--data-dir", join(this.#directory, "data"), "--no-admin", "--log-level", "error"];
     args.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
-    const child = spawn(bunPath, [...args, ...this.#flags], { cwd: root, env: cleanEnvironment(), stdio: ["ignore", "pipe", "inherit"] });
+    const child = spawn(file, [...args, ...this.#flags], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "inherit"] });
     this.#child = child;
     let output = "";
     await new Promise<void>((resolve, reject) => {

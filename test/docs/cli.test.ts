@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
 import { FakeProcess } from "../cli/fake-process.ts";
 import { serveNode } from "../support/command.ts";
+import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
@@ -17,7 +18,7 @@ test("the walkthrough prints what the page shows", async () => {
   const walk = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
   // A wrapper points each command at the node's ports.
   const pico = join(directory.path, "pico");
-  const program = `"${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"`;
+  const program = `${CURRENT_PROGRAM_IN_SHELL} "$@"`;
   writeFileSync(
     pico,
     `#!/bin/sh\ncase "$*" in *"--protocol ds"*) export PICO_ENDPOINT=${node.durableStreamsUrl} ;; *) export PICO_ENDPOINT=${node.picoUrl} ;; esac\nexec ${program}\n`,

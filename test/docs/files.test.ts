@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { COLUMNS } from "../../src/services/export/formats/columns.ts";
 import { serveNode } from "../support/command.ts";
+import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = join(import.meta.dir, "../..");
@@ -17,7 +18,7 @@ test("the walkthrough prints what the page shows", async () => {
   await using directory = await makeTemporaryFolder();
   const node = await serveNode(join(directory.path, "data"));
   const walkthrough = /^```sh\n([\s\S]*?)^```$/m.exec(page)?.[1] ?? "";
-  const wrapper = `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`;
+  const wrapper = `#!/bin/sh\nexec ${CURRENT_PROGRAM_IN_SHELL} "$@"\n`;
   writeFileSync(join(directory.path, "pico"), wrapper, { mode: 0o755 });
   const shell = Bun.spawn(["bash", "-c", `exec 2>&1\n${walkthrough}`], {
     cwd: directory.path,

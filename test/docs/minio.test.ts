@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import { isMinioThere, MINIO_MISSING, MINIO_PATH } from "../../scripts/minio.ts";
 import { freePorts } from "../e2e/cluster/node-process.ts";
+import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 const root = dirname(dirname(import.meta.dir));
@@ -22,7 +23,7 @@ test.skipIf(!isMinioThere() && process.env.CI === undefined)(
     const { pico, durableStreams, admin } = await freePorts();
     const minio = await freePort();
     const program = join(folder.path, "pico");
-    writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`);
+    writeFileSync(program, `#!/bin/sh\nexec ${CURRENT_PROGRAM_IN_SHELL} "$@"\n`);
     chmodSync(program, 0o755);
     symlinkSync(MINIO_PATH, join(folder.path, "minio"));
     const script = walkthrough.replaceAll("127.0.0.1:9000", `127.0.0.1:${minio}`);

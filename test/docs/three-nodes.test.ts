@@ -4,6 +4,7 @@ import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { freePorts } from "../e2e/cluster/node-process.ts";
 import { describeOnMinio } from "../support/minio.ts";
+import { CURRENT_PROGRAM_IN_SHELL } from "../support/pico-program.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
@@ -18,7 +19,7 @@ describeOnPostgres("the three-node walkthrough", (server) => {
       const walkthrough =
         [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, text = ""]) => text).find((text) => text.includes("--node-id 3")) ?? "";
       const program = join(folder.path, "pico");
-      writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${join(root, "src/cli/main.ts")}" "$@"\n`);
+      writeFileSync(program, `#!/bin/sh\nexec ${CURRENT_PROGRAM_IN_SHELL} "$@"\n`);
       chmodSync(program, 0o755);
       // The documented ports may be in use. The first node uses defaults, so its ports are set through the environment.
       const [first, second, third] = [await freePorts(), await freePorts(), await freePorts()];

@@ -1,12 +1,9 @@
 /**
- * Runs the CLI from source as a real process: `pico serve` on free loopback ports, and one-shot commands. The caller must stop
+ * Runs the CLI as a real process: `pico serve` on free loopback ports, and one-shot commands. The caller must stop
  * any node that it starts.
  */
-import { dirname, join } from "node:path";
 import { cleanEnvironment } from "./clean-environment.ts";
-
-const root = dirname(dirname(import.meta.dir));
-const program = [process.execPath, join(root, "src/cli/main.ts")];
+import { CURRENT_PROGRAM } from "./pico-program.ts";
 
 export interface CommandEnd {
   readonly exitCode: number;
@@ -17,7 +14,7 @@ export interface CommandEnd {
 /** Runs a command to completion, with `input` on stdin. */
 export async function runCommand(args: readonly string[], input = "", environment: Record<string, string> = {}): Promise<CommandEnd> {
   const env = { ...cleanEnvironment(), ...environment };
-  const child = Bun.spawn([...program, ...args], { cwd: "/", env, stdio: [Buffer.from(input), "pipe", "pipe"] });
+  const child = Bun.spawn([...CURRENT_PROGRAM, ...args], { cwd: "/", env, stdio: [Buffer.from(input), "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { exitCode, output, errors };
 }
@@ -34,7 +31,7 @@ export interface ServingNode {
 /** Starts a node and waits until it is serving. Throws with its stderr if it exits first. */
 export async function serveNode(dataDirectory: string, flags: readonly string[] = [], listen = "127.0.0.1:0"): Promise<ServingNode> {
   const args = ["serve", "--data-dir", dataDirectory, "--listen", listen, "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
-  const child = Bun.spawn([...program, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
+  const child = Bun.spawn([...CURRENT_PROGRAM, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
   const errors = child.stderr.text();
   let stdout = "";
   const addresses = await new Promise<{ picoUrl: string; durableStreamsUrl: string } | null>((resolve) => {

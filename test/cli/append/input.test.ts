@@ -3,10 +3,10 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { MemoryNode } from "../../support/memory-node.ts";
+import { CURRENT_PROGRAM_IN_SHELL } from "../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
 setDefaultTimeout(60_000);
-const MAIN = join(import.meta.dir, "../../../src/cli/main.ts");
 const REQUEST_BYTES_MAX = 4096;
 const utf16le = (text: string) => Buffer.from(text, "utf16le");
 const utf16be = (text: string) => utf16le(text).swap16();
@@ -28,10 +28,10 @@ async function prepare(protocol: string, contentType: string, content: string | 
   const save = (bytes: string | Uint8Array) => writeFileSync(join(directory.path, "FILE"), bytes);
   save(content);
   const shell = async (command: string, variables: Record<string, string> = {}) => {
-    const child = Bun.spawn(["bash", "-c", `pico() { "$BUN" "$MAIN" "$@"; }; ${command}`], {
+    const child = Bun.spawn(["bash", "-c", `pico() { ${CURRENT_PROGRAM_IN_SHELL} "$@"; }; ${command}`], {
       cwd: directory.path,
       // A command that forgot its endpoint must not reach a server on the default port.
-      env: { PATH: process.env.PATH ?? "", BUN: process.execPath, MAIN, PICO_ENDPOINT: "missing", ...variables },
+      env: { PATH: process.env.PATH ?? "", PICO_ENDPOINT: "missing", ...variables },
       stdio: ["ignore", "ignore", "pipe"],
     });
     const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);

@@ -1,12 +1,13 @@
 /** Tests `pico config`, `pico auth login` and `logout`, and which settings and token a command then uses. */
 import { afterAll, expect, test } from "bun:test";
 import { existsSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import { isProfileTarget } from "../../../src/cli/connection/credential.ts";
 import { EMPTY_PROFILE } from "../../../src/cli/profiles/config-file.ts";
 import { formatToken, generateToken, parseToken } from "../../../src/lib/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { cleanEnvironment } from "../../support/clean-environment.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { User } from "./user.ts";
 
 const TOKEN = formatToken(generateToken("svc/a", systemRandom));
@@ -178,7 +179,7 @@ test.skipIf(process.platform === "win32").each([
       },
     });
     const env = { ...cleanEnvironment(), PICO_CONFIG: user.configPath };
-    const child = Bun.spawn([process.execPath, join(import.meta.dir, "../../../src/cli/main.ts"), "auth", "login"], { env, terminal });
+    const child = Bun.spawn([...CURRENT_PROGRAM, "auth", "login"], { env, terminal });
     expect(await child.exited).toBe(exitCode);
     await ended.promise;
     expect([screen.startsWith("token: \r\n"), existsSync(user.credentialsPath)]).toEqual([true, exitCode === 0]);

@@ -1,10 +1,10 @@
 /** An import that stops at any point appends exactly the missing records when it is run again. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { join } from "node:path";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
 import { encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
 import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
@@ -48,7 +48,7 @@ async function killDuringImport(name: string): Promise<void> {
     return response;
   });
   const words = ["import", name, pathOf("rows.jsonl"), "-k", "id", "--endpoint", gateway.url];
-  const child: Bun.Subprocess = Bun.spawn([process.execPath, join(import.meta.dir, "../../../src/cli/main.ts"), ...words], { env: {} });
+  const child: Bun.Subprocess = Bun.spawn([...CURRENT_PROGRAM, ...words], { env: {} });
   await child.exited;
   expect(child.signalCode).toBe("SIGKILL");
   expect(await recordsOf(name)).toHaveLength(300);

@@ -3,14 +3,16 @@ import { expect, test } from "bun:test";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { serveNode } from "../../support/command.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 
 const TEST_MS = 60_000;
-const program = [process.execPath, join(import.meta.dir, "../../../src/cli/main.ts")];
 
 /** Exit code and stderr of a command whose output goes to a full disk. */
 async function runOnFullDisk(words: readonly string[]): Promise<[exitCode: number, errors: string]> {
-  const child = Bun.spawn(["bash", "-c", '"$@" > /dev/full', "bash", ...program, ...words], { stdio: ["ignore", "ignore", "pipe"] });
+  const child = Bun.spawn(["bash", "-c", '"$@" > /dev/full', "bash", ...CURRENT_PROGRAM, ...words], {
+    stdio: ["ignore", "ignore", "pipe"],
+  });
   const errors = await child.stderr.text();
   return [await child.exited, errors];
 }

@@ -2,6 +2,7 @@
 
 import { join } from "node:path";
 import { NO_CONFIG } from "../../support/clean-environment.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
 export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
 
@@ -32,8 +33,13 @@ export const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0
 /** A variable, because the first release would reject the flag. */
 const ANY_KAFKA_PORT = { PICO_KAFKA_LISTEN: "127.0.0.1:0" };
 
+function programOf(checkout: string, bunFlags: readonly string[] = []): readonly string[] {
+  if (checkout === THIS_CHECKOUT && bunFlags.length === 0) return CURRENT_PROGRAM;
+  return [process.execPath, ...bunFlags, join(checkout, "src/cli/main.ts")];
+}
+
 function spawnPico(checkout: string, words: readonly string[], options: RunOptions): Bun.Subprocess<Buffer, "pipe", "pipe"> {
-  return Bun.spawn([process.execPath, ...(options.bunFlags ?? []), join(checkout, "src/cli/main.ts"), ...words], {
+  return Bun.spawn([...programOf(checkout, options.bunFlags), ...words], {
     cwd: "/",
     env: { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...NO_CONFIG, ...options.environment },
     stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],

@@ -13,8 +13,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { addCounts, type Counts, NO_COUNTS, readJunitCounts } from "../../../scripts/test-report.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 import { closeSuite } from "../../support/test-report.ts";
-import { freePorts, NodeProcess, SOURCES } from "../cluster/node-process.ts";
+import { freePorts, NodeProcess } from "../cluster/node-process.ts";
 import { closeWithout, installPythonTool } from "./python-tools.ts";
 
 const REQUIREMENTS = join(import.meta.dir, "requirements.txt");
@@ -49,7 +50,7 @@ async function main(): Promise<number> {
   const logPath = join(directory, "log");
   const dataDirectory = join(directory, "data");
   const flags = [...NODE_FLAGS, "--files", join(dataDirectory, "files")];
-  const node = NodeProcess.spawn({ program: SOURCES, ports, dataDirectory, logPath, flags });
+  const node = NodeProcess.spawn({ program: CURRENT_PROGRAM, ports, dataDirectory, logPath, flags });
   try {
     await node.ready();
     let counts = NO_COUNTS;

@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { cleanEnvironment } from "../../support/clean-environment.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
 const root = join(import.meta.dir, "../../..");
 
@@ -21,7 +22,7 @@ export interface ServerProcess {
 export async function startServer(
   flags: readonly string[],
   environment: Readonly<Record<string, string>> = {},
-  program: readonly string[] = [process.execPath, join(root, "src/cli/main.ts")],
+  program: readonly string[] = CURRENT_PROGRAM,
 ): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "pico-server-"));
   const child = Bun.spawn(

@@ -8,8 +8,9 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { ROOT } from "../../../services/auth/secure-cluster.ts";
+import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { SuiteVerdicts } from "../../../support/test-report.ts";
-import { freePorts, NodeProcess, SOURCES } from "../../cluster/node-process.ts";
+import { freePorts, NodeProcess } from "../../cluster/node-process.ts";
 import { closeWithout, installPythonTool, type PythonTool } from "../python-tools.ts";
 
 const GENERATOR = "openapi-python-client";
@@ -35,7 +36,7 @@ async function main(): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), "pico-generated-"));
   const ports = await freePorts();
   const node = NodeProcess.spawn({
-    program: SOURCES,
+    program: CURRENT_PROGRAM,
     ports,
     dataDirectory: join(directory, "data"),
     logPath: join(directory, "log"),

@@ -7,6 +7,7 @@ import type { PostgresConfig, PostgresTls } from "../../../../src/io/sql/postgre
 import { PostgresSession } from "../../../../src/io/sql/postgres/session.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
+import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { configFromUrl, queryOnce, testPostgresConfig } from "./test-database.ts";
 
@@ -102,14 +103,11 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
 
   test("the command line trusts the system's authorities, and reads PGPASSWORD", async () => {
     const url = `postgres://${POSTGRES_USER}@localhost:${server().port}/picomq?sslmode=require&channel_binding=require`;
-    const child = Bun.spawn(
-      [process.execPath, join(import.meta.dir, "../../../../src/cli/main.ts"), "doctor", "--meta-url", url, ...DOCTOR_FLAGS],
-      {
-        cwd: server().dataPath,
-        stderr: "ignore",
-        env: { SSL_CERT_FILE: rootCertificatePath, PGPASSWORD: POSTGRES_PASSWORD, PGCONNECT_TIMEOUT: "30", PGTARGETSESSIONATTRS: "any" },
-      },
-    );
+    const child = Bun.spawn([...CURRENT_PROGRAM, "doctor", "--meta-url", url, ...DOCTOR_FLAGS], {
+      cwd: server().dataPath,
+      stderr: "ignore",
+      env: { SSL_CERT_FILE: rootCertificatePath, PGPASSWORD: POSTGRES_PASSWORD, PGCONNECT_TIMEOUT: "30", PGTARGETSESSIONATTRS: "any" },
+    });
     expect(await child.stdout.text()).toContain("is reachable and has no cluster yet");
     await child.exited;
   }, 60_000);
