@@ -12,6 +12,8 @@ interface StepBase {
   readonly name: string;
   /** The usual upper bound of its duration. A step that takes twice as long is taken to hang, and is stopped. */
   readonly minutesMax: number;
+  /** True for a step that mostly computes. It uses the CPU time that the others leave while they wait. */
+  readonly isBackground?: boolean;
 }
 
 /** Test files of `bun:test`. */
@@ -71,12 +73,12 @@ const SEPARATE_DIRECTORIES = [
   "test/e2e/store-faults",
 ];
 
-const typeCheck: Step = { kind: "check", name: "type check", command: ["node_modules/.bin/tsc", "-p", "."], minutesMax: 4 };
+const typeCheck: Step = { kind: "check", name: "type check", command: ["node_modules/.bin/tsc", "-p", "."], minutesMax: 6 };
 const lint: Step = {
   kind: "check",
   name: "lint and format",
   command: ["node_modules/.bin/biome", "check", "--error-on-warnings", "."],
-  minutesMax: 2,
+  minutesMax: 3,
 };
 const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], minutesMax: 3 };
 
@@ -118,7 +120,7 @@ const FAILOVER_PROCESSES = ["automatic-id", "failover", "postgres", "removal", "
   (name) => `test/e2e/cluster/${name}.test.ts`,
 );
 
-/** The second tier runs three of these at a time on two cores, so each simulator step uses a single process. */
+/** The second tier runs three of these at a time on two cores. */
 const processes: Stage = [
   bunTests("failovers of real processes", FAILOVER_PROCESSES, 28, 20),
   {
@@ -128,9 +130,6 @@ const processes: Stage = [
   { ...bunTests("backups, full disks and Postgres accidents", ACCIDENT_PROCESSES, 30, 20), ignore: [RELEASED_FULL_DISK] },
   bunTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 20),
-  // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
-  program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 12),
-  program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 10),
   bunTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
   bunTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   bunTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
@@ -168,7 +167,6 @@ const processes: Stage = [
   ),
   program("client under Node", "test/client/run-node.ts", [], 81, 4),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
-  typeCheck,
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 200 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "200"], 201, 4),
   program("128 MiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "0.125"], 6, 4),
@@ -178,11 +176,21 @@ const processes: Stage = [
   bunTests("executable", ["test/e2e/binary"], 1, 3),
 ];
 
+/** These run in the background of `processes`, so each simulator step uses a single process. */
+const computations: Stage = [
+  lint,
+  typeCheck,
+  // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
+  program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 20),
+  program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 15),
+].map((step) => ({ ...step, isBackground: true }));
+
 /** Runs alone: it rebuilds `dist/pico`, as the page says, and other steps could not start that file meanwhile. */
 const quickstart: Stage = [program("quickstart", "test/e2e/quickstart/run.ts", [], 1, 3)];
 
 export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
+    [build],
     [
       units,
       // Bun takes a path as a prefix, so without the slash it would run `test/client` too.
@@ -197,7 +205,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
     ],
   ],
-  second: [[lint, build], processes, quickstart],
+  second: [[build], [...processes, ...computations], quickstart],
   long: [
     [build],
     [program("broken variants", "test/simulation/variants.ts", [], 40, 20)],

@@ -6,6 +6,7 @@
  * With other arguments, it passes them to `bun test` instead of running the tier: `npm test -- test/cli -t precedence`.
  *
  * The steps of a stage run concurrently, one more than the number of cores, because most steps spend their time waiting.
+ * Its background steps run beside those, one at a time and at a lower priority.
  * A step's output is printed when it finishes. Every step runs, even after a failure. A step fails if it exits with an
  * error, has a failed test, passes too few tests, writes no report or exceeds its time limit.
  *
@@ -20,6 +21,8 @@ import { type Stage, type Step, stages, type Tier } from "./test-steps.ts";
 
 /** More concurrent steps would need more memory than a small machine has. */
 const CONCURRENT_STEPS_MAX = 4;
+/** Gives a background step about a third of the share of another step, so that it still advances on a busy machine. */
+const BACKGROUND_PRIORITY = ["nice", "-n", "5"];
 /** How many lines of a failed step's output are repeated in the summary. */
 const LAST_LINES_SHOWN = 60;
 
@@ -52,6 +55,9 @@ async function main(): Promise<number> {
       ? stages[tier]
       : [[{ kind: "bun-test", name: "selected tests", paths: bunTestArguments, ignore: [], passedMin: 1, minutesMax: 60 }]];
 
+  // Every tier starts with the build. Selected tests do not, so the executable may be stale for them.
+  if (bunTestArguments.length === 0) process.env.PICO_TEST_PROGRAM ??= join(root, "dist/pico");
+
   const results: StepResult[] = [];
   for (const stage of chosen) results.push(...(await runStage(stage)));
   return printSummary(results);
@@ -59,16 +65,18 @@ async function main(): Promise<number> {
 
 /** Returns the results in the stage's order, regardless of which step finishes first. */
 async function runStage(stage: Stage): Promise<StepResult[]> {
-  const waiting = [...stage];
+  const foreground = stage.filter((step) => step.isBackground !== true);
+  const background = stage.filter((step) => step.isBackground === true);
   const results: StepResult[] = [];
-  const runWaiting = async (): Promise<void> => {
+  const runWaiting = async (waiting: Step[]): Promise<void> => {
     for (let step = waiting.shift(); step !== undefined && stoppedBy === null; step = waiting.shift()) {
       const result = await runStep(step);
       console.log(`\n== ${step.name}\n${result.output}`);
       results.push(result);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(CONCURRENT_STEPS_MAX, availableParallelism() + 1, stage.length) }, runWaiting));
+  const concurrency = Math.min(CONCURRENT_STEPS_MAX, availableParallelism() + 1);
+  await Promise.all([...Array.from({ length: concurrency }, () => runWaiting(foreground)), runWaiting(background)]);
   return results.sort((left, right) => stage.indexOf(left.step) - stage.indexOf(right.step));
 }
 
@@ -90,7 +98,8 @@ async function runStep(step: Step): Promise<StepResult> {
   const output = openSync(outputPath, "a");
   const startedMs = performance.now();
   try {
-    const child = Bun.spawn(commandOf(step, reportPath), {
+    const priority = step.isBackground === true ? BACKGROUND_PRIORITY : [];
+    const child = Bun.spawn([...priority, ...commandOf(step, reportPath)], {
       cwd: root,
       env: { ...process.env, PICO_TEST_REPORT: reportPath },
       stdio: ["ignore", output, output],
