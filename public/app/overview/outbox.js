@@ -67,7 +67,7 @@ function makeWaitingTable() {
     if (waiting === null) return panel.showEmpty(UNREAD);
     const shown = waiting.streams.slice(0, ROWS_MAX);
     renderWhenChanged(body, waiting, () => [
-      ...shown.map(({ stream, count, oldestAgeMs, reason }) => row(stream, reason, count, waiting.complete, formatDuration(oldestAgeMs))),
+      ...shown.map(({ stream, count, oldestAgeMs, reason }) => row(stream, reason, count, waiting.complete, ageCell(oldestAgeMs))),
       ...totalRow(waiting, waiting.streamCount > shown.length),
     ]);
     panel.showEmpty(waiting.count === 0 ? noneText("No row is waiting.", waiting) : null);
@@ -88,7 +88,7 @@ function makeFailedTable() {
     if (failed === null) return panel.showEmpty(UNREAD);
     const shown = failed.errors.slice(0, ROWS_MAX);
     renderWhenChanged(body, failed, () => [
-      ...shown.map(({ stream, error, count, ids }) => row(stream, error, count, failed.complete, listIds(ids, count))),
+      ...shown.map(({ stream, error, count, ids }) => row(stream, error, count, failed.complete, idsCell(ids, count))),
       ...totalRow(failed, failed.errorCount > shown.length),
     ]);
     panel.showEmpty(failed.count === 0 ? noneText("No row has failed.", failed) : null);
@@ -96,7 +96,7 @@ function makeFailedTable() {
   return { node: panel.node, show };
 }
 
-function row(stream, note, count, isComplete, detail) {
+function row(stream, note, count, isComplete, lastCell) {
   return element(
     "tr",
     {},
@@ -107,7 +107,7 @@ function row(stream, note, count, isComplete, detail) {
       note === null ? null : element("p", { class: "row-note" }, note),
     ),
     element("td", { class: "number" }, `${isComplete ? "" : "≥ "}${formatCount(count)}`),
-    element("td", {}, detail),
+    lastCell,
   );
 }
 
@@ -118,9 +118,13 @@ function totalRow({ count, complete }, hasOmitted) {
 }
 
 function noneText(certain, { complete }) {
-  return complete ? certain : "None among the oldest rows.";
+  return complete ? certain : "None among the oldest and newest rows.";
 }
 
-function listIds(ids, count) {
-  return [...ids, ...(count > ids.length ? ["…"] : [])].join(", ");
+function ageCell(ageMs) {
+  return element("td", { class: "number" }, formatDuration(ageMs));
+}
+
+function idsCell(ids, count) {
+  return element("td", {}, [...ids, ...(count > ids.length ? ["…"] : [])].join(", "));
 }

@@ -89,7 +89,7 @@ function failedLines({ count, complete, errors, errorCount, retrySql }: FailedRo
 
 function describeCount(count: number, isComplete: boolean): string {
   if (isComplete) return formatCount(count, "row");
-  return count === 0 ? "none among the oldest rows" : `at least ${formatCount(count, "row")}`;
+  return count === 0 ? "none among the oldest and newest rows" : `at least ${formatCount(count, "row")}`;
 }
 
 function lowerBound(count: number, isComplete: boolean): string {
