@@ -88,6 +88,7 @@ const NODE_DIRECTORIES = ["test/node", "test/io/sql", "test/metadata/mirror"];
 /** The unit tests run as several steps, because one process uses only one core. */
 const ENGINE_DIRECTORIES = ["test/engine", "test/services/streams", "test/simulation"];
 const PROTOCOL_DIRECTORIES = ["test/api/http", "test/wire"];
+const SERVICES_DIRECTORY = "test/services";
 const COMMAND_DIRECTORY = "test/cli";
 const DOCS_DIRECTORY = "test/docs";
 const LISTENER_DIRECTORIES = ["test/api/kafka", "test/api/sqs"];
@@ -102,6 +103,7 @@ const units: Step = {
     ...ENGINE_DIRECTORIES,
     ...PROTOCOL_DIRECTORIES,
     ...LISTENER_DIRECTORIES,
+    SERVICES_DIRECTORY,
     COMMAND_DIRECTORY,
     DOCS_DIRECTORY,
   ],
@@ -139,8 +141,6 @@ const processes: Stage = [
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
   program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
-  { ...bunTests("npm package", ["test/e2e/package"], 22, 12), ignore: [PACKED_APPLICATIONS] },
-  bunTests("examples, test runners and package linters", [PACKED_APPLICATIONS], 17, 12),
   bunTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
@@ -183,6 +183,8 @@ const computations: Stage = [
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 20),
   program("simulation, 140 seeds", "test/simulation/run.ts", ["--seeds", "140", "--jobs", "1"], 140, 15),
+  { ...bunTests("npm package", ["test/e2e/package"], 22, 12), ignore: [PACKED_APPLICATIONS] },
+  bunTests("examples, test runners and package linters", [PACKED_APPLICATIONS], 17, 12),
 ].map((step) => ({ ...step, isBackground: true }));
 
 /** Runs alone: it rebuilds `dist/pico`, as the page says, and other steps could not start that file meanwhile. */
@@ -192,16 +194,17 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   first: [
     [build],
     [
+      bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
       units,
+      { ...bunTests("services", [SERVICES_DIRECTORY], 1400, 8), ignore: ENGINE_DIRECTORIES },
+      bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
       // Bun takes a path as a prefix, so without the slash it would run `test/client` too.
       bunTests("command line", [`${COMMAND_DIRECTORY}/`], 300, 8),
-      bunTests("nodes and databases", NODE_DIRECTORIES, 300, 8),
-      bunTests("documentation", [DOCS_DIRECTORY], 10, 8),
       bunTests("engine, streams and simulator", ENGINE_DIRECTORIES, 900, 8),
-      bunTests("HTTP protocols", PROTOCOL_DIRECTORIES, 300, 8),
-      bunTests("Kafka and SQS", LISTENER_DIRECTORIES, 300, 8),
-      program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
       bunTests("client under Bun", ["test/client"], 89, 4),
+      bunTests("Kafka and SQS", LISTENER_DIRECTORIES, 300, 8),
+      bunTests("documentation", [DOCS_DIRECTORY], 10, 8),
+      program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
       program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
     ],
   ],

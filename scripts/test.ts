@@ -6,7 +6,7 @@
  * With other arguments, it passes them to `bun test` instead of running the tier: `npm test -- test/cli -t precedence`.
  *
  * The steps of a stage run concurrently, one more than the number of cores, because most steps spend their time waiting.
- * Its background steps run beside those, one at a time and at a lower priority.
+ * Its background steps run beside those at a lower priority, one at a time until the others have all started.
  * A step's output is printed when it finishes. Every step runs, even after a failure. A step fails if it exits with an
  * error, has a failed test, passes too few tests, writes no report or exceeds its time limit.
  *
@@ -76,7 +76,8 @@ async function runStage(stage: Stage): Promise<StepResult[]> {
     }
   };
   const concurrency = Math.min(CONCURRENT_STEPS_MAX, availableParallelism() + 1);
-  await Promise.all([...Array.from({ length: concurrency }, () => runWaiting(foreground)), runWaiting(background)]);
+  const lanes = Array.from({ length: concurrency }, () => runWaiting(foreground).then(() => runWaiting(background)));
+  await Promise.all([...lanes, runWaiting(background)]);
   return results.sort((left, right) => stage.indexOf(left.step) - stage.indexOf(right.step));
 }
 
