@@ -4,9 +4,17 @@ import { type ClientClock, type ClientRandom, pause } from "./environment.ts";
 import { CLIENT_ATTEMPTS_MAX, CLIENT_RETRY_MS_MAX, CLIENT_RETRY_MS_MIN, CLIENT_RETRY_TOTAL_MS } from "./limits.ts";
 import { StreamError } from "./stream-error.ts";
 
+/** For this long, the pause after a broken connection stops growing. A dead node's streams are usually served again by then. */
+const FAILOVER_MS = 4000;
+/** The number of the pause that is repeated meanwhile, which takes 100 to 200 ms. */
+const FAILOVER_STEP = 3;
+
 /** Retry limits for one request. For a live read or a producer they apply to each outage, and reset on progress. */
 export interface RetryOptions {
-  /** Maximum number of attempts, including the first; 1 disables retries. @default 16 */
+  /**
+   * Maximum number of attempts, including the first; 1 disables retries.
+   * @default 16, and one more about every 150 ms while connections fail in the first 4 s
+   */
   readonly attemptsMax?: number;
   /** No attempt starts later than this many milliseconds after the first failure. @default 60000 */
   readonly totalMs?: number;
@@ -44,6 +52,8 @@ export class RetryBudget {
   readonly #options: RetryOptions;
   readonly #deps: RetryDeps;
   #failures = 0;
+  /** The failures that count towards `attemptsMax`, and make the pause grow. */
+  #steps = 0;
   #firstFailureMs = 0;
   #isOutcomeUnknown = false;
 
@@ -65,6 +75,7 @@ export class RetryBudget {
   /** Restarts the failure count after progress. */
   reset(): void {
     this.#failures = 0;
+    this.#steps = 0;
     this.#isOutcomeUnknown = false;
   }
 
@@ -84,13 +95,21 @@ export class RetryBudget {
     this.#failures += 1;
     if (!(error instanceof StreamError)) throw error;
     this.#isOutcomeUnknown ||= error.isOutcomeUnknown;
+    if (!this.#isRidingOutFailover(error, nowMs)) this.#steps += 1;
     const { attemptsMax = CLIENT_ATTEMPTS_MAX, totalMs = CLIENT_RETRY_TOTAL_MS } = this.#options;
     const { pauseMsMin = CLIENT_RETRY_MS_MIN, pauseMsMax = CLIENT_RETRY_MS_MAX } = this.#options;
-    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(random, this.#failures, pauseMsMin, pauseMsMax));
-    const isExhausted = this.#failures >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
+    const pauseMs = Math.max(error.facts.retryAfterMs ?? 0, backoffMs(random, this.#steps, pauseMsMin, pauseMsMax));
+    const isExhausted = this.#steps >= attemptsMax || nowMs + pauseMs > this.#firstFailureMs + totalMs;
     if (!error.isRetryable || isExhausted) throw this.#final(error);
     this.#options.onPause?.({ error, failures: this.#failures, pauseMs });
     await pause(clock, pauseMs, signal);
+  }
+
+  /** A caller that has chosen the number of attempts or the first pause gets exactly those. A server that responds sets its own pace. */
+  #isRidingOutFailover(error: StreamError, nowMs: number): boolean {
+    const { attemptsMax = Number.POSITIVE_INFINITY, pauseMsMin } = this.#options;
+    if (attemptsMax !== Number.POSITIVE_INFINITY || pauseMsMin !== undefined) return false;
+    return error.code === "transport" && this.#steps >= FAILOVER_STEP && nowMs - this.#firstFailureMs < FAILOVER_MS;
   }
 
   /** Adds the attempt count. An earlier attempt may have taken effect even if the last one was rejected. */
