@@ -101,6 +101,7 @@ function createContext(
     transactions: core.transactions,
     enlist: partitionEnlister(core.transactions),
     partitions,
+    holds: core.holds,
     brokers,
     topicList: new TopicList({ clock: systemClock, metadata, notices, work }),
     work,

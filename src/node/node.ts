@@ -351,6 +351,7 @@ class Node implements RunningNode {
       peers: core.peers,
       committed: core.committed,
       router: core.router,
+      holds: core.holds,
       access: this.#access ?? undefined,
       redirectSigner:
         this.#access ??
@@ -463,6 +464,7 @@ class Node implements RunningNode {
     const stopListeners = () =>
       Promise.all([...this.#listeners.map((listener) => listener.stop(deadlineMs)), this.#admin?.whenIdle(deadlineMs)]);
     const core = this.#core;
+    core?.holds.stop();
     if (core?.hasPeers !== true) {
       await stopListeners();
       await core?.stop();

@@ -22,6 +22,7 @@ export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestB
     clock,
     log,
     stopping,
+    holds: core.holds,
     queues,
     topics,
     metadata,

@@ -11,6 +11,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { FileService } from "../../services/export/file-service.ts";
 import type { GroupService } from "../../services/groups/group-service.ts";
+import type { RequestHolds } from "../../services/ownership/request-holds.ts";
 import type { EnlistRequest } from "../../services/streams/partition-transactions.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";
 import type { StreamService } from "../../services/streams/stream-service.ts";
@@ -71,6 +72,7 @@ export interface KafkaContext extends FailureReporter {
   readonly transactions: Transactions;
   readonly partitions: Partitions;
   readonly brokers: Brokers;
+  readonly holds: Pick<RequestHolds, "begin">;
   readonly topicList: TopicListing;
   readonly engine: Pick<Engine, "cache" | "prefetch" | "walBudgetWaitMs" | "isBusy">;
   /** Runs costly work in slices. Shared by all listeners of the node. */
@@ -98,6 +100,8 @@ export interface Call {
    * that waits must then respond at once; a write should finish. All calls of a connection share the signal, so remove your listener.
    */
   readonly signal: AbortSignal;
+  /** Returns a signal like `signal` that also aborts once the client sends another request, for a wait that must not hold that up. */
+  whileQuiet(): AbortSignal;
   /**
    * A connection runs one request at a time. This lets the next one start before this one has finished, if `mayOverlap` allows it.
    * Call it once the request has taken effect, and only waits for its write. Responses are still sent in order.

@@ -1,4 +1,5 @@
 /** One request as an action sees it: its parameters, its token, and the queues under the names that the client uses. */
+
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { LruMap } from "../../lib/collections/lru-map.ts";
@@ -8,6 +9,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { stampSubject } from "../../services/auth/subject.ts";
 import type { Sent } from "../../services/cluster/cluster-streams.ts";
+import type { RequestHolds } from "../../services/ownership/request-holds.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import { defaultSource, isFifoQueue } from "../../wire/queue-settings.ts";
@@ -30,6 +32,7 @@ export type Action = (call: Call) => Promise<Output | null>;
 export interface SqsContext {
   readonly clock: Clock;
   readonly log: Pick<Logger, "error">;
+  readonly holds: Pick<RequestHolds, "begin">;
   /** Checks no token. */
   readonly queues: QueueService;
   readonly topics: Pick<TopicService, "changeStream" | "configure" | "lookUp">;

@@ -48,6 +48,7 @@ import { ClusterHistory } from "../../services/ownership/cluster-history.ts";
 import type { Failover } from "../../services/ownership/failover.ts";
 import type { OwnerLiveness } from "../../services/ownership/owner-liveness.ts";
 import { PeerChannel } from "../../services/ownership/peer-channel.ts";
+import { RequestHolds } from "../../services/ownership/request-holds.ts";
 import type { Router } from "../../services/ownership/router.ts";
 import { isStepDown, type StoreWatch } from "../../services/ownership/step-down/store-watch.ts";
 import { Transfers } from "../../services/ownership/transfers.ts";
@@ -113,6 +114,7 @@ export class NodeCore {
   readonly tokens: Tokens;
   readonly committed: CommittedReads;
   readonly router: Router;
+  readonly holds: RequestHolds;
   readonly liveness: OwnerLiveness;
   /** The ownership check that a response must pass if it relies on this node being the owner. */
   readonly gate: OwnershipGate;
@@ -222,6 +224,9 @@ export class NodeCore {
     const isInUse = (name: string) => this.streams.isInUse(name);
     const routing = { metadata, clock, nodeId: settings.nodeId, isOwn, isInUse, liveness: this.liveness };
     this.router = new ViewRouter({ ...routing, mode: settings.routing ?? "redirect" });
+    const holds = new RequestHolds({ clock, metadata, liveness: this.liveness });
+    this.holds = holds;
+    stopping.signal.addEventListener("abort", () => holds.stop(), { once: true });
     this.#transfers = new Transfers({
       clock,
       log,
@@ -243,6 +248,7 @@ export class NodeCore {
       streams: this.streams,
       ids,
       router: this.router,
+      holds,
       routing: settings.routing ?? "redirect",
       liveness: this.liveness,
       trafficOf,
@@ -258,12 +264,13 @@ export class NodeCore {
       streams,
       topics,
       router,
+      holds,
       peers,
       payloads: this.payloads,
       stopping: stopping.signal,
     });
     this.cluster = cluster;
-    const shared = { clock, random: context.random, log, metadata, streams, topics, cluster, stopping: stopping.signal };
+    const shared = { clock, random: context.random, log, metadata, streams, topics, cluster, holds, stopping: stopping.signal };
     const groups = new Groups({ ...shared, zoneOf: this.liveness.zoneOf });
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };

@@ -24,7 +24,7 @@ import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
 import type { Dispatcher } from "../topics/segments/dispatcher.ts";
 import type { PartResult, ReadPart, SegmentPart, SegmentRequests, SegmentValues } from "../topics/segments/messages.ts";
 import type { TopicAppendRequest, TopicService } from "../topics/topic-service.ts";
-import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "./owner-calls.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, withHold } from "./owner-calls.ts";
 import { streamsOf } from "./units.ts";
 
 const PAGE_BYTES = MIB;
@@ -114,7 +114,8 @@ export class ClusterStreams {
       const known = await producerOf(entry, id);
       return known?.producerEpoch === BigInt(epoch) && known.lastSeq === BigInt(seq) ? known.lastUsedMs : null;
     });
-    this.#appendAtOwner = defineOwnerCall(deps, "queue append", (entry, append: Append) => this.#appendHere(entry, append));
+    const appendAtOwner = defineOwnerCall(deps, "queue append", (entry, append: Append) => this.#appendHere(entry, append));
+    this.#appendAtOwner = withHold(deps.holds, appendAtOwner);
     this.#trimAtOwner = defineOwnerCall(deps, "queue trim", ({ streamId }, offset: number) =>
       deps.streams.trimWithoutPause(streamId, offset),
     );
@@ -161,9 +162,10 @@ export class ClusterStreams {
     return page;
   }
 
-  /** Resolves when any part may have something new, or after `timeoutMs`. The parts must have one owner. */
+  /** Resolves when any part may have something new, as after a failover, or after `timeoutMs`. The parts must have one owner. */
   async wait(parts: readonly ReadPart[], timeoutMs: number): Promise<void> {
-    await this.deps.topics.dispatcher.send("wait", { parts, timeoutMs }, this.#listenerOf(parts));
+    const [result] = await this.deps.topics.dispatcher.send("wait", { parts, timeoutMs }, this.#listenerOf(parts));
+    if (result?.kind === "failed") await this.deps.holds.begin().untilServed(result.error);
   }
 
   /** Returns where each stream ends for readers, or why that is not known. */

@@ -1,12 +1,15 @@
 /** Runs a function on the owner of a stream, which may be this node. It follows a stream that has moved. */
+
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { errorOfRoute } from "../ownership/owner-down.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { PeerChannel } from "../ownership/peer-channel.ts";
+import type { RequestHolds } from "../ownership/request-holds.ts";
 import { Reroutes } from "../ownership/reroutes.ts";
 import type { Router } from "../ownership/router.ts";
 
@@ -14,6 +17,7 @@ export interface OwnerCallsDeps {
   readonly clock: Clock;
   readonly metadata: Pick<Metadata, "view" | "catchUp">;
   readonly router: Pick<Router, "route">;
+  readonly holds: Pick<RequestHolds, "begin">;
   readonly peers: Pick<PeerChannel, "define">;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
@@ -87,7 +91,7 @@ export function defineOwnerCall<Request, Result>(
       const entry = liveEntry(view, streamId);
       if (entry === null) return null;
       const route = await router.route(entry.name, listenerOf(view, streamId));
-      if (route.kind === "unavailable") throw unavailable(route.reason);
+      if (route.kind === "unavailable") throw errorOfRoute(route);
       if (route.kind === "here") {
         const done = await runHere(entry, request, signal ?? stopping);
         if (done !== null) return done;
@@ -99,6 +103,20 @@ export function defineOwnerCall<Request, Result>(
         if (index > view.appliedIndex) await metadata.catchUp();
       }
       if (stopping.aborted || !(await reroutes.next())) throw unavailable(`${entry.name} is moving to another node`);
+    }
+  };
+}
+
+/** Makes a call wait for a failover if the owner is down. It does not suit a caller that asks many owners, and can do without one. */
+export function withHold<Request, Result>(holds: OwnerCallsDeps["holds"], call: OwnerCall<Request, Result>): OwnerCall<Request, Result> {
+  return async (streamId, request, signal) => {
+    const hold = holds.begin(signal);
+    for (;;) {
+      try {
+        return await call(streamId, request, signal);
+      } catch (error) {
+        if (!(await hold.untilServed(error))) throw error;
+      }
     }
   };
 }

@@ -38,7 +38,7 @@ export function emptyPeerMessage(): Uint8Array {
 export interface PeerTransport {
   /**
    * Resolves with the reply. Rejects with `unknown_outcome` if the node may have acted on the message, and with another `PicoError`
-   * if it has not. Rejects promptly when `signal` aborts.
+   * if it has not: `OwnerDownError` if it could not be reached. Rejects promptly when `signal` aborts.
    */
   send(to: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array>;
 }

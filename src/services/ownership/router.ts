@@ -14,10 +14,16 @@ export const ROUTING_MODES: readonly RoutingMode[] = ["redirect", "proxy", "loca
 
 export type Route =
   /** This node serves the request: the stream is owned here, unowned or unknown. */
-  | { readonly kind: "here" }
-  | RouteElsewhere
-  /** No node can serve the request now, for example because the stream is in recovery or its owner is unresponsive. */
-  | { readonly kind: "unavailable"; readonly retryAfterSeconds: number; readonly reason: string };
+  { readonly kind: "here" } | RouteElsewhere | RouteUnavailable;
+
+/** No node can serve the request now, for example because the stream is in recovery or its owner is unresponsive. */
+export interface RouteUnavailable {
+  readonly kind: "unavailable";
+  readonly retryAfterSeconds: number;
+  readonly reason: string;
+  /** The owner, if the reason is that it is fenced or silent. */
+  readonly lostNode?: RegistrationName;
+}
 
 /** Another node serves the request. The address has no trailing slash. */
 export interface RouteElsewhere {
@@ -29,7 +35,7 @@ export interface RouteElsewhere {
 }
 
 export interface Router {
-  /** Returns a promise if the request must wait for a transfer or a fresher view. The wait is bounded. */
+  /** Returns a promise if the request must wait for a transfer or a fresher view. The wait is bounded. It never waits for a failover. */
   route(name: string, listener: ListenerKind): Route | Promise<Route>;
   /** Whether the registration was fenced or is unresponsive, so that no response can be expected from it. */
   isLost(node: RegistrationName): boolean;

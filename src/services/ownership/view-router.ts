@@ -3,7 +3,7 @@
  * then acquired) or unknown (it is then looked up again). Requests for a stream being transferred go to the target, which holds
  * them until it owns the stream.
  *
- * - Clients are never sent to an unresponsive node: a `503` is more useful than a dead address.
+ * - Clients are never sent to an unresponsive node: a hold (`request-holds.ts`) or a `503` is more useful than a dead address.
  * - Clients are never sent in a loop. The target's view may lag behind this node's, in which case it would send the client
  *   back. The client therefore waits here briefly, and the target reads the log before redirecting if its view is older than
  *   that wait.
@@ -21,7 +21,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import { servesClientsOf } from "./failover-plan.ts";
 import type { OwnerLiveness } from "./owner-liveness.ts";
-import type { ListenerKind, Route, Router, RoutingMode } from "./router.ts";
+import type { ListenerKind, Route, Router, RouteUnavailable, RoutingMode } from "./router.ts";
 import { TRANSFER_NOTICE_MS, TransferWait } from "./transfer-wait.ts";
 import { ViewFreshness } from "./view-freshness.ts";
 
@@ -163,10 +163,11 @@ export class ViewRouter implements Router {
 
   #routeTo({ name }: StreamEntry, owner: RegistrationEntry, listener: ListenerKind): Route {
     const { nodeId } = owner.name;
-    // The owner is in recovery or is another incarnation of this node, in which case a redirect would lead back here.
-    if (owner.state !== "live" || nodeId === this.#deps.nodeId) return unavailable(`stream ${name} is in recovery`);
-    if (this.#isSilent(owner.name)) return unavailable(`stream ${name} is owned by node ${nodeId}, which is not responding`);
+    if (owner.state !== "live") return { ...unavailable(`stream ${name} is in recovery`), lostNode: owner.name };
+    // The owner is another incarnation of this node, so a redirect would lead back here.
+    if (nodeId === this.#deps.nodeId) return unavailable(`stream ${name} is in recovery`);
     const ownedBy = `stream ${name} is owned by node ${nodeId}`;
+    if (this.#isSilent(owner.name)) return { ...unavailable(`${ownedBy}, which is not responding`), lostNode: owner.name };
     if (this.#deps.mode === "local") return unavailable(`${ownedBy}, and this node neither redirects nor forwards (--routing local)`);
     const address = owner.addresses[listener];
     if (address === null) return unavailable(`${ownedBy}, which has no listener for this protocol`);
@@ -181,6 +182,6 @@ export class ViewRouter implements Router {
   }
 }
 
-function unavailable(reason: string): Route {
+function unavailable(reason: string): RouteUnavailable {
   return { kind: "unavailable", retryAfterSeconds: RETRY_SECONDS, reason };
 }

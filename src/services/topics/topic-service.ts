@@ -65,6 +65,8 @@ export interface TopicAppendRequest {
   readonly listener: ListenerKind;
   /** Return `elsewhere` instead of passing the records on, if they all belong to one segment on another node. */
   readonly mayRedirect: boolean;
+  /** Ends a wait for a failover. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The records of an append that went to one segment. */
@@ -90,6 +92,8 @@ export interface TopicReadRequest {
   readonly listener: ListenerKind;
   /** The read follows a `wait`, so it may get the same page as other readers, from a read that began earlier. @default false */
   readonly isWoken?: boolean;
+  /** Ends a wait for a failover. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface TopicRecord {

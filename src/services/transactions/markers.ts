@@ -6,7 +6,7 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, withHold } from "../cluster/owner-calls.ts";
 import type { PartitionTransactions } from "../streams/partition-transactions.ts";
 import type { TransactionName } from "./coordinator.ts";
 import type { Decision, TransactionEntry } from "./record-format.ts";
@@ -14,8 +14,8 @@ import type { Decision, TransactionEntry } from "./record-format.ts";
 const CONCURRENT_MARKERS_MAX = 256;
 const RETRY_MS_MIN = 20;
 const RETRY_MS_MAX = 1000;
-/** About ten seconds of retries, which is longer than a failover. */
-const ATTEMPTS_BEFORE_WARNING = 15;
+/** Longer than a failover. */
+const WARNING_AFTER_MS = 10_000;
 
 export interface Marker extends Decision {
   readonly number: number;
@@ -41,12 +41,14 @@ export class Markers {
   readonly #toGroup: OwnerCall<Marker, void>;
 
   constructor(private readonly deps: MarkersDeps) {
-    this.#toPartition = defineOwnerCall(deps, "transaction marker", ({ streamId }, { producerId, epoch, number, isCommit }: Marker) =>
+    const toPartition = defineOwnerCall(deps, "transaction marker", ({ streamId }, { producerId, epoch, number, isCommit }: Marker) =>
       deps.partitions.writeMarker(streamId, { producerId: BigInt(producerId), producerEpoch: epoch, transactionNumber: number, isCommit }),
     );
-    this.#toGroup = defineOwnerCall(deps, "transaction offsets", ({ name }, marker: Marker) =>
+    const toGroup = defineOwnerCall(deps, "transaction offsets", ({ name }, marker: Marker) =>
       deps.offsets.end(deps.offsets.groupOfStream(name), marker),
     );
+    this.#toPartition = withHold(deps.holds, toPartition);
+    this.#toGroup = withHold(deps.holds, toGroup);
   }
 
   /** Resolves once every participant has durably applied the decision, or `signal` has aborted. It never gives up. */
@@ -54,6 +56,8 @@ export class Markers {
     assert(decision !== null, "only a decided transaction has markers");
     const { clock, log } = this.deps;
     const marker = { ...decision, number };
+    const warnAtMs = clock.monotonicMs() + WARNING_AFTER_MS;
+    let hasWarned = false;
     let remaining: readonly (number | string)[] = [...streamIds, ...groups];
     for (let attempt = 1; !signal.aborted; attempt++) {
       const errors = await mapConcurrently(remaining, CONCURRENT_MARKERS_MAX, (participant) =>
@@ -67,7 +71,8 @@ export class Markers {
       );
       remaining = remaining.filter((_, at) => errors[at] !== null);
       if (remaining.length === 0) return;
-      if (attempt === ATTEMPTS_BEFORE_WARNING) {
+      if (!hasWarned && clock.monotonicMs() >= warnAtMs) {
+        hasWarned = true;
         const fields = { transactionalId: id, participants: remaining.length, error: errors.find((error) => error !== null) };
         log.warn("a decided transaction has not reached all its partitions and groups; retrying", fields);
       }

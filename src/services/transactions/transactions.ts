@@ -9,7 +9,7 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
-import { defineOwnerCall, type OwnerCall } from "../cluster/owner-calls.ts";
+import { defineOwnerCall, type OwnerCall, withHold } from "../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import { EagerLoader, type EagerLoaderDeps } from "../coordination/eager-loader.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
@@ -110,10 +110,11 @@ export class Transactions {
       afterRound: () => handToBrokers(deps, [...host.running.keys()]),
     });
     this.#host = host;
-    this.#enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, { scope, ...request }: Enlistment) => {
+    const enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, { scope, ...request }: Enlistment) => {
       const coordinator = await host.get(name);
       return request.adds ? coordinator.add(request, { scope }) : coordinator.verify(request, { scope });
     });
+    this.#enlist = withHold(deps.holds, enlist);
     this.#ask = defineOwnerCall(deps, "transaction outcome", async ({ name }, question: Question) =>
       (await host.get(name)).outcomeOf(question, question.abortsOpen),
     );

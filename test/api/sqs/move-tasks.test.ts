@@ -12,14 +12,14 @@ test("a move task whose node stops during a receive is not reported as completed
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster);
   await queue.send("a");
-  const { queues } = queue.node.core;
+  const { queues, holds } = queue.node.core;
   const stop = new AbortController();
   const receive = queues.receive.bind(queues);
   queues.receive = (...values) => {
     stop.abort();
     return receive(...values);
   };
-  const context: Json = { clock: cluster.clock, log: silentLog, queues, recentSettings: new Map(), stopping: stop.signal };
+  const context: Json = { clock: cluster.clock, log: silentLog, queues, holds, recentSettings: new Map(), stopping: stop.signal };
   const exchange: Json = { grant: null, headers: {} };
   const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:jobs" }), "task");
   await startMessageMoveTask(call);

@@ -11,7 +11,8 @@ async function outcomeOf(error: Error, outageMs: number, isWanted = true): Promi
     queueMicrotask(run);
     return { cancel() {} };
   };
-  const deps = { clock: { ...systemClock, monotonicMs: () => nowMs, schedule }, stopping: new AbortController().signal };
+  const holds = { begin: () => ({ untilServed: async () => false, briefly: async () => false }) };
+  const deps = { clock: { ...systemClock, monotonicMs: () => nowMs, schedule }, holds, stopping: new AbortController().signal };
   const run = () => (nowMs < outageMs ? Promise.reject(error) : Promise.resolve("done"));
   return [await rideOutOutage(deps, run, () => isWanted).catch((thrown: unknown) => thrown), Math.floor(nowMs / 1000) * 1000];
 }

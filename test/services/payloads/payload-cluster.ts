@@ -7,8 +7,10 @@ import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { listAll } from "../../../src/io/storage/object-store.ts";
 import type { ClaimCheck } from "../../../src/lib/claim-check.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
+import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings } from "../../support/core-settings.ts";
 import { FaultyStore } from "../../support/faulty-store.ts";
@@ -155,13 +157,13 @@ export class PayloadCluster {
       wal: new ObjectWal(store, "c"),
       settings: coreSettings({ nodeId }),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
-      peers: { send: async ({ node }, message, signal) => this.#peer(node.nodeId).peers.serve(message, signal) },
+      peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
     });
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);
     if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
-    const { topics, payloads, queues, files, router, committed } = core;
-    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues, files };
+    const { topics, payloads, queues, files, router, holds, committed } = core;
+    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues, files, holds };
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];
     this.#listeners.push(...listeners);
     const [pico = "", durableStreams = ""] = listeners.map((listener) => listener.listen({ hostname: "127.0.0.1", port: 0 }).address);
@@ -170,8 +172,10 @@ export class PayloadCluster {
     return new PayloadNode(core, pico, durableStreams);
   }
 
-  #peer(nodeId: number): NodeCore {
+  #peer(node: RegistrationName): NodeCore {
+    const { nodeId } = node;
     const core = this.#cores.get(nodeId);
+    if (core?.phase === "stopped") throw new OwnerDownError(`node ${nodeId} refuses connections`, node, "unreachable");
     if (core === undefined || this.unreachable.has(nodeId)) throw unavailable(`node ${nodeId} is unreachable`);
     return core;
   }

@@ -3,8 +3,11 @@
  * delayed or lost, and a message can arrive long after its sender gave up. As `PeerTransport` requires, the sender sees `unavailable`
  * only if the receiver has not acted on the message and never will.
  */
+
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
+import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
 import type { PeerTransport } from "../../../src/services/ownership/peer-channel.ts";
+import type { RouteElsewhere } from "../../../src/services/ownership/router.ts";
 import type { Serving } from "../clients/client.ts";
 import type { Prng } from "../world/prng.ts";
 import type { SimProcess } from "../world/process.ts";
@@ -42,7 +45,8 @@ export class PeerNetwork {
 
   transportOf(sender: SimProcess, host: number): PeerTransport {
     return {
-      send: ({ address, node }, message, signal) => {
+      send: (to, message, signal) => {
+        const { node } = to;
         const label = `${sender.name} message to node ${node.nodeId}`;
         if (this.world.breakpoints.pass(sender, label, "request")) return never();
         this.world.trace.count("call peer");
@@ -56,7 +60,7 @@ export class PeerNetwork {
           const close = () => void this.world.scheduler.schedule(this.#oneWayMs(), `${label} closed`, () => connection.abort());
           const unlisten = sender.onDeath(close);
           signal.addEventListener("abort", () => settle(responseLost()), { once: true });
-          this.#transmit({ label, sender, hosts: [host, node.nodeId], connection, settle }, address, message.slice());
+          this.#transmit({ label, sender, hosts: [host, node.nodeId], connection, settle }, to, message.slice());
         });
       },
     };
@@ -66,7 +70,7 @@ export class PeerNetwork {
     return this.world.faultsOn ? this.profile : NO_FAULTS;
   }
 
-  #transmit(call: Call, address: string, message: Uint8Array): void {
+  #transmit(call: Call, { address, node }: RouteElsewhere, message: Uint8Array): void {
     const { scheduler, trace } = this.world;
     const faults = this.#faults;
     if (this.#isCut(call) || this.#prng.chance(faults.loseRequestChance)) {
@@ -83,7 +87,7 @@ export class PeerNetwork {
         return;
       }
       trace.count("fault peer rejected");
-      this.#reply(call, unavailable("the connection was refused"));
+      this.#reply(call, new OwnerDownError("the connection was refused", node, "unreachable"));
     });
   }
 

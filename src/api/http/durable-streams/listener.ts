@@ -41,8 +41,8 @@ const CONTROL_PREFIX = /^\/__ds(\/|$)/;
 export function createDurableStreamsListener(base: ProtocolContext): HttpListener {
   const liveReads = new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.durableStreams);
   const context: DurableStreamsContext = { ...base, liveReads };
-  const { router, forwarder = null, redirectSigner } = base;
-  const routing = { router, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
+  const { router, holds, forwarder = null, redirectSigner } = base;
+  const routing = { router, holds, forwarder, redirectSigner, listener: "durableStreams", redirect: durableStreamsRedirect } as const;
 
   const streamProtocol: StreamProtocol = {
     context,

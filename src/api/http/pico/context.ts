@@ -12,10 +12,10 @@ export interface PicoContext extends ProtocolContext {
 
 /** Creates a context with its own live reads, which end when the node begins to stop. */
 export function openPicoContext(base: ProtocolContext): PicoContext {
-  const { router, forwarder = null, redirectSigner } = base;
+  const { router, holds, forwarder = null, redirectSigner } = base;
   return {
     ...base,
     liveReads: new LiveReads(WAITERS_MAX, base.stopping, base.clock, base.observers?.pico),
-    routing: new OwnerRouting({ router, forwarder, redirectSigner, listener: "pico", redirect: picoRedirect }),
+    routing: new OwnerRouting({ router, holds, forwarder, redirectSigner, listener: "pico", redirect: picoRedirect }),
   };
 }

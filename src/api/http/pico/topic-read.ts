@@ -45,7 +45,14 @@ export async function readPicoTopic(context: PicoContext, exchange: Exchange, to
   const from = isReconnect ? { position: lastEventId } : (named ?? "start");
   const pageCount = Math.ceil(topic.active.length / SEGMENTS_PER_PAGE);
   const pageBytes = Math.min(context.settings.pageBytes * pageCount, pageCount === 1 ? PAGE_BYTES_MAX : budgetOf(exchange).shareBytes);
-  const request: TopicReadRequest = { name: topic.name, from, recordsMax: limitCount(0, decode), bytesMax: pageBytes, listener: "pico" };
+  const request: TopicReadRequest = {
+    name: topic.name,
+    from,
+    recordsMax: limitCount(0, decode),
+    bytesMax: pageBytes,
+    listener: "pico",
+    signal: exchange.request.signal,
+  };
   if (live === "sse") return follow(context, exchange, request, isReconnect, decode);
   const bytes = readU64("parameter", "bytes", query.get("bytes"));
   const bytesMax = bytes === null ? pageBytes : Math.min(toCount(bytes) || PAGE_BYTES_MAX, budgetOf(exchange).shareBytes);

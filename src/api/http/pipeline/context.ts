@@ -8,6 +8,7 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { FileService } from "../../../services/export/file-service.ts";
 import type { GroupService } from "../../../services/groups/group-service.ts";
 import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
+import type { RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { Router } from "../../../services/ownership/router.ts";
 import type { PayloadService } from "../../../services/payloads/payload-service.ts";
 import type { QueueService } from "../../../services/queues/queue-service.ts";
@@ -59,6 +60,8 @@ export interface ProtocolContext {
   /** Reads any stream from data objects, whichever node owns it. */
   readonly committed: CommittedService;
   readonly router: Router;
+  /** @default no request waits for a failover */
+  readonly holds?: Pick<RequestHolds, "begin"> | undefined;
   /** @default auth is off */
   readonly access?: RequestAuthenticator | undefined;
   /** Adds a token to redirects, also if auth is off. @default none is added */

@@ -3,12 +3,14 @@
  *
  * The router decides first, from memory. The stream service may find out later that another node owns the stream, because the
  * name was not in the view yet, another node created it first, or it has moved. The request has had no effect at that point, so
- * it is routed once more.
+ * it is routed once more. So is a request that was held because its owner was down.
  */
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type Feature, olderNodeError, supports } from "../../../metadata/commands/features.ts";
+import { errorOfRoute, OwnerDownError } from "../../../services/ownership/owner-down.ts";
+import type { Hold, RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
 import { DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHeader } from "../../../wire/header-names.ts";
 import { reservedSegmentOf } from "../../../wire/stream-name.ts";
@@ -21,12 +23,21 @@ import { type Exchange, queryOf, targetOf } from "../server/exchange.ts";
 
 export interface OwnerRoutingDeps {
   readonly router: Router;
+  readonly holds?: Pick<RequestHolds, "begin"> | undefined;
   /** If null, clients are redirected instead. */
   readonly forwarder: RequestForwarder | null;
   readonly listener: ListenerKind;
   readonly redirectSigner?: RequestAuthenticator | undefined;
   /** Builds the response that redirects a client to `location`. */
   readonly redirect: (exchange: Exchange, location: string) => Response;
+}
+
+interface RoutedRequest {
+  readonly exchange: Exchange;
+  readonly name: string;
+  readonly serve: () => MaybePromise<Response>;
+  /** Null unless the request has been held. */
+  readonly hold: Hold | null;
 }
 
 export class OwnerRouting {
@@ -61,8 +72,8 @@ export class OwnerRouting {
       const isHere = !(route instanceof Promise) && route.kind === "here";
       return this.#orCommitted(exchange, isHere ? serve : null, serveCommitted);
     }
-    if (route instanceof Promise) return route.then((settled) => this.#follow(settled, exchange, serve));
-    return route.kind === "here" ? serve() : this.#follow(route, exchange, serve);
+    if (route instanceof Promise) return route.then((settled) => this.#follow(settled, { exchange, name, serve, hold: null }));
+    return route.kind === "here" ? serve() : this.#follow(route, { exchange, name, serve, hold: null });
   }
 
   /** Routes a request again after `error` reported another owner. Rethrows `error` if there is no other node to try. */
@@ -97,11 +108,13 @@ export class OwnerRouting {
     }
   }
 
-  #follow(route: Route, exchange: Exchange, serve: () => MaybePromise<Response>): MaybePromise<Response> {
+  #follow(route: Route, request: RoutedRequest): MaybePromise<Response> {
+    const { exchange, serve } = request;
     switch (route.kind) {
       case "here":
         return serve();
       case "unavailable":
+        if (route.lostNode !== undefined) return this.#holdAndRoute(errorOfRoute(route), request);
         throw new PicoError("unavailable", route.reason, { retryAfterSeconds: route.retryAfterSeconds });
       case "elsewhere":
         // Forward only once: two nodes that each consider the other the owner would loop.
@@ -109,11 +122,31 @@ export class OwnerRouting {
           throw unavailable("the stream has moved, and this request was already forwarded once");
         }
         this.#rejectNewerFeatures(exchange, route);
-        // The response comes from another node, which does its own ownership check.
-        exchange.gate = null;
-        if (this.deps.forwarder !== null) return this.deps.forwarder.forward(exchange, route);
-        return this.redirect(exchange, route);
+        return this.#sendTo(route, request);
     }
+  }
+
+  #sendTo(route: RouteElsewhere, request: RoutedRequest): MaybePromise<Response> {
+    const { forwarder } = this.deps;
+    const { exchange } = request;
+    const { gate } = exchange;
+    // The response comes from another node, which does its own ownership check.
+    exchange.gate = null;
+    if (forwarder === null) return this.redirect(exchange, route);
+    return forwarder.forward(exchange, route).catch((error: unknown) => {
+      if (!(error instanceof OwnerDownError)) throw error;
+      // This node may become the owner.
+      exchange.gate = gate;
+      return this.#holdAndRoute(error, request);
+    });
+  }
+
+  /** Throws `error` unless the owner is back or has been replaced in time. */
+  async #holdAndRoute(error: PicoError, request: RoutedRequest): Promise<Response> {
+    const { router, holds, listener } = this.deps;
+    const hold = request.hold ?? holds?.begin(request.exchange.request.signal);
+    if (hold === undefined || !(await hold.untilServed(error))) throw error;
+    return this.#follow(await router.route(request.name, listener), { ...request, hold });
   }
 
   #rejectNewerFeatures(exchange: Exchange, { node, olderVersion }: RouteElsewhere): void {

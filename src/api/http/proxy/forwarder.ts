@@ -16,6 +16,7 @@ import { messageOf, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { RouteElsewhere, Router } from "../../../services/ownership/router.ts";
 import { type Exchange, needsContentLength, targetOf } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
@@ -87,7 +88,7 @@ export class RequestForwarder {
     return this.#forwards.size;
   }
 
-  /** Rejects with `unavailable`, `unknown_outcome`, or the error of reading the client's body. */
+  /** Rejects with `unavailable`, `unknown_outcome`, or the error of reading the client's body. After `OwnerDownError`, that is unread. */
   async forward(exchange: Exchange, { address, node }: RouteElsewhere): Promise<Response> {
     const { bodies, countMax = FORWARDED_REQUESTS_MAX } = this.#deps;
     if (this.#forwards.size >= countMax) throw unavailable(`this node is already forwarding ${countMax} requests, which is its limit`);
@@ -219,11 +220,12 @@ export class RequestForwarder {
     }
   }
 
-  #toClientError(error: ConnectionLost, { exchange, node: { nodeId } }: Forward): PicoError {
+  #toClientError(error: ConnectionLost, { exchange, node }: Forward): PicoError {
+    const { nodeId } = node;
     if (isParseError(error.cause)) this.#deps.log.warn("malformed response from peer", { nodeId, reason: messageOf(error) });
     const owner = `node ${nodeId}, which owns the stream`;
     if (error.stage === "connecting")
-      return unavailable(`the stream is owned by node ${nodeId}, which cannot be reached (${error.message})`);
+      return new OwnerDownError(`the stream is owned by node ${nodeId}, which cannot be reached (${error.message})`, node, "unreachable");
     if (error.stage === "sending") return unavailable(`the connection to ${owner}, was lost before the request was sent`);
     if (isRead(exchange)) return unavailable(`the response from ${owner}, was lost`);
     return new PicoError(

@@ -1,8 +1,10 @@
 /** Carries the messages of the peer channel to other nodes, as `POST /_sys/peer` with the cluster secret. */
+
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { PeerTransport } from "../../../services/ownership/peer-channel.ts";
 import type { RouteElsewhere } from "../../../services/ownership/router.ts";
 import { FORWARD_HEADERS } from "../server/forward-headers.ts";
@@ -28,7 +30,8 @@ export class PeerClient implements PeerTransport {
     this.#pool.close();
   }
 
-  async send({ address, node: { nodeId } }: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+  async send({ address, node }: RouteElsewhere, message: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const { nodeId } = node;
     const secret = this.secret();
     if (secret === null) throw unavailable("this node cannot reach other nodes yet");
     const url = new URL(address);
@@ -51,7 +54,8 @@ export class PeerClient implements PeerTransport {
       if (!(error instanceof ConnectionLost)) throw error;
       // The other idle connections to a node that has restarted are dead too.
       if (request.isOnReusedConnection) this.#pool.closeIdle();
-      if (error.stage !== "sent") throw unavailable(`node ${nodeId} cannot be reached from this node (${error.message})`);
+      if (error.stage !== "sent")
+        throw new OwnerDownError(`node ${nodeId} cannot be reached from this node (${error.message})`, node, "unreachable");
       throw responseLost(nodeId, error);
     } finally {
       signal.removeEventListener("abort", abort);

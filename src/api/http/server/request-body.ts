@@ -121,7 +121,7 @@ export class RequestBodies {
     if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
     const length = this.#checkedLength(exchange, this.#bytesMax);
     if (length === 0) return null;
-    chargeAppend(exchange, length ?? 0);
+    // The token is charged once the chunks are read, because a request that could not be forwarded may be routed again.
     if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
     return request.body === null ? null : { length, chunks: this.#countedChunks(exchange, request.body, length) };
   }
@@ -184,10 +184,12 @@ export class RequestBodies {
   }
 
   async *#singleChunk(exchange: Exchange, length: number): AsyncGenerator<Uint8Array> {
+    chargeAppend(exchange, length);
     yield await this.#readWhole(exchange, length, (body) => body);
   }
 
   async *#countedChunks(exchange: Exchange, body: ReadableStream<Uint8Array>, length: number | null): AsyncGenerator<Uint8Array> {
+    chargeAppend(exchange, length ?? 0);
     let size = 0;
     for await (const chunk of this.#receive(exchange, body)) {
       size += chunk.length;

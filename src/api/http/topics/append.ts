@@ -33,10 +33,22 @@ export async function writeToTopic(
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
   const mayRedirect = routing.redirects && exchange.forwarded === null;
+  const { signal } = exchange.request;
   const result =
     records.length === 0 && !isGapless
       ? null
-      : await context.topics.append({ name, records, producer, isGapless, partitionCount, mimeType, payloads, listener, mayRedirect });
+      : await context.topics.append({
+          name,
+          records,
+          producer,
+          isGapless,
+          partitionCount,
+          mimeType,
+          payloads,
+          listener,
+          mayRedirect,
+          signal,
+        });
   if (result?.kind === "elsewhere") return routing.redirect(exchange, result);
   const parts = result?.parts ?? [];
   const topic = close ? await closeAfter(protocol, name, parts) : (result?.topic ?? before);

@@ -6,6 +6,8 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { runInline, type Steps, takeTurn } from "../../../lib/async/work-queue.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { kafkaRootOf } from "../../../wire/kafka-name.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
@@ -14,6 +16,7 @@ import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { LISTED_PARTITIONS_MAX, METADATA_TOPICS_MAX, PAGE_PARTITIONS_MAX } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
+import { awaitRecovery, isInRecovery } from "../recovery-wait.ts";
 import { isInternalTopic } from "../topic-names.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
@@ -36,18 +39,47 @@ const STEP_PARTITIONS = 32;
 /** An invalid name can have any length. */
 const LOGGED_NAME_LENGTH_MAX = 256;
 const BROKER_ENDPOINTS = 1;
+const TRACKED_CONNECTIONS_MAX = 10_000;
 
 /** A topic by its Kafka name, or the response for one that was refused before it was looked up. */
 type Wanted = string | MetadataResponseTopic;
 
 export class ClusterMetadata {
+  /** By connection number, a stream in recovery that its last Metadata response had no leader for. */
+  readonly #leaderless = new LruMap<number, number>(TRACKED_CONNECTIONS_MAX);
+
   constructor(
     private readonly context: KafkaContext,
     private readonly admin: TopicAdmin,
     private readonly ids: TopicIds,
   ) {}
 
-  async metadata({ body, version }: KafkaRequest<"Metadata">, { grant }: Call): Promise<ResponseBody<"Metadata">> {
+  /** Only a request that would repeat the news of a missing leader waits for one. A new client needs the other leaders at once. */
+  async metadata(request: KafkaRequest<"Metadata">, call: Call): Promise<ResponseBody<"Metadata">> {
+    const response = await this.#metadataNow(request, call);
+    const entry = this.#firstInRecovery(response.topics, call.grant);
+    if (entry === null) return response;
+    if (this.#leaderless.get(call.connectionNumber) !== entry.streamId) {
+      this.#leaderless.set(call.connectionNumber, entry.streamId);
+      return response;
+    }
+    await awaitRecovery(this.context, call, entry);
+    return isInRecovery(this.context, entry) ? response : this.#metadataNow(request, call);
+  }
+
+  #firstInRecovery(topics: readonly MetadataResponseTopic[], grant: Grant | null): StreamEntry | null {
+    const { context } = this;
+    for (const { name, partitions } of topics) {
+      const leaderless = partitions.find(({ leaderId }) => leaderId === NO_BROKER);
+      if (!name || leaderless === undefined) continue;
+      const streamId = context.partitions.streamIdOf(name, leaderless.partitionIndex, grant);
+      const entry = streamId === null ? null : context.metadata.view.streamById(streamId);
+      if (entry !== null && isInRecovery(context, entry)) return entry;
+    }
+    return null;
+  }
+
+  async #metadataNow({ body, version }: KafkaRequest<"Metadata">, { grant }: Call): Promise<ResponseBody<"Metadata">> {
     const { context } = this;
     await awaitFreshView(context);
     // Version 0 has no null list.

@@ -45,7 +45,7 @@ import { Throttle } from "./throttle.ts";
 const STARTS_PER_TURN_MAX = 64;
 
 /** These wait for other clients or for a failover. */
-const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup", "FindCoordinator"]);
+const WAITING_APIS: ReadonlySet<ApiName> = new Set(["Fetch", "JoinGroup", "SyncGroup", "FindCoordinator", "Metadata"]);
 
 const NO_CREDENTIALS =
   "a Kafka client did not authenticate; set its SASL mechanism to PLAIN, its user name to a token's id, and its password to the token";
@@ -86,6 +86,8 @@ export class Connection implements SocketEvents {
   #throttle: Throttle | null = null;
   #responses: ResponseBudget;
   readonly #waitsEnded = new AbortController();
+  /** Aborts when the next bytes arrive. Null unless a request has asked for that. */
+  #quiet: AbortController | null = null;
   /** Oldest first. */
   readonly #slots: Slot[] = [];
   /** Decoded, and waiting for its turn. */
@@ -139,6 +141,8 @@ export class Connection implements SocketEvents {
 
   onData(chunk: Uint8Array): void {
     this.#deps.stats.receivedBytes += chunk.length;
+    this.#quiet?.abort();
+    this.#quiet = null;
     if (!this.#takesRequests) return;
     const foreign = this.#hasData ? null : describeForeignProtocol(chunk);
     this.#hasData = true;
@@ -404,7 +408,8 @@ export class Connection implements SocketEvents {
     const { grant } = this.#authentication;
     const client = { grant, connectionNumber: this.connectionNumber, clientHost: this.#clientHost, clientSoftware: this.#clientSoftware };
     const countUnanswered = () => this.#slots.length;
-    const call: Call = { ...client, hasFetched: this.#hasFetched, signal, startNext, reserveResponse, countUnanswered };
+    const whileQuiet = () => this.#whileQuiet(signal);
+    const call: Call = { ...client, hasFetched: this.#hasFetched, signal, whileQuiet, startNext, reserveResponse, countUnanswered };
     let body: MaybePromise<ResponseBody<ApiName> | null>;
     try {
       body = handler(request, call);
@@ -419,6 +424,12 @@ export class Connection implements SocketEvents {
         (error: unknown) => this.#fail(slot, error),
       );
     }
+  }
+
+  #whileQuiet(signal: AbortSignal): AbortSignal {
+    if (!this.#inbox.isEmpty) return AbortSignal.abort();
+    this.#quiet = new AbortController();
+    return AbortSignal.any([signal, this.#quiet.signal]);
   }
 
   #respond(slot: Slot, head: RequestHead, body: ResponseBody<ApiName> | null, startedMs: number): void {

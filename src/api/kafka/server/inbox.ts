@@ -41,6 +41,10 @@ export class Inbox implements Reader {
     return this.#aheadBytes === 0 && this.#splitter.bufferedBytes > 0;
   }
 
+  get isEmpty(): boolean {
+    return this.#splitter.bufferedBytes === 0;
+  }
+
   push(chunk: Uint8Array): void {
     this.#splitter.push(chunk);
     this.#aheadBytes += Math.max(chunk.length, CHUNK_BYTES_MIN);

@@ -1,11 +1,14 @@
 /** FindCoordinator, for groups and transactional ids. Any node answers it. */
+
 import { sleep } from "../../../lib/clock.ts";
 import { olderNodeError, olderNodeId } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { groupStreamName } from "../../../services/groups/group-service.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
-import { type Broker, NO_BROKER } from "../brokers.ts";
+import { NO_BROKER } from "../brokers.ts";
 import type { GroupCall } from "../groups/group-call.ts";
 import { COORDINATOR_WAIT_MS_MAX } from "../limits.ts";
+import { awaitRecovery } from "../recovery-wait.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import { TransactionCall } from "./transaction-call.ts";
@@ -17,7 +20,7 @@ const POLL_MS = 250;
 
 /**
  * librdkafka's producer asks for a group's coordinator three times within half a second, and then never again. So its request waits for
- * a failover. Other requests do not, because that would hold up the rest of their connection, and their clients keep asking. The
+ * a failover. Other clients keep asking, so their requests wait only while that holds up nothing else on their connection. The
  * library goes by many names, but it always gives one.
  */
 export async function findCoordinator(request: KafkaRequest<"FindCoordinator">, call: GroupCall): Promise<ResponseBody<"FindCoordinator">> {
@@ -32,9 +35,10 @@ export async function findCoordinator(request: KafkaRequest<"FindCoordinator">, 
 }
 
 async function findNow({ body, version }: KafkaRequest<"FindCoordinator">, call: GroupCall): Promise<ResponseBody<"FindCoordinator">> {
-  await refreshView(call.context.metadata);
-  const brokers = call.context.brokers.list();
-  const find = (key: string) => {
+  const { context, client } = call;
+  await refreshView(context.metadata);
+  const brokers = context.brokers.list();
+  const find = async (key: string, mayWait: boolean) => {
     const reject = (errorCode: number, errorMessage: string | null) => ({
       key,
       nodeId: NO_BROKER,
@@ -46,24 +50,29 @@ async function findNow({ body, version }: KafkaRequest<"FindCoordinator">, call:
     if (body.keyType !== GROUP_KEY && body.keyType !== TRANSACTION_KEY)
       return reject(ERROR_CODES.INVALID_REQUEST, "PicoMQ has coordinators only for consumer groups and transactions");
     try {
-      const broker = body.keyType === GROUP_KEY ? groupCoordinator(key, call, brokers) : transactionCoordinator(key, call, brokers);
+      const name = body.keyType === GROUP_KEY ? groupStream(key, call) : transactionStream(key, call);
+      const entry = mayWait ? context.metadata.view.streamByName(name) : null;
+      if (entry !== null) await awaitRecovery(context, client, entry);
+      const broker = context.brokers.coordinatorOf(name, entry === null ? brokers : context.brokers.list());
       if (broker === null) return reject(ERROR_CODES.COORDINATOR_NOT_AVAILABLE, "the coordinator's node is down, or has no Kafka listener");
       return { key, nodeId: broker.nodeId, host: broker.host, port: broker.port, errorMessage: null };
     } catch (error) {
       return reject(call.errorCodeOf(error), error instanceof KafkaError ? error.message : null);
     }
   };
-  return version >= 4 ? { coordinators: body.coordinatorKeys.map(find) } : find(body.key);
+  if (version < 4) return find(body.key, true);
+  const keys = body.coordinatorKeys;
+  return { coordinators: await Promise.all(keys.map((key) => find(key, keys.length === 1))) };
 }
 
-function groupCoordinator(groupId: string, call: GroupCall, brokers: readonly Broker[]): Broker | null {
+function groupStream(groupId: string, call: GroupCall): string {
   call.authorize("view");
-  return call.coordinatorOf(call.storedNameOf(groupId), brokers);
+  return groupStreamName(call.storedNameOf(groupId));
 }
 
-function transactionCoordinator(transactionalId: string, { context, client }: GroupCall, brokers: readonly Broker[]): Broker | null {
+function transactionStream(transactionalId: string, { context, client }: GroupCall): string {
   const id = new TransactionCall(context, client).authorize(transactionalId, "describe");
   const olderId = olderNodeId(context.metadata.view, "transactions");
   if (olderId !== null) throw new KafkaError("COORDINATOR_NOT_AVAILABLE", olderNodeError("transactions", olderId).message);
-  return context.brokers.coordinatorOf(coordinatorStreamOf(id), brokers);
+  return coordinatorStreamOf(id);
 }

@@ -4,7 +4,7 @@ import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
 import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";
-import { defineOwnerMethods, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
+import { defineOwnerMethods, type OwnerCallsDeps, withHold } from "../../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../../coordination/coordinator-host.ts";
 import { EagerLoader, type EagerLoaderDeps } from "../../coordination/eager-loader.ts";
 import { changed } from "../../coordination/state-log.ts";
@@ -46,6 +46,8 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     if (coordinator.log.streamId !== streamId) throw changed(name);
     return coordinator;
   });
+  // Lists and metrics describe many queues, and must not wait for one of them.
+  const defineHeld: typeof define = (method, handle) => withHold(deps.holds, define(method, handle));
   const queues: OtherQueues = {
     info: define("info", (queue) => queue.info()),
     floors: define("floors", (queue) => queue.floors()),
@@ -62,21 +64,21 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   );
   return {
     info: queues.info,
-    jobs: defineJobCalls(define),
+    jobs: defineJobCalls(defineHeld),
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
-    update: define("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
+    update: defineHeld("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
     loop: loader.loop,
-    putSchedule: define("putSchedule", (queue, [schedule, payers = []]: [ScheduleInput, Payer[]?]) =>
+    putSchedule: defineHeld("putSchedule", (queue, [schedule, payers = []]: [ScheduleInput, Payer[]?]) =>
       queue.scheduler.put(schedule, payers),
     ),
-    deleteSchedule: define("deleteSchedule", (queue, [name]: [string]) => queue.scheduler.remove(name)),
-    schedules: define("schedules", (queue, [from, limit]: [string, number]) => queue.scheduler.list(from, limit)),
+    deleteSchedule: defineHeld("deleteSchedule", (queue, [name]: [string]) => queue.scheduler.remove(name)),
+    schedules: defineHeld("schedules", (queue, [from, limit]: [string, number]) => queue.scheduler.list(from, limit)),
     describe: define("describe", (queue) => queue.describe()),
-    settle: define("settle", (queue, [settlement]: [Settlement]) => queue.settle(settlement)),
-    receive: define("receive", (queue, [request]: [ReceiveRequest], signal) => queue.receive(request, signal)),
-    purge: define("purge", (queue, [what]: ["messages" | "dead"]) => queue.purge(what)),
-    redrive: define("redrive", (queue) => queue.redrive()),
-    deadLetters: define("deadLetters", (queue, [cursor, limit]: [string | null, number]) => queue.deadLetters(cursor, limit)),
+    settle: defineHeld("settle", (queue, [settlement]: [Settlement]) => queue.settle(settlement)),
+    receive: defineHeld("receive", (queue, [request]: [ReceiveRequest], signal) => queue.receive(request, signal)),
+    purge: defineHeld("purge", (queue, [what]: ["messages" | "dead"]) => queue.purge(what)),
+    redrive: defineHeld("redrive", (queue) => queue.redrive()),
+    deadLetters: defineHeld("deadLetters", (queue, [cursor, limit]: [string | null, number]) => queue.deadLetters(cursor, limit)),
   };
 }

@@ -2,11 +2,13 @@
  * Reads a page of a whole topic. Each round asks the owners of the readable segments for their next records and merges them. A
  * round ends early at a sealed segment, whose children may hold the next records.
  */
+
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { TOPIC_PAGE_RECORDS_MAX } from "../../../lib/limits.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { Hold, RequestHolds } from "../../ownership/request-holds.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
 import { currentTopic } from "../find-topic.ts";
 import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
@@ -15,7 +17,7 @@ import type { ReadPart } from "../segments/messages.ts";
 import type { TopicPage, TopicReadRequest, TopicRecord } from "../topic-service.ts";
 import type { ReadProgress } from "./progress.ts";
 import { SharedPages } from "./shared-pages.ts";
-import { StartFinder } from "./start.ts";
+import { type Start, StartFinder } from "./start.ts";
 
 /** A page that has records ends after this many rounds. */
 const ROUNDS_MAX = 16;
@@ -28,6 +30,7 @@ export interface TopicReaderDeps {
   readonly clock: Clock;
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly dispatcher: Dispatcher;
+  readonly holds: Pick<RequestHolds, "begin">;
 }
 
 /** A page while it is being filled. */
@@ -54,13 +57,15 @@ export class TopicReader {
 
   read(request: TopicReadRequest): Promise<TopicPage> {
     const { from, isWoken = false } = request;
-    const read = () => this.#read(request);
-    return isWoken && typeof from === "object" && "position" in from ? this.#shared.get(request, from.position, read) : read();
+    if (!isWoken || typeof from !== "object" || !("position" in from)) return this.#read(request);
+    // A shared read must outlast the reader that began it.
+    return this.#shared.get(request, from.position, () => this.#read({ ...request, signal: undefined }));
   }
 
   async #read(request: TopicReadRequest): Promise<TopicPage> {
     const { view } = this.deps.metadata;
-    const draft: Draft = { ...(await this.#start.find(request)), records: [], sizeBytes: 0 };
+    const hold = this.deps.holds.begin(request.signal);
+    const draft: Draft = { ...(await this.#findStart(request, hold)), records: [], sizeBytes: 0 };
     const isResumed = typeof request.from === "object" && "position" in request.from;
     const reroutes = new Reroutes(this.deps.clock);
     let isCaughtUp = false;
@@ -84,8 +89,19 @@ export class TopicReader {
       }
       if (draft.records.length > 0) {
         if (round.kind === "full" || round.kind === "failed" || rounds >= ROUNDS_MAX) return pageOf(draft, null);
-      } else if (round.kind === "failed") throw round.error;
+      } else if (round.kind === "failed" && !(await hold.briefly(round.error))) throw round.error;
       if (round.kind === "outdated" && !(await reroutes.next())) throw keepsMoving(request.name);
+    }
+  }
+
+  /** A start at the tail or at a time needs every owner. */
+  async #findStart(request: TopicReadRequest, hold: Hold): Promise<Start> {
+    for (;;) {
+      try {
+        return await this.#start.find(request);
+      } catch (error) {
+        if (!(await hold.untilServed(error))) throw error;
+      }
     }
   }
 

@@ -4,9 +4,11 @@
  * Both directions carry the sender's position in the command log. If the two nodes disagree about a segment, the one that is behind
  * catches up. So when a part comes back as outdated, this node's view already shows why. A message is never passed on a second time.
  */
+
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { errorOfRoute } from "../../ownership/owner-down.ts";
 import type { PeerChannel, PeerSender } from "../../ownership/peer-channel.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../ownership/router.ts";
 import type { SegmentHandlers } from "./local-segments.ts";
@@ -107,7 +109,7 @@ export class Dispatcher {
   ): Promise<PartResults<Operation>> {
     const request = indexes.length === whole.parts.length ? whole : { ...whole, parts: indexes.map((index) => whole.parts[index]) };
     if (route?.kind === "here") return this.deps.local[operation](request, peerSignal ?? this.deps.stopping);
-    if (route?.kind === "unavailable") return failAll(indexes, unavailable(route.reason));
+    if (route?.kind === "unavailable") return failAll(indexes, errorOfRoute(route));
     if (route === null || peerSignal !== null) return indexes.map(() => OUTDATED);
     try {
       return await this.#call(route, { operation, request, listener, index: this.deps.metadata.view.appliedIndex });
@@ -163,12 +165,19 @@ interface RoutedPart {
 function groupByRoute(parts: readonly RoutedPart[]): PartGroup[] {
   const groups = new Map<string | number | null, PartGroup>();
   for (const { index, route } of parts) {
-    const key = route === null ? null : route.kind === "elsewhere" ? route.node.nodeId : route.kind;
+    const key = groupKeyOf(route);
     const group = groups.get(key);
     if (group === undefined) groups.set(key, { route, indexes: [index] });
     else group.indexes.push(index);
   }
   return [...groups.values()];
+}
+
+function groupKeyOf(route: Route | null): string | number | null {
+  if (route?.kind === "elsewhere") return route.node.nodeId;
+  // Each lost owner has its own error, which says what a held request waits for.
+  if (route?.kind === "unavailable" && route.lostNode !== undefined) return `lost ${route.lostNode.nodeId}`;
+  return route?.kind ?? null;
 }
 
 function failAll(indexes: readonly number[], error: PicoError): PartResult<never>[] {

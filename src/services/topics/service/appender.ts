@@ -7,6 +7,7 @@
  * Once a part is stored, a client without a producer cannot retry the request. So from then on this node retries the parts whose
  * owners are unavailable, and it finishes its appends before it stops.
  */
+
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -18,6 +19,7 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import type { RequestHolds } from "../../ownership/request-holds.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
 import { checkKeys } from "../../streams/sessions/key-rule.ts";
@@ -31,6 +33,7 @@ export interface TopicAppenderDeps {
   readonly random: Random;
   readonly metadata: Pick<Metadata, "view" | "catchUp">;
   readonly router: Router;
+  readonly holds: Pick<RequestHolds, "begin">;
   readonly dispatcher: Dispatcher;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
@@ -106,6 +109,7 @@ export class TopicAppender {
     }
     const stored: StoredPart[] = [];
     const errors: PicoError[] = [];
+    const hold = this.deps.holds.begin(request.signal);
     for (const reroutes = new Reroutes(clock); ; ) {
       const parts = assignments.map((assignment) =>
         isGapless ? { streamId: assignment.entry.streamId, records, hashes, isGapless } : partOf(records, hashes, assignment),
@@ -118,14 +122,18 @@ export class TopicAppender {
         const result = results[at];
         const { segmentId, lo, hi } = entry.segment;
         if (result?.kind === "done") stored.push({ segmentId, lo, hi, result: result.value });
-        else if (result?.kind === "failed" && !(isAnyStored && result.error.code === "unavailable")) errors.push(result.error);
+        else if (result?.kind === "failed" && result.error.code !== "unavailable") errors.push(result.error);
         else {
-          if (result?.kind === "failed") outage = result.error;
+          if (result?.kind === "failed") outage ??= result.error;
           for (const index of indexes) returned.add(index);
         }
       }
       if (errors.length === 0 && returned.size === 0)
         return { kind: "stored", topic: metadata.view.topics.byId(topic.topicId) ?? topic, parts: stored };
+      if (errors.length === 0 && outage !== null) {
+        const isServedAgain = await hold.untilServed(outage);
+        if (!isServedAgain && !isAnyStored) errors.push(outage);
+      }
       try {
         if (errors.length === 0 && (stopping.aborted || !(await reroutes.next()))) throw outage ?? keepsMoving(name);
         if (errors.length === 0) topic = currentTopic(metadata.view, topic);

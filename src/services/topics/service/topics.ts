@@ -1,4 +1,5 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
+
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -15,6 +16,7 @@ import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import { listenerOf } from "../../ownership/owner-listener.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
 import type { PeerChannel } from "../../ownership/peer-channel.ts";
+import type { RequestHolds } from "../../ownership/request-holds.ts";
 import type { ListenerKind, Router, RoutingMode } from "../../ownership/router.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
@@ -43,6 +45,7 @@ export interface TopicsDeps {
   readonly streams: Streams;
   readonly ids: StreamIdAllocator;
   readonly router: Router;
+  readonly holds: Pick<RequestHolds, "begin">;
   readonly routing: RoutingMode;
   readonly liveness: OwnerLiveness;
   readonly trafficOf: (name: RegistrationName) => TrafficReport | null;
@@ -83,7 +86,7 @@ export class Topics implements TopicService {
     this.dispatcher = dispatcher;
     const lifecycle = new TopicLifecycle({ ...deps, watch, changes: streams.segments });
     const appender = new TopicAppender({ ...deps, dispatcher });
-    const reader = new TopicReader({ clock, metadata, dispatcher });
+    const reader = new TopicReader({ ...deps, dispatcher });
     const waits = new TopicWaits({ ...deps, view, watch, dispatcher });
     this.worker = new SegmentWorker({ ...deps, changes: streams.segments, cut: (entry) => local.cut(entry) });
     this.drain = () => appender.drain();

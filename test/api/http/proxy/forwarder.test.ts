@@ -1,8 +1,10 @@
 /** Tests forwarding over real sockets, from an edge node to the stream's owner or to a stub that imitates a faulty owner. */
+
 import { afterEach, describe, expect, test } from "bun:test";
 import http from "node:http";
 import { connect } from "node:net";
 import type { Socket } from "bun";
+import { freePort } from "../../../../scripts/free-port.ts";
 import { createDurableStreamsListener } from "../../../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../../../src/api/http/pico/listener.ts";
 import type { ProtocolContext } from "../../../../src/api/http/pipeline/context.ts";
@@ -15,6 +17,7 @@ import { RequestStats } from "../../../../src/api/http/server/request-stats.ts";
 import { type Clock, systemClock } from "../../../../src/lib/clock.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { MIB, REQUEST_BYTES_DEFAULT } from "../../../../src/lib/limits.ts";
+import { OwnerDownError } from "../../../../src/services/ownership/owner-down.ts";
 import type { Route } from "../../../../src/services/ownership/router.ts";
 import type { StreamService } from "../../../../src/services/streams/stream-service.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
@@ -54,6 +57,7 @@ interface EdgeOptions {
   readonly stopping?: AbortController;
   readonly clock?: Clock;
   readonly idleSeconds?: number;
+  readonly holds?: ProtocolContext["holds"];
 }
 
 /** Starts a node that owns no streams and forwards requests to `address`. */
@@ -71,6 +75,7 @@ function startEdge(create: (context: ProtocolContext) => HttpListener, address: 
     router,
     forwardHeaders: marks,
     forwarder,
+    holds: options.holds,
   };
   return { address: listen(create, context), forwarder, bodies, stopping };
 }
@@ -692,3 +697,26 @@ async function sendRaw(address: string, request: string): Promise<string> {
   socket.terminate();
   return received;
 }
+
+test.each([10, 3 * MIB])(
+  "an append of %d bytes whose owner refuses connections is held, and reaches the successor whole",
+  async (bytes) => {
+    const successor = await startOwner(createPicoListener);
+    await fetch(`${successor.address}/a`, { method: "PUT" });
+    let address = `http://127.0.0.1:${await freePort()}`;
+    const errors: unknown[] = [];
+    const failOver = async (error: unknown): Promise<boolean> => {
+      errors.push(error);
+      address = successor.address;
+      return true;
+    };
+    const edge = startEdge(createPicoListener, address, {
+      route: () => ({ kind: "elsewhere", address, node: OWNER_NODE }),
+      holds: { begin: () => ({ untilServed: failOver, briefly: failOver }) },
+    });
+    const body = "x".repeat(bytes);
+    expect((await fetch(`${edge.address}/a`, { method: "POST", body })).status).toBe(200);
+    expect(errors).toEqual([expect.any(OwnerDownError)]);
+    expect(await (await fetch(`${successor.address}/a`)).json()).toMatchObject([{ body }]);
+  },
+);

@@ -310,3 +310,15 @@ test("a response counts once for each of its errors", () => {
   ]);
   expect(stats).toMatchObject({ errorCount: 1, receivedBytes: produce(1).length, sentBytes: (socket.frames[0]?.length ?? 0) + 4 });
 });
+
+test("a wait that must hold up nothing ends when another request arrives, or has arrived", () => {
+  const { connect, held } = heldListener();
+  const socket = connect();
+  socket.receive(fetch(1));
+  const signal = held[0]?.call.whileQuiet();
+  expect(signal?.aborted).toBe(false);
+  socket.receive(produce(2));
+  expect(signal?.aborted).toBe(true);
+  connect().receive(fetch(1), produce(2));
+  expect(held[1]?.call.whileQuiet().aborted).toBe(true);
+});

@@ -18,7 +18,11 @@ function failingOver() {
     FindCoordinator: (request, call) => findCoordinator(request, new GroupCall(context, call)),
   });
   const brokers = { list: () => [], coordinatorOf: () => (group.hasCoordinator ? { nodeId: 2, host: "two", port: 9092 } : null) };
-  const context = { clock, brokers, metadata: { view: { unendedRegistrations: () => [] } } } as unknown as KafkaContext;
+  const context = {
+    clock,
+    brokers,
+    metadata: { view: { unendedRegistrations: () => [], streamByName: () => null } },
+  } as unknown as KafkaContext;
   /** Returns a function that gives the outcome so far. */
   const ask = (version: number, ...earlier: Uint8Array[]) => {
     const socket = connect();
