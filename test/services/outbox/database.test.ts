@@ -1,0 +1,174 @@
+/** The ways to reach the application's database, and the ways in which it fails. */
+import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { freePort } from "../../../scripts/free-port.ts";
+import { POSTGRES_PASSWORD, POSTGRES_USER } from "../../../scripts/postgres.ts";
+import { OUTBOX_RESPONSE_TIMEOUT_MS, OutboxConnection } from "../../../src/io/sql/outbox/outbox-connection.ts";
+import { OUTBOX_TABLES_SQL } from "../../../src/io/sql/outbox/tables.ts";
+import { eventually } from "../../e2e/cluster/eventually.ts";
+import { startResponseDropper } from "../../io/sql/postgres/answer-cutter.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { PGBOUNCER_MISSING, PGBOUNCER_PATH, startPgbouncer } from "../../support/pgbouncer.ts";
+import { describeOnPostgres } from "../../support/postgres.ts";
+import { Application, configOf, numbered } from "./application.ts";
+import { Stage } from "./stage.ts";
+
+setDefaultTimeout(120_000);
+
+const hasPgbouncer = PGBOUNCER_PATH !== null || process.env.CI !== undefined;
+if (!hasPgbouncer) console.log(`skipped: the outbox through pgbouncer: ${PGBOUNCER_MISSING}`);
+
+/** Returns the URL of a new role that has these privileges on both tables, and no others. */
+async function createRole({ sql, server, database }: Application, privileges: string): Promise<string> {
+  const role = `relay_${database}`;
+  await sql.unsafe(`CREATE ROLE ${role} LOGIN PASSWORD 'hush'; GRANT ${privileges} ON pico_outbox, pico_outbox_state TO ${role}`);
+  return `postgres://${role}:hush@127.0.0.1:${server.port}/${database}`;
+}
+
+describeOnPostgres("the outbox's database", (server) => {
+  test("a role with only SELECT, UPDATE and DELETE sends and fails rows, whatever the database's defaults", async () => {
+    await using stage = await Stage.start(server());
+    const { application } = stage;
+    const url = await createRole(application, "SELECT, UPDATE, DELETE");
+    const defaults = ["default_transaction_isolation = serializable", "standard_conforming_strings = off", "DateStyle = German"];
+    for (const setting of defaults) await application.sql.unsafe(`ALTER DATABASE ${application.database} SET ${setting}`);
+    await application.insert("/a", ["good"]);
+    await application.insert("no \\ ' slash", ["bad"]);
+    await stage.drain(stage.relay({ url }));
+    expect(await stage.bodies("/a")).toEqual(["good"]);
+    expect(await application.rows()).toEqual([{ body: "bad", error: `stream name "no \\\\ ' slash" does not begin with a slash` }]);
+  });
+
+  test.skipIf(!hasPgbouncer)("two relays share one session of a transaction pooler, and leave nothing in it", async () => {
+    await using stage = await Stage.start(server());
+    const { application } = stage;
+    await application.sql.unsafe(
+      `DROP TABLE pico_outbox, pico_outbox_state; CREATE SCHEMA app; SET search_path = app; ${OUTBOX_TABLES_SQL}`,
+    );
+    const pgbouncer = await startPgbouncer(server(), ["pool_mode = transaction", "default_pool_size = 1"]);
+    const pooled = application.url.replace(`:${server().port}/`, `:${pgbouncer.port}/`);
+    const observer = new OutboxConnection(configOf(pooled), new ManualClock());
+    try {
+      const first = stage.relay({ url: `${pooled}?options=-c%20search_path%3Dapp` });
+      const second = stage.relay({ url: `${pooled}?options=-c%20search_path%3Dapp` });
+      await application.insert("/a", numbered(2500));
+      await Promise.all([stage.drain(first), stage.drain(second)]);
+      expect(await stage.bodies("/a")).toEqual(numbered(2500));
+      const left = await observer.query(`
+        SELECT name FROM pg_prepared_statements UNION ALL SELECT locktype FROM pg_locks WHERE locktype = 'advisory'
+        UNION ALL SELECT name FROM pg_settings WHERE name IN ('search_path', 'synchronous_commit') AND source = 'session'`);
+      expect([...left]).toEqual([]);
+    } finally {
+      observer.close();
+      await pgbouncer.stop();
+    }
+  });
+
+  test("the password may come from a file, and the primary may be the second host", async () => {
+    await using stage = await Stage.start(server());
+    const directory = mkdtempSync(join(tmpdir(), "pico-outbox-"));
+    try {
+      const path = join(directory, "pgpass");
+      const hosts = `127.0.0.1:${await freePort()},127.0.0.1:${server().port}`;
+      const relay = stage.relay({ url: `postgres://${POSTGRES_USER}@${hosts}/${stage.application.database}?passfile=${path}` });
+      await expect(relay.step()).rejects.toThrow("cannot read the passfile");
+      writeFileSync(path, `*:*:*:*:${POSTGRES_PASSWORD.replace(":", "\\:")}\n`);
+      await stage.application.insert("/a", ["one"]);
+      await stage.drain(relay);
+      expect(await stage.bodies("/a")).toEqual(["one"]);
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+
+  test("sslmode=require does not fall back to plain text", async () => {
+    await using stage = await Stage.start(server());
+    await expect(stage.relay({ url: `${stage.application.url}?sslmode=require` }).step()).rejects.toThrow("cannot be used");
+  });
+
+  test("a connection that is cut after the claim has committed doubles nothing", async () => {
+    await using stage = await Stage.start(server());
+    const dropper = await startResponseDropper(server().port);
+    try {
+      const relay = stage.relay({ url: stage.application.url.replace(`:${server().port}/`, `:${dropper.port}/`) });
+      await stage.application.insert("/a", ["one"]);
+      dropper.dropResponsesTo(["UPDATE pico_outbox_state"]);
+      await expect(relay.step()).rejects.toThrow("check that the database is running");
+      await stage.drain(relay);
+      expect(await stage.bodies("/a")).toEqual(["one"]);
+    } finally {
+      dropper.close();
+    }
+  });
+
+  test("a query that gets no response times out, and the next has a new connection", async () => {
+    await using application = await Application.create(server());
+    const clock = new ManualClock();
+    const connection = new OutboxConnection(configOf(application.url), clock);
+    const hung = connection.query("SELECT pg_sleep(15)").catch((error: Error) => error.message);
+    const sleepers = () => application.sql`SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'`;
+    await eventually("the query runs", async () => (await sleepers()).length > 0);
+    await clock.advance(OUTBOX_RESPONSE_TIMEOUT_MS);
+    expect(await hung).toContain("timed out waiting for a response");
+    expect([...(await connection.query("SELECT 1 AS one"))]).toEqual([{ one: 1 }]);
+    connection.close();
+  });
+
+  describe("says what to do, appends nothing meanwhile, and recovers", () => {
+    test.each([
+      ["without the table", "ALTER TABLE pico_outbox RENAME TO gone", "ALTER TABLE gone RENAME TO pico_outbox", "pico outbox sql"],
+      ["without a column", "ALTER TABLE pico_outbox RENAME key TO k", "ALTER TABLE pico_outbox RENAME k TO key", "the columns"],
+      ["without the state's row", "DELETE FROM pico_outbox_state", "INSERT INTO pico_outbox_state DEFAULT VALUES", "DEFAULT VALUES"],
+      [
+        "with a foreign state",
+        `UPDATE pico_outbox_state SET open = '{"/a": 1}'`,
+        "UPDATE pico_outbox_state SET open = '{}'",
+        "DEFAULT VALUES",
+      ],
+      [
+        "without a right",
+        "REVOKE DELETE ON pico_outbox FROM $ROLE",
+        "GRANT DELETE ON pico_outbox TO $ROLE",
+        "GRANT SELECT, UPDATE, DELETE",
+      ],
+      [
+        "with a policy that lets the role only read",
+        "ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY reading ON pico_outbox FOR SELECT USING (true)",
+        "ALTER TABLE pico_outbox DISABLE ROW LEVEL SECURITY",
+        "row-level security",
+      ],
+      ["if it is read-only", "ALTER ROLE $ROLE SET default_transaction_read_only = on", "ALTER ROLE $ROLE RESET ALL", "primary"],
+      ["with a wrong password", "ALTER ROLE $ROLE PASSWORD 'other'", "ALTER ROLE $ROLE PASSWORD 'hush'", "check the user and password"],
+      ["while a migration locks the table", "BEGIN; LOCK pico_outbox", "COMMIT", "end the transaction"],
+    ])("%s", async (_name, damage, repair, remedy) => {
+      await using stage = await Stage.start(server());
+      const { application } = stage;
+      const url = await createRole(application, "SELECT, UPDATE, DELETE");
+      const run = (statement: string) => application.sql.unsafe(statement.replace("$ROLE", new URL(url).username));
+      const relay = stage.relay({ url });
+      await application.insert("/a", ["one"]);
+      await run(damage);
+      const error = await relay.step().catch((failure: unknown) => failure);
+      expect(error).toMatchObject({ code: "database_failed", details: { remedy: expect.stringContaining(remedy) } });
+      expect(Bun.inspect(error)).not.toContain("hush@");
+      expect(relay.appendSizes).toEqual([]);
+      await run(repair);
+      await stage.drain(relay);
+      expect(await stage.bodies("/a")).toEqual(["one"]);
+    });
+  });
+
+  test("while rows cannot be deleted, every round fails, and none appends them again", async () => {
+    await using stage = await Stage.start(server());
+    const { application } = stage;
+    const relay = stage.relay();
+    await application.insert("/a", ["one"]);
+    await application.sql.unsafe("CREATE TABLE orders (job bigint REFERENCES pico_outbox); INSERT INTO orders VALUES (1)");
+    for (let round = 0; round < 3; round++) await expect(relay.step()).rejects.toThrow("violates foreign key constraint");
+    await application.sql`DROP TABLE orders`;
+    await stage.drain(relay);
+    expect(relay.appendSizes).toEqual([1]);
+  });
+});
