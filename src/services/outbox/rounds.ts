@@ -38,8 +38,9 @@ const ROUND_ROWS_MAX = 1000;
 const ROUND_BYTES = 4 * MIB;
 /** Nothing more is claimed while the open batches have this many rows, because every change rewrites their ids. */
 const OPEN_ROWS_MAX = 50_000;
-/** After a scan that found nothing, the pause is at least this many times its duration. */
+/** After a scan that found nothing, the pause is this many times its duration, up to the maximum. */
 const IDLE_PAUSE_FACTOR = 10;
+const IDLE_PAUSE_MS_MAX = 10_000;
 /** How long a round waits for the appends of its new batches. */
 export const APPEND_WAIT_MS = 1000;
 export const RETRY_MS = 1000;
@@ -83,6 +84,7 @@ export class OutboxRounds {
   #scanned: readonly ScannedRow[] = [];
   /** The database's time at the last scan. */
   #nowUs = 0;
+  #lastScanDurationMs = 0;
   #nextScanAtMs = 0;
   #nextReviewAtMs = 0;
   #nextFailureLogAtMs = 0;
@@ -150,7 +152,10 @@ export class OutboxRounds {
     this.#state = state;
     this.#nowUs = nowUs;
     this.#scanned = this.#withoutMissingStreams(rows);
-    const restMs = rows.length === 0 ? IDLE_PAUSE_FACTOR * durationMs : durationMs;
+    // One slow scan is a hiccup of the database. Only two in a row show that scans have much to pass over.
+    const usualMs = Math.min(durationMs, this.#lastScanDurationMs);
+    this.#lastScanDurationMs = durationMs;
+    const restMs = Math.max(usualMs, rows.length === 0 ? Math.min(IDLE_PAUSE_FACTOR * usualMs, IDLE_PAUSE_MS_MAX) : 0);
     const hasBacklog = rows.length >= ROUND_ROWS_MAX && this.#hasRoom;
     this.#nextScanAtMs = hasBacklog ? startedMs : Math.max(startedMs + settings.pollMs, clock.monotonicMs() + restMs);
     if (rows.length < SCAN_ROWS_MAX && startedMs >= this.#nextReviewAtMs) await this.#reviewWaits();

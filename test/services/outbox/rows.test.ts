@@ -277,13 +277,15 @@ describeOnPostgres("the outbox's rows", (server) => {
       expect([relay.appendSizes, await stage.bodies("/a")]).toEqual([[2, 2, 1], numbered(5)]);
     });
 
-    test("after a scan that found nothing, the next waits for the poll interval, or ten times as long as the scan took", async () => {
+    test.each([
+      [250, 3],
+      [5000, 10],
+    ])("once scans that find nothing keep taking %d ms, there is only one in %d s", async (durationMs, seconds) => {
       await using stage = await Stage.start(server());
       const relay = stage.relay();
-      relay.onScan = (scan) => ({ ...scan, durationMs: 1 });
+      relay.onScan = (scan) => ({ ...scan, durationMs });
       expect(await relay.step()).toBe(POLL_MS);
-      relay.onScan = (scan) => ({ ...scan, durationMs: 250 });
-      for (let round = 0; round < 3; round++) await relay.step();
+      for (let round = 0; round < seconds; round++) await relay.step();
       expect(relay.scanCount).toBe(2);
       await relay.step();
       expect(relay.scanCount).toBe(3);
