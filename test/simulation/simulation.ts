@@ -28,6 +28,7 @@ import { FullVolume } from "./scenario/full-volume.ts";
 import { GroupScenario } from "./scenario/group-scenario.ts";
 import { KafkaScenario } from "./scenario/kafka-scenario.ts";
 import type { SimulationOptions } from "./scenario/options.ts";
+import { OutboxScenario } from "./scenario/outbox-scenario.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
 import { QueueScenario } from "./scenario/queue-scenario.ts";
 import { StoreLoss } from "./scenario/store-loss.ts";
@@ -138,6 +139,8 @@ class Run {
   readonly #transactions: TransactionScenario | null;
   /** Null in a run without compacted streams. */
   readonly #compaction: CompactionScenario | null;
+  /** Null in a run without an outbox. */
+  readonly #outbox: OutboxScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -180,6 +183,7 @@ class Run {
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
     this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
     this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
+    this.#outbox = options.hasOutbox === true ? new OutboxScenario(topicDeps) : null;
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -209,6 +213,7 @@ class Run {
       this.#compaction,
       this.#kafka,
       this.#transactions,
+      this.#outbox,
     ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
@@ -255,6 +260,7 @@ class Run {
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
     this.#drain(this.#subscriptions, "the subscriptions");
+    this.#drain(this.#outbox, "the outbox");
     this.#loseStore();
     for (const node of this.#cluster.nodes) node.crash("kill", "end of the run");
     this.#untilUp("a crash at the end");

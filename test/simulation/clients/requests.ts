@@ -15,6 +15,7 @@ import type {
 } from "../../../src/services/streams/stream-service.ts";
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
+import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
@@ -177,7 +178,11 @@ export class Requests {
       if (response.kind !== "value") return;
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
-        if (![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM].some((prefix) => item.name.startsWith(prefix)))
+        if (
+          ![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM, OUTBOX_PREFIX].some((prefix) =>
+            item.name.startsWith(prefix),
+          )
+        )
           found.add(item.name);
         after = item.name;
       }

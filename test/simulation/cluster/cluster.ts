@@ -8,6 +8,7 @@ import { SimBucket } from "../backends/sim-bucket.ts";
 import { SimDatabase } from "../backends/sim-database.ts";
 import { SimDisk } from "../backends/sim-disk.ts";
 import { SimFileRoot } from "../backends/sim-file-store.ts";
+import { SimOutboxTables } from "../backends/sim-outbox.ts";
 import { SimVolume } from "../backends/sim-volume.ts";
 import { WebhookNetwork } from "../backends/webhook-network.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
@@ -49,6 +50,8 @@ export class Cluster implements Entrance {
   readonly databaseService: SimService;
   readonly fileRoot = new SimFileRoot();
   readonly fileService: SimService;
+  readonly outboxTables = new SimOutboxTables(() => this.database.nowMs());
+  readonly outboxService: SimService;
   readonly peers: PeerNetwork;
   readonly webhooks: WebhookNetwork;
   readonly exitHints: ExitHints;
@@ -73,6 +76,7 @@ export class Cluster implements Entrance {
     this.database = new SimDatabase(world, options.cluster?.database);
     this.databaseService = new SimService(world, "database", options.database, "database_failed");
     this.fileService = new SimService(world, "files", options.files?.store ?? NO_FAULTS, "storage_failed");
+    this.outboxService = new SimService(world, "outbox", options.database, "database_failed");
     this.peers = new PeerNetwork(world, options.topics?.peers ?? NO_FAULTS, (address) => this.at(address));
     this.webhooks = new WebhookNetwork(world, options.subscriptions?.webhooks ?? NO_FAULTS);
     const isListening = (address: string) => this.nodes.some(({ nodeId, process }) => addressOf(nodeId) === address && process !== null);

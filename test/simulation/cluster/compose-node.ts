@@ -7,15 +7,18 @@ import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { DiskSpace } from "../../../src/io/disk/disk-space.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/node/admin/service/operations.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings, NodeDeps } from "../../../src/node/core/options.ts";
+import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { ServiceLink } from "../backends/service-link.ts";
 import { simCodec } from "../backends/sim-codec.ts";
 import { SimFileStore } from "../backends/sim-file-store.ts";
 import { SimLocalDirectory } from "../backends/sim-local-directory.ts";
 import { SimObjectStore } from "../backends/sim-object-store.ts";
+import { SimOutbox } from "../backends/sim-outbox.ts";
 import { SimRangeWal } from "../backends/sim-range-wal.ts";
 import { SimSqlStore } from "../backends/sim-sql-store.ts";
 import { hasFastFailover } from "../scenario/cluster-options.ts";
@@ -36,6 +39,9 @@ export interface NodeSubstitutes {
   /** Called with the core and its dependencies before it starts. */
   readonly core?: (core: NodeCore, components: NodeDeps) => void;
 }
+
+/** Longer than the default, because a run has hours in which nothing else happens. */
+const OUTBOX_POLL_MS = 1000;
 
 /** Errors with which a node may stop on its own while faults are injected. */
 const EXPLAINED: ReadonlySet<ErrorCode> = new Set([
@@ -66,6 +72,11 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
     const secret = () => "the secret of a simulated cluster";
     const disk = cluster.volume?.diskOf(new SimLocalDirectory(world, process, environment.disk, options.disk));
     const space = new DiskSpace({ disks: disk === undefined ? [] : [disk], clock, log });
+    const outbox = {
+      database: new SimOutbox(cluster.outboxTables, new ServiceLink(cluster.outboxService, process, nodeId)),
+      settings: { allowedPrefixes: [OUTBOX_PREFIX], pollMs: OUTBOX_POLL_MS },
+      requestBytesMax: REQUEST_BYTES_DEFAULT,
+    };
     const base = {
       space,
       clock,
@@ -74,6 +85,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       sql,
       store,
       fileStore,
+      outbox: options.hasOutbox === true ? outbox : undefined,
       peers,
       probePort: cluster.exitHints.probeOf(process),
       webhooks,

@@ -1,4 +1,4 @@
-/** Tells the streams of groups, queues, subscriptions, compaction and Kafka from those that the model of plain streams follows. */
+/** Tells the streams of groups, queues, subscriptions, compaction, Kafka and the outbox from those that the model of plain streams follows. */
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
@@ -6,6 +6,7 @@ import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/
 import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordinator-table.ts";
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
+import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
@@ -19,6 +20,7 @@ export function isHiddenStream(name: string): boolean {
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,
     KAFKA_STREAM,
+    OUTBOX_PREFIX,
     ABORTED_PAGES_PREFIX,
     ...COORDINATOR_STREAMS,
   ].some((prefix) => name.startsWith(prefix));

@@ -108,6 +108,8 @@ const COMMON_KINDS: readonly string[] = [
   "queue worker stalls",
   "queue source reshaped",
   "queue loaded from a snapshot",
+  "outbox row relayed",
+  "fault outbox response lost",
   "subscription webhook",
   "subscription claimed",
   "subscription gets a child segment",

@@ -32,6 +32,8 @@ export interface SimulationOptions {
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;
+  /** Whether an application sends rows through the outbox. @default false */
+  readonly hasOutbox?: boolean;
   /** Whether transactional producers take part. @default false */
   readonly hasTransactions?: boolean;
   /** When the coordinators of transactions and groups write a snapshot, if not by the server's default. */

@@ -14,7 +14,18 @@ import { withTopics } from "./topic-options.ts";
 import { withTransactions } from "./transaction-scenario.ts";
 
 /** What a run has besides plain streams. `groups` brings topics and subscriptions. In a cluster, `steady` has a load instead of faults. */
-type Feature = "plain" | "volume" | "topics" | "steady" | "groups" | "queues" | "kafka" | "transactions" | "compaction" | "payloads";
+type Feature =
+  | "plain"
+  | "volume"
+  | "topics"
+  | "steady"
+  | "groups"
+  | "queues"
+  | "kafka"
+  | "transactions"
+  | "compaction"
+  | "payloads"
+  | "outbox";
 
 /** Consecutive seeds take these in turn. A run with topics takes about three times as long as a plain one, and with groups five times. */
 const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
@@ -22,7 +33,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["groups"],
   ["kafka"],
   ["topics"],
-  ["plain", "files"],
+  ["outbox", "files"],
   ["payloads"],
   ["queues"],
   ["groups", "files"],
@@ -51,6 +62,7 @@ export interface RunKind {
   readonly hasKafka: boolean;
   readonly hasCompaction?: boolean;
   readonly hasTransactions?: boolean;
+  readonly hasOutbox?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
@@ -69,6 +81,7 @@ function chooseFeature(share: Feature, kind: RunKind): Feature {
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
   if (hasCompaction === true) return "compaction";
   if (hasTransactions === true) return "transactions";
+  if (kind.hasOutbox === true) return "outbox";
   return hasKafka ? "kafka" : share;
 }
 
@@ -89,6 +102,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withQueues(options);
     case "kafka":
       return { ...options, hasKafka: true };
+    case "outbox":
+      return { ...options, hasOutbox: true };
     case "transactions":
       return withTransactions(options);
     case "compaction":

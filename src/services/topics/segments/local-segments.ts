@@ -243,7 +243,7 @@ function backlogOf({ nextOffset, mayHaveGaps }: StreamInfo, from: number, { reco
   return mayHaveGaps === true ? Math.min(nextOffset - from, recordsMax) : nextOffset - from;
 }
 
-function recordsOf({ slices }: ReadPage): StoredRecord[] {
+export function recordsOf({ slices }: ReadPage): StoredRecord[] {
   const records: StoredRecord[] = [];
   for (const { batch, from, to } of slices) {
     const cursor = batch.cursorAt(from);
