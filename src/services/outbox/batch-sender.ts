@@ -13,6 +13,8 @@ import { MISSING_KEY } from "../streams/sessions/key-rule.ts";
 
 /** No further append starts while this much is in flight. */
 const IN_FLIGHT_BYTES_MAX = 64 * MIB;
+/** A higher epoch is no relay's. Passing it could take the state's epoch beyond the safe integers, which would stop all streams. */
+const EPOCH_MAX = 2 ** 52;
 /** The rejections that a repeat would meet again. After any other error, the batch stays open. */
 const FINAL_CODES: ReadonlySet<ErrorCode> = new Set(["closed", "bad_request", "conflict", "stale_sequence", "sequence_gap", "fenced"]);
 
@@ -125,7 +127,7 @@ function endOf(error: unknown, isRepeat: boolean): AppendEnd {
   if (isPicoError(error, "not_found") || isPicoError(error, "gone")) return { kind: "missing" };
   if (!isPicoError(error) || !FINAL_CODES.has(error.code)) return { kind: "unavailable", reason: messageOf(error) };
   const laterEpoch = Number(error.details.producerEpoch);
-  if (error.code === "fenced" && Number.isSafeInteger(laterEpoch + 1)) return { kind: "fenced", laterEpoch };
+  if (error.code === "fenced" && laterEpoch < EPOCH_MAX) return { kind: "fenced", laterEpoch };
   const mayBeStored = isRepeat || error.details.isPartial === true;
   return error.details.what === MISSING_KEY
     ? { kind: "needs_keys", mayBeStored }

@@ -217,8 +217,8 @@ export class OutboxRounds {
   /** Resolves when the append has ended, or when it has taken so long that the other streams must go on without it. */
   async #send(attempt: Attempt): Promise<void> {
     const hasEnded = await settlesWithin(this.deps.clock, this.#sender.send(this.#known.producer, attempt), APPEND_WAIT_MS);
-    if (!hasEnded && this.waiting.causeOf(attempt.stream) === null)
-      this.waiting.begin(attempt.stream, "slow", "an append has not ended yet");
+    if (hasEnded || this.waiting.causeOf(attempt.stream) !== null) return;
+    this.waiting.begin(attempt.stream, "slow", "an append has not ended yet");
   }
 
   #nameProblem(stream: string): string | null {

@@ -66,6 +66,16 @@ describeOnPostgres("the outbox's database", (server) => {
     }
   });
 
+  test("row-level security works if the URL turns it on, and a policy allows everything", async () => {
+    await using stage = await Stage.start(server());
+    const { application } = stage;
+    const url = await createRole(application, "SELECT, UPDATE, DELETE");
+    await application.sql.unsafe("ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY relay ON pico_outbox USING (true)");
+    await application.insert("/a", ["one"]);
+    await stage.drain(stage.relay({ url: `${url}?options=-c%20row_security%3Don` }));
+    expect(await stage.bodies("/a")).toEqual(["one"]);
+  });
+
   test("the password may come from a file, and the primary may be the second host", async () => {
     await using stage = await Stage.start(server());
     const directory = mkdtempSync(join(tmpdir(), "pico-outbox-"));

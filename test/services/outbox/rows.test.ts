@@ -146,6 +146,18 @@ describeOnPostgres("the outbox's rows", (server) => {
       expect(await stage.bodies("/b")).toEqual(["other"]);
     });
 
+    test("a client that has used the relay's producer id with a huge epoch affects only its own stream", async () => {
+      await using stage = await Stage.start(server());
+      const [state] = await stage.application.sql`SELECT producer FROM pico_outbox_state`;
+      const producer = { id: `pico-outbox-${state?.producer}`, epoch: Number.MAX_SAFE_INTEGER - 1 };
+      await stage.core.cluster.append("/a", [{ key: null, headers: [], body: null }], producer);
+      await stage.application.insert("/a", ["fenced"]);
+      await stage.drain();
+      await stage.application.insert("/b", ["other"]);
+      await stage.drain();
+      expect(await stage.application.rows()).toEqual([failure("fenced", "is stale")]);
+    });
+
     test("a batch that was stored before its stream was closed gets no error", async () => {
       await using stage = await Stage.start(server());
       await stage.application.insert("/a", ["one"]);
