@@ -150,6 +150,7 @@ const processes: Stage = [
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 5, 5),
   // One each for the faults, the logs and the worker, and one per target.
   program("chaos: the outbox, one failover", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "1"], 7, 5),
+  bunTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
   bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 17, 8),
   { ...bunTests("tables in PyIceberg", ["test/e2e/interop/tables"], 5, 8), ignore: ["test/e2e/interop/tables/chaos.test.ts"] },

@@ -1,0 +1,151 @@
+/** Runs every example of the outbox guide, unchanged, with the real drivers, a real Postgres and a node. The tests build on each other. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Sql } from "postgres";
+import { PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
+import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { describeWithPostgresTools } from "../../../support/postgres.ts";
+import { eventually } from "../../cluster/eventually.ts";
+import { SOURCES } from "../../cluster/node-process.ts";
+import { TestNode } from "../../cluster/test-node.ts";
+import { installOnce, installPythonDriver, runTool } from "../clients/install.ts";
+
+const ROOT = join(import.meta.dir, "../../../..");
+const PACKAGES = ["pg@8.23.1", "@types/pg@8.23.1", "drizzle-orm@0.45.4"];
+const INSTALL_MS_MAX = 480_000;
+const TEST_MS_MAX = 180_000;
+/** Stands in for `pico`. The test starts the node itself, on free ports, with the flags that the page gives it. */
+const PICO_FUNCTION = `pico() {
+  if [ "$1" = serve ]; then printf '%s\\n' "\${@:2}" > serve-flags; else "${process.execPath}" "${ROOT}/src/cli/main.ts" "$@"; fi
+}`;
+
+const page = readFileSync(join(ROOT, "docs/guides/outbox.md"), "utf8");
+const unused = new Set([...page.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language, code = ""]) => ({ language, code })));
+
+function takeExample(language: string, mark: string): string {
+  const example = [...unused].find((block) => block.language === language && block.code.includes(mark));
+  if (example === undefined) throw new Error(`the guide has no ${language} example with ${mark}`);
+  unused.delete(example);
+  return example.code;
+}
+
+describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
+  let node: TestNode;
+  let url: string;
+  let python: string;
+  let sql: Sql;
+  let client: PicoClient;
+
+  beforeAll(async () => {
+    node = await TestNode.create();
+    node.program = SOURCES;
+    url = `http://127.0.0.1:${node.ports.pico}`;
+    client = new PicoClient({ url });
+    sql = server().client();
+    const packages = await installOnce(`outbox-${Bun.hash(PACKAGES.join()).toString(36)}`, (staging) =>
+      runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund", ...PACKAGES]),
+    );
+    symlinkSync(join(packages, "node_modules"), join(node.folder, "node_modules"));
+    [python = ""] = await installPythonDriver(import.meta.dir, "outbox-python");
+    // Bun reads the paths too.
+    const imports = { allowImportingTsExtensions: true, paths: { "picomq/client": [join(ROOT, "src/client/index.ts")] } };
+    const types = { types: ["bun"], typeRoots: [join(ROOT, "node_modules/@types")], skipLibCheck: true };
+    const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
+    writeFileSync(join(node.folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["*.mts"] }));
+  }, INSTALL_MS_MAX);
+
+  afterAll(async () => {
+    await sql.end();
+    await node[Symbol.asyncDispose]();
+  }, TEST_MS_MAX);
+
+  async function run(...command: string[]): Promise<void> {
+    const env = {
+      ...cleanEnvironment(),
+      PATH: `${join(postgresHome, "bin")}:${process.env.PATH}`,
+      DATABASE_URL: server().url(),
+      PICO_ENDPOINT: url,
+      PICO_ADMIN_ENDPOINT: `http://127.0.0.1:${node.ports.admin}`,
+    };
+    const child = Bun.spawn(command, { cwd: node.folder, env, stdio: ["ignore", "pipe", "pipe"] });
+    const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
+    if (exitCode !== 0) throw new Error(`${command.join(" ")} exited with ${exitCode}:\n${output}${errors}`);
+  }
+
+  function runShell(script: string): Promise<void> {
+    return run("bash", "-e", "-o", "pipefail", "-c", `${PICO_FUNCTION}\n${script}`);
+  }
+
+  function runProgram(interpreter: string, file: string, code: string): Promise<void> {
+    writeFileSync(join(node.folder, file), code.replaceAll("http://127.0.0.1:4437", url));
+    return run(interpreter, file);
+  }
+
+  /** Returns the jobs that a worker gets once the outbox is empty. */
+  async function workOff(): Promise<{ to: string; headers: Record<string, string> }[]> {
+    await eventually("the outbox is empty", async () => (await sql`SELECT 1 FROM pico_outbox`).length === 0);
+    const messages: QueueMessage<{ to: string }>[] = [];
+    await client.queue<{ to: string }>("emails").work((message) => messages.push(message), { untilEmpty: true });
+    return messages.map((message) => ({
+      to: message.json().to,
+      headers: Object.fromEntries(message.headers.map(({ name, value }) => [name, Buffer.from(value ?? []).toString()])),
+    }));
+  }
+
+  const check = (name: string, body: () => Promise<void>) => test(name, body, TEST_MS_MAX);
+
+  check("the set-up relays a plain INSERT, with a role that has only the rights shown", async () => {
+    await runShell(takeExample("sh", "pico outbox sql"));
+    await sql`CREATE ROLE pico LOGIN PASSWORD 'relay'`;
+    await sql.unsafe(takeExample("sql", "GRANT"));
+    const roleUrl = server()
+      .url()
+      .replace(/\/\/.*@/, "//pico:relay@");
+    const flags = readFileSync(join(node.folder, "serve-flags"), "utf8").replace(server().url(), roleUrl).trim().split("\n");
+    expect(flags).toContain(roleUrl);
+    await node.start(...flags);
+    await eventually("the node relays", async () => {
+      const response = await fetch(`http://127.0.0.1:${node.ports.admin}/admin/outbox`);
+      return ((await response.json()) as { relayNodeId: number | null }).relayNodeId !== null;
+    });
+    await runShell(takeExample("sh", "pico queue create"));
+    await sql.unsafe(takeExample("sql", "INSERT INTO pico_outbox"));
+    expect(await workOff()).toEqual([{ to: "ada@example.com", headers: {} }]);
+  });
+
+  check("pg sends a job and a record", async () => {
+    await sql.unsafe(takeExample("sql", "CREATE TABLE orders"));
+    await runProgram(process.execPath, "with-pg.mts", takeExample("ts", 'from "pg"'));
+    expect(await workOff()).toEqual([{ to: "grace@example.com", headers: { "pico-attempts-max": "10" } }]);
+    const records = await Array.fromAsync(client.stream("/orders").records({ live: "off" }));
+    expect(records.map((record) => [Buffer.from(record.key ?? []).toString(), record.json()])).toEqual([["1", { id: 1, email: "grace@example.com" }]]);
+  });
+
+  check("Drizzle sends a batch", async () => {
+    await runProgram(process.execPath, "with-drizzle.mts", takeExample("ts", "drizzle-orm"));
+    expect((await workOff()).map(({ to }) => to)).toEqual(["alan@example.com", "edsger@example.com"]);
+  });
+
+  check("psycopg sends a job with an option", async () => {
+    await runProgram(python, "with_psycopg.py", takeExample("python", "psycopg"));
+    expect(await workOff()).toEqual([{ to: "barbara@example.com", headers: { "pico-message-id": "order-4" } }]);
+  });
+
+  check("a failed row is listed, and sent again once it is fixed", async () => {
+    await sql`INSERT INTO pico_outbox (stream, body) VALUES ('/mistyped', '{"to": "donald@example.com"}')`;
+    await eventually("the row fails", async () => (await sql`SELECT 1 FROM pico_outbox WHERE error IS NOT NULL`).length === 1);
+    await sql`UPDATE pico_outbox SET stream = '/emails'`;
+    const listed = await sql.unsafe(takeExample("sql", "SET error = NULL"));
+    expect([...listed]).toMatchObject([{ error: expect.stringContaining("is not allowed") }]);
+    expect((await workOff()).map(({ to }) => to)).toEqual(["donald@example.com"]);
+  });
+
+  check("the TypeScript examples pass strict checks against the drivers' types", () =>
+    run(process.execPath, join(ROOT, "node_modules/typescript/bin/tsc"), "-p", "."),
+  );
+
+  test("no example is left out", () => {
+    expect([...unused]).toEqual([]);
+  });
+});
