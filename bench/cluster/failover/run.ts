@@ -114,6 +114,8 @@ async function runScenario(scenario: Scenario, stage: Stage): Promise<void> {
     const steps = `fenced ${toSeconds(kill.fencedMs)}, ended ${toSeconds(kill.endedMs)}`;
     console.log(`kill ${kills.length}: ${kill.walSegments} WAL segments, ${steps}, pauses ${pauses}`);
   }
+  const uploadedCount = kills.filter(({ walSegments }) => walSegments === 0).length;
+  if (uploadedCount > 0) console.log(`warning: the victim had uploaded its WAL before ${uploadedCount} kills; the machine is too slow`);
   console.log(`\n${renderKills(kills, stage.probes)}\n\n${kills.length} kills in ${Math.round((performance.now() - startedMs) / 1000)} s`);
 }
 
