@@ -1,6 +1,6 @@
 /** What the chaos programs share: their flags, and three nodes on a real Postgres and MinIO. */
 import { readFileSync } from "node:fs";
-import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
+import { isMinioThere, type MinioServer, startMinio } from "../../../scripts/minio.ts";
 import { isPostgresThere, type PostgresServer, startPostgres } from "../../../scripts/postgres.ts";
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";
@@ -24,6 +24,7 @@ export interface ChaosOptions {
 export interface ChaosRun {
   readonly cluster: PostgresCluster;
   readonly database: PostgresServer;
+  readonly minio: MinioServer;
   readonly verdicts: SuiteVerdicts;
   readonly seconds: number;
   readonly seed: number;
@@ -51,7 +52,7 @@ export async function runChaos(
   const cluster = servers.use(
     await PostgresCluster.start({ metadata: database.url(), storage: minio.uri("/chaos"), environment, flagsOf }),
   );
-  await run({ cluster, database, verdicts, seconds, seed });
+  await run({ cluster, database, minio, verdicts, seconds, seed });
   if (verdicts.failed > 0) console.log(`logs of the nodes are kept in ${cluster.keepLogs()}`);
   return verdicts.close();
 }

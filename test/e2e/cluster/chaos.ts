@@ -15,10 +15,12 @@
  */
 import { renameSync, rmSync } from "node:fs";
 import { parseArgs } from "node:util";
+import type { MinioServer } from "../../../scripts/minio.ts";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos } from "./chaos-run.ts";
 import { ClusterLoad } from "./cluster-load.ts";
+import { freezeDuring } from "./freeze.ts";
 import { OwnerLosses } from "./owner-losses.ts";
 import type { PostgresCluster } from "./postgres-cluster.ts";
 import { problemsOf } from "./problems-of.ts";
@@ -49,6 +51,7 @@ interface Scenario {
   readonly load: ClusterLoad;
   readonly losses: OwnerLosses;
   readonly database: PostgresServer;
+  readonly minio: MinioServer;
   readonly random: SeededRandom;
   /** A `performance.now()` timestamp. */
   readonly endMs: number;
@@ -76,11 +79,11 @@ if (walFlags === undefined) {
 const options = { title: `chaos: --mode ${mode} --wal ${flags.wal}`, flags, flagsOf: () => walFlags };
 process.exit(await runChaos(options, (chaos) => run(mode, chaos)));
 
-async function run(mode: keyof typeof MODES, { cluster, database, verdicts, seconds, seed }: ChaosRun): Promise<void> {
+async function run(mode: keyof typeof MODES, { cluster, database, minio, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const load = await ClusterLoad.start(cluster, STREAMS);
   const losses = new OwnerLosses(load.producers);
   const endMs = performance.now() + seconds * 1000;
-  const scenario = { cluster, load, losses, database, random: new SeededRandom(seed), endMs };
+  const scenario = { cluster, load, losses, database, minio, random: new SeededRandom(seed), endMs };
   verdicts.judge(mode, await problemsOf(() => MODES[mode](scenario)));
   verdicts.judge("time without an owner", await problemsOf(() => losses.check(Number(flags.within) * 1000)));
   await load.stop();
@@ -122,7 +125,7 @@ async function killNodes({ cluster, losses, random, endMs }: Scenario): Promise<
   return problems;
 }
 
-async function pauseNodes({ cluster, load, losses, random, endMs }: Scenario): Promise<readonly string[]> {
+async function pauseNodes({ cluster, load, losses, database, minio, random, endMs }: Scenario): Promise<readonly string[]> {
   const problems: string[] = [];
   while (performance.now() < endMs) {
     await Bun.sleep(random.below(KILL_PAUSE_MS_MAX));
@@ -131,7 +134,8 @@ async function pauseNodes({ cluster, load, losses, random, endMs }: Scenario): P
     process.signal("SIGSTOP");
     losses.add(victim, ports.pico);
     await Bun.sleep(PAUSE_MS);
-    await load.readOnResuming(victim);
+    // Either server would tell the node of its fence before it has looked at the reads.
+    await freezeDuring([...database.processIds(), minio.processId], () => load.readOnResuming(victim));
     problems.push(...(await checkExit(cluster, victim, /fenced/)));
     await cluster.spawn(victim).ready(RESTART_MS_MAX);
   }

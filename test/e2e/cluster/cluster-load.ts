@@ -11,6 +11,8 @@ const TEXT = { "content-type": "text/plain" };
 const CREATE_PAUSE_MS = 100;
 /** The time for requests to reach the sockets of a paused node. */
 const DELIVERY_MS = 100;
+/** A node that waits longer for proof of its ownership has declined the read. */
+const RESUMED_READ_MS = 1000;
 const PAGE_BYTES = 100_000;
 const READERS = 4;
 const CREATORS = 2;
@@ -96,7 +98,7 @@ export class ClusterLoad {
       const connection = new HttpConnection(ports.pico);
       const known = acknowledged.length;
       // A read from a known offset would fail at a stale node instead of showing its tail.
-      const response = await connection.request({ method: "GET", path: `${stream}?format=raw&last=1` });
+      const response = await connection.request({ method: "GET", path: `${stream}?format=raw&seq=now`, timeoutMs: RESUMED_READ_MS });
       connection.close();
       if (response !== null) checkTail(stream, known, response, this.problems);
     };

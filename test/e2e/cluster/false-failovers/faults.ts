@@ -1,5 +1,6 @@
 /** Faults that no node dies of, so that none of them may cause a failover. */
 import { POSTGRES_DATABASE } from "../../../../scripts/postgres.ts";
+import { freezeDuring } from "../freeze.ts";
 import { cutConnections } from "../wal-meta/connections.ts";
 import { flood } from "../wal-meta/flood.ts";
 import type { Stage } from "./stage.ts";
@@ -53,24 +54,8 @@ export const FAULTS: readonly Fault[] = [
   { name: "pgbouncer-restart", rounds: 3, isPooled: true, inject: async ({ pooler }) => pooler?.restart(POOLER_DOWN_MS) },
 ];
 
-async function stall(processIds: readonly number[], meanwhile?: () => Promise<void>): Promise<void> {
-  signalAll(processIds, "SIGSTOP");
-  try {
-    await Promise.all([Bun.sleep(STALL_MS), meanwhile?.()]);
-  } finally {
-    signalAll(processIds, "SIGCONT");
-  }
-}
-
-function signalAll(processIds: readonly number[], signal: NodeJS.Signals): void {
-  for (const pid of processIds) {
-    try {
-      process.kill(pid, signal);
-    } catch (error) {
-      // A backend of Postgres may have just ended.
-      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
-    }
-  }
+function stall(processIds: readonly number[], meanwhile?: () => Promise<void>): Promise<void> {
+  return freezeDuring(processIds, () => Promise.all([Bun.sleep(STALL_MS), meanwhile?.()]));
 }
 
 async function occupyCores(durationMs: number): Promise<void> {
