@@ -257,7 +257,7 @@ export const SIGNED_TOKEN_BYTES_MAX = 4 * KIB;
 
 /** The stream's name, key, body and headers of one row together. The table's own check enforces it. */
 export const OUTBOX_ROW_BYTES_MAX = MIB;
-/** How many waiting rows the status and the metrics count at most, and how many rows they search for failed ones. */
+/** How many waiting rows the status and the metrics count at most, and how many failed ones. */
 export const OUTBOX_SURVEY_ROWS_MAX = 10_000;
 export const OUTBOX_POLL_MS_DEFAULT = 50;
 /** A row whose stream does not exist gets an error at this age. */

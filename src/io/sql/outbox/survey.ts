@@ -43,17 +43,16 @@ export interface OutboxSurvey {
 /** The application may write any time into `created_at`, even an infinite one. */
 const AGE_MS = `least(greatest((extract(epoch FROM now()) - extract(epoch FROM min(created_at))) * 1000, 0), ${Number.MAX_SAFE_INTEGER})`;
 
-/** No index has only the failed rows, so they are picked from the ends of the whole table. */
 const SURVEY_SQL = `
   WITH waiting_rows AS (${bothEnds("error IS NULL")}),
-  all_rows AS (${bothEnds("true")}),
+  failed_rows AS (${bothEnds("error IS NOT NULL")}),
   waiting AS (SELECT stream, count(*) AS count, ${AGE_MS}::bigint AS "oldestAgeMs" FROM waiting_rows GROUP BY stream),
   failed AS (
     SELECT stream, error AS reason, count(*) AS count, (array_agg(id ORDER BY id))[1:${IDS_MAX}]::text[] AS ids
-    FROM all_rows WHERE error IS NOT NULL GROUP BY stream, error
+    FROM failed_rows GROUP BY stream, error
   )
   SELECT ${toRowGroups("waiting", '"oldestAgeMs" DESC, stream', "waiting_rows")} AS waiting,
-    ${toRowGroups("failed", "ids[1]::bigint", "all_rows")} AS failed`;
+    ${toRowGroups("failed", "ids[1]::bigint", "failed_rows")} AS failed`;
 
 /** Rejects with `database_failed`. */
 export async function surveyOutbox(connection: Pick<OutboxConnection, "query">): Promise<OutboxSurvey> {

@@ -21,6 +21,7 @@ export const OUTBOX_TABLES_SQL = `CREATE TABLE pico_outbox (
   CHECK (octet_length(concat(stream, key, body, headers)) <= ${OUTBOX_ROW_BYTES_MAX})
 ) WITH (vacuum_truncate = off);
 CREATE INDEX ON pico_outbox (id) WHERE error IS NULL;
+CREATE INDEX ON pico_outbox (id) WHERE error IS NOT NULL;
 
 CREATE TABLE pico_outbox_state (
   single boolean PRIMARY KEY DEFAULT true CHECK (single),

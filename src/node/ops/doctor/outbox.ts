@@ -21,8 +21,9 @@ const COLUMNS: Readonly<Record<OutboxTable, Readonly<Record<string, string>>>> =
   pico_outbox_state: { producer: "uuid", epoch: "bigint", open: "jsonb" },
 };
 
-/** How Postgres prints the condition of the index that holds the waiting rows. */
+/** How Postgres prints the conditions of the indexes that hold the waiting and the failed rows. */
 const WAITING_CONDITION = "(error IS NULL)";
+const FAILED_CONDITION = "(error IS NOT NULL)";
 
 export async function* checkOutbox({ outbox }: Pick<Settings, "outbox">, clock: Clock): AsyncGenerator<Finding, void, undefined> {
   if (outbox === undefined) return;
@@ -36,7 +37,7 @@ export async function* checkOutbox({ outbox }: Pick<Settings, "outbox">, clock: 
     if (!rows.isVisible || !state.isVisible) return;
     const granted = `${rows.role} has ${OUTBOX_PRIVILEGES.join(", ")} on both tables`;
     yield* toFindings("outbox rights", "fail", tables.flatMap(rightProblems), granted);
-    yield* toFindings("outbox indexes", "warn", indexProblems(rows), "pico_outbox has both");
+    yield* toFindings("outbox indexes", "warn", indexProblems(rows), "pico_outbox has all three");
     if (state.hasRowSecurity || state.missingPrivileges.includes("SELECT")) return;
     yield* toFindings("outbox state", "fail", stateProblems(await countStateRows(connection)), "pico_outbox_state has its row");
   } catch (error) {
@@ -84,6 +85,10 @@ function indexProblems({ idIndexes }: TableInspection): readonly string[] {
   if (!idIndexes.includes(WAITING_CONDITION)) {
     const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NULL";
     problems.push(`pico_outbox has no index of its waiting rows, so each poll reads all failed ones; ${remedy}`);
+  }
+  if (!idIndexes.includes(FAILED_CONDITION)) {
+    const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NOT NULL";
+    problems.push(`pico_outbox has no index of its failed rows, so the status and the metrics read all waiting ones; ${remedy}`);
   }
   return problems;
 }

@@ -41,19 +41,25 @@ describeOnPostgres("the survey of an outbox", (server) => {
     ["waiting", null, "closed"],
     ["failed", "closed", null],
   ] as const)(
-    "reads a bounded part of many %s rows, also with old statistics, and finds the newest row behind them",
-    async (kind, error, lastError) => {
+    "reads a bounded part of many %s rows, also with old statistics, and finds the one other row in their middle",
+    async (kind, error, otherError) => {
       await using application = await createApplication(server());
       const { sql } = application;
       await sql.unsafe("ALTER TABLE pico_outbox SET (autovacuum_enabled = off); ANALYZE pico_outbox");
-      await sql`INSERT INTO pico_outbox (stream, error) SELECT '/many', ${error} FROM generate_series(1, 60000)`;
-      await sql`INSERT INTO pico_outbox (stream, error) VALUES ('/last', ${lastError})`;
+      const insertMany = () => sql`INSERT INTO pico_outbox (stream, error) SELECT '/many', ${error} FROM generate_series(1, 30000)`;
+      await insertMany();
+      await sql`INSERT INTO pico_outbox (stream, error) VALUES ('/other', ${otherError})`;
+      await insertMany();
       const before = await survey(application);
       await sql`ANALYZE pico_outbox`;
       for (const found of [before, await survey(application)]) {
         expect(found.rowsRead).toBeWithin(OUTBOX_SURVEY_ROWS_MAX, 2 * OUTBOX_SURVEY_ROWS_MAX + 1);
         expect(found[kind]).toMatchObject({ isComplete: false, groups: [{ stream: "/many" }] });
-        expect(found[kind === "waiting" ? "failed" : "waiting"]).toMatchObject({ rowCount: 1, groups: [{ stream: "/last" }] });
+        expect(found[kind === "waiting" ? "failed" : "waiting"]).toMatchObject({
+          rowCount: 1,
+          isComplete: true,
+          groups: [{ stream: "/other" }],
+        });
       }
     },
     TEST_MS,

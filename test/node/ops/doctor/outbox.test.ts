@@ -25,6 +25,7 @@ describeOnPostgres("the doctor's checks of an outbox", (server) => {
     ["row-level security", "ALTER TABLE pico_outbox_state ENABLE ROW LEVEL SECURITY", "fail: row-level security"],
     ["a body of jsonb", "ALTER TABLE pico_outbox ALTER body TYPE jsonb USING body::jsonb", "fail: pico_outbox.body has the type jsonb"],
     ["a missing state", "DELETE FROM pico_outbox_state", "fail: pico_outbox_state has no row"],
+    ["a missing index of failed rows", "DROP INDEX pico_outbox_id_idx1", "warn: pico_outbox has no index of its failed rows"],
     ["a missing index", "DROP INDEX pico_outbox_id_idx", "warn: pico_outbox has no index of its waiting rows"],
     ["a missing primary key", "ALTER TABLE pico_outbox DROP CONSTRAINT pico_outbox_pkey", "warn: pico_outbox has no primary key"],
     ["a schema that the role may not use", "REVOKE ALL ON SCHEMA public FROM PUBLIC", "fail: pico_outbox is in the schema public"],
