@@ -159,6 +159,18 @@ describeOnPostgres("statements of the outbox", (server) => {
     expect(await values(emails)).toEqual([1, 2]);
   });
 
+  for (const method of ["create", "ensure", "describe"] as const) {
+    check(`a handle that has seen another source in ${method} requires it`, async () => {
+      await client.queue("letters").create({ source: "/post" });
+      const letters = client.queue("letters");
+      await letters[method]();
+      expect(() => letters.outboxStatement(1)).toThrow('pass { source: "/post" }');
+      expect(() => letters.outboxBatchStatement([{ value: 1 }])).toThrow('pass { source: "/post" }');
+      await relay(letters.outboxStatement(method, { source: "post" }));
+      expect(await values(letters)).toEqual([method]);
+    });
+  }
+
   check("the records of a stream and of a topic arrive as with append", async () => {
     const records: OutboxRecord[] = [
       { key: "k", body: AWKWARD_TEXT, headers: [{ name: "a", value: "1" }] },

@@ -1,9 +1,8 @@
-/** What the statements accept and reject. `delivery.test.ts` runs them on Postgres. */
+/** What the statements accept and reject. `delivery.test.ts` runs them on Postgres, and the outbox guide's test type-checks this file. */
 import { describe, expect, test } from "bun:test";
 import { type Fetch, type OutboxStatement, PicoClient } from "../../../src/client/index.ts";
 import { OUTBOX_ROW_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
-import { MemoryNode } from "../../support/memory-node.ts";
 
 const fetch: Fetch = () => {
   throw new Error("a statement must not send a request");
@@ -29,6 +28,14 @@ test("the template is the same statement as the text", () => {
   const { text, values, template } = stream.outboxStatement("a");
   const [strings, ...templateValues] = template;
   expect([strings.join("$1"), strings.raw.join("$1"), templateValues]).toEqual([text, text, values]);
+});
+
+test("a typed queue takes only values of its type", () => {
+  // @ts-expect-error
+  const single = typed.outboxStatement({ to: 7 });
+  // @ts-expect-error
+  const batch = typed.outboxBatchStatement([{ value: { to: 7 } }]);
+  expect(batch).toEqual(single);
 });
 
 describe("rejects", () => {
@@ -102,15 +109,4 @@ describe("rejects", () => {
     // @ts-expect-error
     expect(() => partition.outboxStatement("a")).toThrow("use the topic's handle");
   });
-});
-
-test.each(["create", "ensure", "describe"] as const)("a handle that has seen another source in %s requires it", async (method) => {
-  await using node = await MemoryNode.start();
-  const online = new PicoClient({ url: node.pico });
-  await online.queue("emails").create({ source: "/mail" });
-  const emails = online.queue("emails");
-  await emails[method]();
-  expect(() => emails.outboxStatement(1)).toThrow('pass { source: "/mail" }');
-  expect(() => emails.outboxBatchStatement([{ value: 1 }])).toThrow('pass { source: "/mail" }');
-  expect(rowsOf(emails.outboxStatement(1, { source: "mail" }))).toMatchObject([{ stream: "/mail" }]);
 });

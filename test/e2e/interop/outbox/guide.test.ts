@@ -13,6 +13,8 @@ import { installOnce, installPythonDriver, runTool } from "../clients/install.ts
 
 const ROOT = join(import.meta.dir, "../../../..");
 const PACKAGES = ["pg@8.23.1", "@types/pg@8.23.1", "drizzle-orm@0.45.4"];
+/** It marks the calls that the types must exclude. */
+const REJECTED_CALLS = join(ROOT, "test/client/outbox/statement.test.ts");
 const INSTALL_MS_MAX = 480_000;
 const TEST_MS_MAX = 180_000;
 /** Stands in for `pico`. The test starts the node itself, on free ports, with the flags that the page gives it. */
@@ -52,7 +54,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     const imports = { allowImportingTsExtensions: true, paths: { "picomq/client": [join(ROOT, "src/client/index.ts")] } };
     const types = { types: ["bun"], typeRoots: [join(ROOT, "node_modules/@types")], skipLibCheck: true };
     const compilerOptions = { strict: true, noEmit: true, target: "esnext", module: "preserve", ...imports, ...types };
-    writeFileSync(join(node.folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["*.mts"] }));
+    writeFileSync(join(node.folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["*.mts", REJECTED_CALLS] }));
   }, INSTALL_MS_MAX);
 
   afterAll(async () => {
@@ -119,7 +121,9 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     await runProgram(process.execPath, "with-pg.mts", takeExample("ts", 'from "pg"'));
     expect(await workOff()).toEqual([{ to: "grace@example.com", headers: { "pico-attempts-max": "10" } }]);
     const records = await Array.fromAsync(client.stream("/orders").records({ live: "off" }));
-    expect(records.map((record) => [Buffer.from(record.key ?? []).toString(), record.json()])).toEqual([["1", { id: 1, email: "grace@example.com" }]]);
+    expect(records.map((record) => [Buffer.from(record.key ?? []).toString(), record.json()])).toEqual([
+      ["1", { id: 1, email: "grace@example.com" }],
+    ]);
   });
 
   check("Drizzle sends a batch", async () => {
@@ -141,7 +145,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     expect((await workOff()).map(({ to }) => to)).toEqual(["donald@example.com"]);
   });
 
-  check("the TypeScript examples pass strict checks against the drivers' types", () =>
+  check("the TypeScript examples pass strict checks, and the types exclude what the client rejects", () =>
     run(process.execPath, join(ROOT, "node_modules/typescript/bin/tsc"), "-p", "."),
   );
 
