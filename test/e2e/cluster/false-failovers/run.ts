@@ -22,8 +22,8 @@ import { type LoadResult, REQUEST_KINDS, type RequestKind } from "./steady-load.
 
 /** Until the nodes have seen each other's heartbeats. */
 const WARM_UP_MS = 2000;
-/** The time after each fault, so that two stalls do not add up to a failover timeout. Up to a quarter is added at random. */
-const REST_MS = 1200;
+/** The time after each outage, so that two do not add up to a failover timeout. Up to a quarter is added at random. */
+const REST_MS = 1000;
 const RESTART_MS_MAX = 90_000;
 const RETRIED_KINDS: readonly RequestKind[] = ["producer", "read"];
 
@@ -85,6 +85,7 @@ async function runFault(fault: Fault, stage: Stage, executable: number): Promise
   const result = await load.during(async () => {
     for (let round = 0; round < rounds; round++) {
       await fault.inject(stage, 1 + (round % cluster.nodes.length));
+      await load.untilServed();
       await Bun.sleep(REST_MS * (1 + Math.random() / 4));
       exits.push(...(await restartExited(cluster)));
       for (const registration of await fencedSince(cluster, startedAtMs)) fenced.add(registration);

@@ -4,11 +4,13 @@
  */
 import { isStreamError, PicoClient, type PicoProducer, type PicoStream } from "../../../../src/client/index.ts";
 import { messageOf } from "../../../../src/lib/errors.ts";
+import { eventually } from "../eventually.ts";
 import { HttpConnection, type HttpRequest, type HttpResponse } from "../http-connection.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 import { describe } from "../stream-requests.ts";
 
 const TICK_MS = 50;
+const OUTAGE_MS_MAX = 120_000;
 const HOPS_MAX = 5;
 const TEXT = { "content-type": "text/plain" };
 
@@ -80,6 +82,21 @@ export class SteadyLoad implements Disposable {
     await work().finally(() => clearInterval(timer));
     await Promise.all(requests);
     return result;
+  }
+
+  /** Resolves once each stream has accepted an append through some node. These attempts are not counted. */
+  async untilServed(): Promise<void> {
+    const ports = [...new Set(this.#routes.map(({ port }) => port))];
+    const append = async (ledger: Ledger): Promise<void> => {
+      const request = { method: "POST", path: ledger.name, headers: TEXT, body: "served" } as const;
+      const isAccepted = async (): Promise<boolean> => {
+        const results = await Promise.allSettled(ports.map((port) => this.#sendOnce(port, request)));
+        return results.some(({ status }) => status === "fulfilled");
+      };
+      await eventually(`${ledger.name} accepts appends`, isAccepted, OUTAGE_MS_MAX);
+      ledger.acknowledged.push(request.body);
+    };
+    await Promise.all(new Set(this.#routes.map(({ ledger }) => ledger)).values().map(append));
   }
 
   /** Returns a description of each stream that lacks acknowledged records. */
