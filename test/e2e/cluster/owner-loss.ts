@@ -139,7 +139,7 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   await forEachStream(streamCount, successor.ports.pico, async (connection, stream) => {
     const { rejectedMs, responseMs } = await readUntilThere(connection, stream, from, plan);
     responseTimes.push(responseMs);
-    const isFirstRecovered = rejectedMs !== null && lastRejectionMs === 0;
+    const isFirstRecovered = times.length === 0;
     if (rejectedMs !== null) lastRejectionMs = Math.max(lastRejectionMs, rejectedMs - killedMs);
     times.push(performance.now() - killedMs);
     // Give the successor slots, so that it keeps the recovered streams. The balancer moves nothing for a few seconds after a loss.
@@ -150,9 +150,8 @@ async function loseOwner(cluster: PostgresCluster, plan: Plan): Promise<Readonly
   const rejected = (await bystander?.stop()) ?? [];
   const mib = Math.round((streamCount * recordsPerStream * recordBytes) / MIB);
   console.log(`${streamCount} streams with ${mib} MiB: readable ${describeTimes(times)}, the first after ${Math.round(times[0] ?? 0)} ms`);
-  console.log(
-    `the last read failed ${Math.round(lastRejectionMs)} ms after the kill; successful reads took ${describeTimes(responseTimes)}`,
-  );
+  const failures = lastRejectionMs === 0 ? "no read failed" : `the last read failed ${Math.round(lastRejectionMs)} ms after the kill`;
+  console.log(`${failures}; successful reads took ${describeTimes(responseTimes)}`);
   console.log(`the same readers took ${Math.round(readersMs)} ms for all of them before the kill`);
   if (bystander !== null)
     console.log(
