@@ -7,6 +7,9 @@ import { PostgresCluster } from "../postgres-cluster.ts";
 import { connectionNameOf } from "../wal-meta/connections.ts";
 import { SteadyLoad } from "./steady-load.ts";
 
+/** Three nodes can open more connections than the default pool of 20, and the rest would wait in vain. */
+const POOLER_SETTINGS = ["pool_mode = session", "default_pool_size = 60"];
+
 export interface Stage extends AsyncDisposable {
   readonly cluster: PostgresCluster;
   readonly database: PostgresServer;
@@ -19,7 +22,7 @@ export async function startStage(program: Program, isPooled: boolean): Promise<S
   await using stack = new AsyncDisposableStack();
   const minio = stack.adopt(await startMinio(), (server) => server.stop());
   const database = stack.adopt(await startPostgres(), (server) => server.stop());
-  const pooler = isPooled ? stack.adopt(await startPgbouncer(database, ["pool_mode = session"]), (server) => server.stop()) : null;
+  const pooler = isPooled ? stack.adopt(await startPgbouncer(database, POOLER_SETTINGS), (server) => server.stop()) : null;
   const metadata = (nodeId: number): string =>
     database.url(POSTGRES_DATABASE, connectionNameOf(nodeId)).replace(`:${database.port}/`, `:${(pooler ?? database).port}/`);
   const stores = { metadata, storage: minio.uri("/steady"), environment: minio.environment };
