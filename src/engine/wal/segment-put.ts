@@ -11,7 +11,7 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
-import { WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.ts";
+import { POSTGRES_WAL_RETRY_MS_MAX, WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.ts";
 import type { WalRepair } from "./repair.ts";
 import { decodeSegment, describeSegment } from "./segment-format.ts";
 import type { WalStore } from "./wal-store.ts";
@@ -65,10 +65,15 @@ export async function putSegment(options: SegmentPutOptions, number: number, byt
       failure = error;
     }
     options.onRetry(failure);
-    await sleep(clock, backoffMs(random, attempt, WAL_RETRY_MS_MIN, WAL_RETRY_MS_MAX), signal);
+    await sleep(clock, backoffMs(random, attempt, WAL_RETRY_MS_MIN, retryMsMax(store, failure)), signal);
     await whenNext;
   }
   return "stopped";
+}
+
+/** A full database receives the whole segment before it rejects it, and does not recover by itself. */
+function retryMsMax({ kind }: WalStore, failure: PicoError): number {
+  return kind === "postgres" && failure.code !== "storage_full" ? POSTGRES_WAL_RETRY_MS_MAX : WAL_RETRY_MS_MAX;
 }
 
 function classifyStored(stored: Uint8Array | null, { registration }: SegmentPutOptions, number: number, bytes: Uint8Array): Stored {
