@@ -30,7 +30,7 @@ export interface PredecessorMonitorDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly signal: AbortSignal;
-  /** Given if this process has fast failover and has bound the predecessor's address. @default only the timeout counts */
+  /** Given if this process has bound the predecessor's address. @default only the timeout counts */
   readonly presence?: Pick<Presence, "isHeld"> | undefined;
 }
 

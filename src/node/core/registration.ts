@@ -145,13 +145,13 @@ async function awaitPredecessor(
 ): Promise<number | null> {
   if (deps.settings.isNodeIdAutomatic === true) assertNodeIdFree(deps.metadata.view, deps.settings.nodeId);
   if (predecessor === null || predecessor.state !== "live" || (await isProvenDead(predecessor.name, deps))) return null;
-  const { clock, log, sql, metadata, settings, stopping: signal } = deps;
+  const { clock, log, sql, metadata, stopping: signal } = deps;
   log.warn("another process with this node id may be running; waiting for its heartbeats to stop", {
     registration: formatRegistration(predecessor.name),
     waitMs: predecessor.failoverTimeoutMs,
   });
   const hasItsAddress = boundAddress !== null && boundAddress === probeAddressOf(predecessor.addresses);
-  const presence = settings.hasFastFailover === true && hasItsAddress ? sql.presence : undefined;
+  const presence = hasItsAddress ? sql.presence : undefined;
   const watched = { checkWrites: () => sql.checkWrites(), readHeartbeats: () => metadata.heartbeatReader.readHeartbeats() };
   return awaitHeartbeatStall(predecessor, { sql: watched, clock, log, signal, presence });
 }

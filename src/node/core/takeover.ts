@@ -219,8 +219,9 @@ export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean
   return failover;
 }
 
-function createExitWatch({ clock, log, sql, probePort, metadata, settings }: TakeoverDeps, onExited: () => void): ExitWatch | undefined {
+/** The node that dies decides whether its failover is fast, so this node's own settings play no part. */
+function createExitWatch({ clock, log, sql, probePort, metadata }: TakeoverDeps, onExited: () => void): ExitWatch | undefined {
   const { presence } = sql;
-  if (settings.hasFastFailover !== true || presence === undefined || probePort === undefined) return undefined;
+  if (presence === undefined || probePort === undefined) return undefined;
   return new ExitWatch({ clock, log, view: metadata.view, presence, probePort, onExited });
 }

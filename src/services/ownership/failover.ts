@@ -33,7 +33,7 @@ export interface FailoverOptions {
   /** Null before this node is registered. */
   readonly self: () => RegistrationName | null;
   readonly monitor: () => Pick<HeartbeatMonitor, "node" | "nodes" | "recovery"> | null;
-  /** Only a node with fast failover has one. */
+  /** Absent if the database has no presences. */
   readonly exitWatch?: Pick<ExitWatch, "check" | "hasExited"> | undefined;
   /** Whether this node currently fails to write to the store. */
   readonly isStoreFailing: () => boolean;

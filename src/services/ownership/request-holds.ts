@@ -24,6 +24,8 @@ export const HELD_REQUESTS_MAX = 10_000;
 export const HOLD_CHECK_MS = 200;
 /** The time that this node may need to notice that heartbeats have stopped. */
 export const SILENCE_NOTICE_MS = 1500;
+/** Forwarding thousands of requests in one turn of the event loop would delay this node's own heartbeats until it is fenced too. */
+export const WAKES_PER_TURN = 32;
 const TRACKED_NODES_MAX = 1000;
 
 export interface RequestHoldsDeps {
@@ -55,6 +57,9 @@ interface FailedConnections {
 export class RequestHolds {
   /** The wake-up function of each held request, oldest first. */
   readonly #waiters = new Set<() => void>();
+  /** Those among them that are due, and wait for their turn. */
+  readonly #due = new Set<() => void>();
+  #isNextTurnScheduled = false;
   readonly #fenceSeenMs = new LruMap<string, number>(TRACKED_NODES_MAX);
   readonly #failedConnections = new LruMap<string, FailedConnections>(TRACKED_NODES_MAX);
   #checkTimer: Timer | null = null;
@@ -150,6 +155,7 @@ export class RequestHolds {
     return new Promise((resolve) => {
       const wake = (): void => {
         this.#waiters.delete(wake);
+        this.#due.delete(wake);
         signal?.removeEventListener("abort", wake);
         resolve();
       };
@@ -161,6 +167,13 @@ export class RequestHolds {
   #wakeAll(): void {
     this.#checkTimer?.cancel();
     this.#checkTimer = null;
-    for (const wake of this.#waiters) wake();
+    for (const wake of this.#waiters) this.#due.add(wake);
+    if (!this.#isNextTurnScheduled) this.#wakeSome();
+  }
+
+  #wakeSome(): void {
+    for (const wake of this.#due.values().take(WAKES_PER_TURN)) wake();
+    this.#isNextTurnScheduled = this.#due.size > 0;
+    if (this.#isNextTurnScheduled) this.deps.clock.soon(() => this.#wakeSome());
   }
 }

@@ -247,8 +247,8 @@ test("a peer's fence starts the recovery immediately, and its database queries d
   }
   expect(first.core.failover.recovering).toEqual([victim]);
   expect(listing).toHaveBeenCalledTimes(1);
-  // One call reads the fence, one reports the recovery, and one reads the segment number that the WAL must reach.
-  expect(first.sql.calls.slice(callCount).sort()).toEqual(["heartbeat", "readHeartbeats", "readLog"]);
+  // The calls read the fence, report the recovery, and read the segment number that the WAL must reach and the final counter.
+  expect(first.sql.calls.slice(callCount).sort()).toEqual(["heartbeat", "readHeartbeats", "readHeartbeats", "readLog"]);
   listing.mockRestore();
 });
 

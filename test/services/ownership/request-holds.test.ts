@@ -11,6 +11,7 @@ import {
   RequestHolds,
   type RequestHoldsDeps,
   SILENCE_NOTICE_MS,
+  WAKES_PER_TURN,
 } from "../../../src/services/ownership/request-holds.ts";
 import { ManualClock, quiet } from "../../support/manual-clock.ts";
 
@@ -153,4 +154,32 @@ test("an error from a failover that is over gets one retry, and other errors non
   const late = holds.begin();
   expect([await late.untilServed(LOST), await late.untilServed(LOST)]).toEqual([true, false]);
   expect(await hold(unavailable("the backlog is full"))).toBe(false);
+});
+
+test("many held requests go on in their order, a few in each turn of the event loop", async () => {
+  const { hold, setState } = setUp();
+  setState("fenced");
+  const released = [];
+  const held = Array.from({ length: 10 * WAKES_PER_TURN }, (_, at) => hold(LOST).then(() => released.push(at)));
+  setState("ended");
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(released.length).toBeWithin(WAKES_PER_TURN, 2 * WAKES_PER_TURN + 1);
+  await Promise.all(held);
+  expect(released).toEqual(held.map((_, at) => at));
+});
+
+test("all the waits of one request share one deadline", async () => {
+  const { clock, holds, setState, setSilence } = setUp();
+  const hold = holds.begin();
+  setSilence(OWNER_SILENCE_MS);
+  const first = hold.untilServed(LOST);
+  await clock.advance(HOLD_MS_MAX - 1000);
+  setSilence(null);
+  await clock.advance(HOLD_CHECK_MS);
+  expect(await first).toBe(true);
+  setState("fenced");
+  const second = hold.untilServed(LOST);
+  await clock.advance(1000);
+  expect(holds.count).toBe(0);
+  expect(await second).toBe(false);
 });

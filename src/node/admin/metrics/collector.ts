@@ -154,6 +154,7 @@ function coreStats(core: NodeCore): CoreStats {
     streamCount: metadata.view.streamCount,
     openCount: streams.sessionCount,
     waiterCount: streams.waiterCount,
+    heldCount: core.holds.count,
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     cleaner: core.cleaner.stats,

@@ -142,6 +142,7 @@ const STREAMS: readonly MetricDefinition[] = [
     "Bytes of data objects that the cleaner has written",
     ({ cleaner }) => cleaner.bytesWritten,
   ),
+  coreGauge("pico_held_requests", "Requests waiting for the failover of their stream's owner", ({ heldCount }) => heldCount),
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
 ];
 

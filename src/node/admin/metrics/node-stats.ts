@@ -46,6 +46,8 @@ export interface CoreStats {
   readonly openCount: number;
   /** Live reads waiting for a record. */
   readonly waiterCount: number;
+  /** Requests that wait for a failover. */
+  readonly heldCount: number;
   /** Streams whose expiry deadlines this node tracks. */
   readonly watchedCount: number;
   readonly retention: RetentionStats;
