@@ -87,6 +87,21 @@ describeOnPostgres("a node with an outbox", (server) => {
     expect(shown.join() + Bun.inspect(lines, { depth: 10 })).not.toContain(POSTGRES_PASSWORD.replace(/\W+$/, ""));
   });
 
+  test("reports a trigger that cancels the deletes as its problem", async () => {
+    await using application = await Application.create(server());
+    await application.sql.unsafe(`
+      CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+      CREATE TRIGGER audit BEFORE DELETE ON pico_outbox FOR EACH ROW EXECUTE FUNCTION audit()`);
+    await using node = await MemoryNode.start(outboxOf(application.url));
+    await fetch(`${node.pico}/events`, { method: "PUT" });
+    await application.insert("/events", ["one"]);
+    await eventually("the status names the trigger", async () => {
+      const { problem } = (await (await fetch(`${node.admin}/admin/outbox`)).json()) as { problem: string | null };
+      return problem?.includes("a trigger or rule keeps row 1") === true;
+    });
+    expect(await bodiesOf(node, "/events")).toEqual(["one"]);
+  });
+
   test("a row's headers steer its job, and a row that names the queue is told the source", async () => {
     await using application = await Application.create(server());
     await using node = await MemoryNode.start(outboxOf(application.url));

@@ -3,7 +3,7 @@ import type { FailedRow, OpenBatch, OutboxRow } from "../../io/sql/outbox/outbox
 import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Attempt, RowRecord } from "./batch-sender.ts";
-import { needsKeys, rowProblem, toRecord } from "./row-rules.ts";
+import { needsKeys, rowProblem, toRecord, UNREADABLE_PROBLEM } from "./row-rules.ts";
 
 export interface ClaimPlan {
   readonly attempts: Attempt[];
@@ -31,7 +31,7 @@ export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestByte
     let headerCount = 0;
     let sizeBytes = 0;
     for (const row of streamRows) {
-      const record = problem ?? rowProblem(row, isKeyNeeded, requestBytesMax) ?? toRecord(row);
+      const record = row.isUnreadable ? UNREADABLE_PROBLEM : (problem ?? rowProblem(row, isKeyNeeded, requestBytesMax) ?? toRecord(row));
       if (typeof record === "string") {
         plan.failed.push({ id: row.id, checksum: row.checksum, error: record });
         continue;

@@ -11,6 +11,7 @@ import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import { KEPT_REMEDY } from "./change-parts.ts";
 import type { OutboxProblem, OutboxStatus } from "./outbox-status.ts";
 import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "./rounds.ts";
 
@@ -54,9 +55,15 @@ export class OutboxRelay {
       appendedRows,
       failedRows,
       lastSuccessAtMs: this.#lastSuccessAtMs,
-      problem: this.#problem,
+      problem: this.#problem ?? this.#keptRowProblem(),
       waiting: waiting.list(),
     };
+  }
+
+  /** Such a trigger is a mistake in the table's set-up, which will stop every stream after its first batch. */
+  #keptRowProblem(): OutboxProblem | null {
+    const wait = this.#rounds.waiting.list().find(({ cause }) => cause === "kept");
+    return wait === undefined ? null : { message: wait.reason, remedy: KEPT_REMEDY, sinceMs: wait.sinceMs };
   }
 
   start(): void {
@@ -95,8 +102,7 @@ export class OutboxRelay {
   }
 
   #standBy(): Promise<void> {
-    this.#rounds.forget();
-    this.#rounds.waiting.clear();
+    this.#rounds.standBy();
     this.#problem = null;
     this.#loggedRemedies.clear();
     this.#stats.succeeded();

@@ -4,9 +4,10 @@ export interface WaitingStream {
   readonly stream: string;
   /**
    * `missing`: it does not exist. `unavailable`: an append has failed, and will be repeated. `slow`: an append has not ended yet.
-   * `locked`: a transaction of the application has locked one of its rows.
+   * `locked`: a transaction of the application has locked one of its rows. `refused`: deleting or updating one of them causes an
+   * error. `kept`: a trigger or a rule cancels that.
    */
-  readonly cause: "missing" | "unavailable" | "slow" | "locked";
+  readonly cause: "missing" | "unavailable" | "slow" | "locked" | "refused" | "kept";
   /** For a person, with the remedy if there is one. */
   readonly reason: string;
   readonly sinceMs: number;

@@ -18,19 +18,24 @@ import {
   type OutboxDatabase,
   type OutboxRow,
   type OutboxState,
+  type Refusal,
+  refusalOf,
   type ScannedRow,
 } from "../../io/sql/outbox/outbox-database.ts";
 import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { MIB, OUTBOX_WAITING_STREAMS_MAX } from "../../lib/limits.ts";
+import { MIB, OUTBOX_WAITING_STREAMS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { type Attempt, BatchSender, type RowRecord } from "./batch-sender.ts";
+import { describeRefusal, partFor, streamsIn } from "./change-parts.ts";
 import { planClaim } from "./claim-plan.ts";
 import { planFinish } from "./finish-plan.ts";
 import { missingProblem, nameProblem, queueHint, toRecord } from "./row-rules.ts";
+import { LEASE_MS, TableLease } from "./table-lease.ts";
 import { WaitingStreams } from "./waiting-streams.ts";
 
 const SCAN_ROWS_MAX = 20_000;
@@ -48,6 +53,8 @@ export const RETRY_MS = 1000;
 export const LOCKED_RETRY_MS = 5000;
 /** How often the relay checks that the streams that wait still have rows. */
 export const WAIT_REVIEW_MS = 5000;
+/** How often a relay looks whether another still has the table's lease. */
+const LEASE_POLL_MS = 250;
 const FAILURE_LOG_INTERVAL_MS = 60_000;
 
 export interface OutboxSettings {
@@ -73,28 +80,36 @@ export interface OutboxRoundsDeps {
 /** Ends a round whose change was not applied, because another relay came first or the application has locked a row. */
 class NotApplied extends Error {}
 
+/** Ends a round because another relay has the table's lease. */
+class LeaseTaken extends Error {}
+
 export class OutboxRounds {
   readonly waiting: WaitingStreams;
   appendedRows = 0;
   failedRows = 0;
   readonly #sender: BatchSender;
+  readonly #lease: TableLease;
   /** Null if it must be read again. */
   #state: OutboxState | null = null;
   /** The rows of the last scan that have not been claimed yet. */
   #scanned: readonly ScannedRow[] = [];
-  /** The database's time at the last scan. */
-  #nowUs = 0;
+  /** The database's time at the last scan, and this process's monotonic time after it. */
+  #scanTime = { databaseUs: 0, monotonicMs: 0 };
   #lastScanDurationMs = 0;
   #nextScanAtMs = 0;
   #nextReviewAtMs = 0;
   #nextFailureLogAtMs = 0;
 
-  constructor(private readonly deps: OutboxRoundsDeps) {
+  constructor(
+    private readonly deps: OutboxRoundsDeps,
+    leaseMs: number = LEASE_MS,
+  ) {
+    this.#lease = new TableLease(deps.clock, leaseMs);
     this.waiting = new WaitingStreams(deps.clock, deps.log);
     this.#sender = new BatchSender(deps);
   }
 
-  /** Runs one round, and returns how long to pause before the next. Rejects if the database fails. */
+  /** Runs one round, and returns how long to pause before the next. Rejects if the database fails, or another cluster relays it. */
   async run(): Promise<number> {
     const { clock, settings } = this.deps;
     try {
@@ -104,13 +119,24 @@ export class OutboxRounds {
       await this.#repeatOpenBatches();
       await this.#claim();
       await this.#finish();
+      if (this.#state !== null && this.#lease.msUntilRenewal === 0) await this.#renewLease();
     } catch (error) {
       this.forget();
       if (error instanceof NotApplied) return Math.min(RETRY_MS, settings.pollMs);
-      throw error;
+      if (!(error instanceof LeaseTaken)) throw error;
+      this.waiting.clear();
+      this.#lease.checkPatience(this.deps.database.location);
+      return LEASE_POLL_MS;
     }
     const hasWork = this.#state === null || this.#nextRows().length > 0 || this.#dueBatches().length > 0;
-    return hasWork ? 0 : Math.min(RETRY_MS, Math.max(0, this.#nextScanAtMs - clock.monotonicMs()));
+    return hasWork ? 0 : Math.min(RETRY_MS, this.#lease.msUntilRenewal, Math.max(0, this.#nextScanAtMs - clock.monotonicMs()));
+  }
+
+  /** Called while another node is to relay. */
+  standBy(): void {
+    this.forget();
+    this.waiting.clear();
+    this.#lease.endWait();
   }
 
   /** Makes the next round start from what the database has. */
@@ -126,7 +152,9 @@ export class OutboxRounds {
 
   /** The time is part of it, so that it is not used again after a restore of the database. A stream would take that batch for a repeat. */
   get #nextEpoch(): number {
-    return Math.max(this.#known.epoch + 1, this.#nowUs);
+    const { databaseUs, monotonicMs } = this.#scanTime;
+    const nowUs = databaseUs + Math.floor((this.deps.clock.monotonicMs() - monotonicMs) * 1000);
+    return Math.max(this.#known.epoch + 1, nowUs);
   }
 
   /** The streams that are missing and have no open batch. */
@@ -149,8 +177,9 @@ export class OutboxRounds {
     const skipped = waitingStreams.filter((stream) => this.waiting.isPaused(stream));
     const request = { known: this.#state, skipped, missing: this.#missingStreams(), rowsMax: this.#hasRoom ? SCAN_ROWS_MAX : 0 };
     const { state, rows, nowUs, durationMs } = await database.scan(request);
+    if (!this.#lease.admits(state.epoch, nowUs)) throw new LeaseTaken();
     this.#state = state;
-    this.#nowUs = nowUs;
+    this.#scanTime = { databaseUs: nowUs, monotonicMs: clock.monotonicMs() };
     this.#scanned = this.#withoutMissingStreams(rows);
     // One slow scan is a hiccup of the database. Only two in a row show that scans have much to pass over.
     const usualMs = Math.min(durationMs, this.#lastScanDurationMs);
@@ -209,9 +238,11 @@ export class OutboxRounds {
     const problemOf = (stream: string, streamRows: readonly OutboxRow[]) => this.#streamProblem(stream, streamRows);
     const { attempts, failed, postponed } = planClaim(rows, { view: metadata.view, epoch, requestBytesMax, problemOf });
     const opened = new Map(attempts.map(({ stream, batch }) => [stream, batch]));
-    if (rows.length > 0) await this.#change({ epoch, closed: [], opened, deleted: [], failed }, streamOfId);
-    this.#scanned = this.#scanned.filter(({ id }) => !streamOfId.has(id) || postponed.has(id));
-    await Promise.all(attempts.map((attempt) => this.#send(attempt)));
+    const refused = rows.length === 0 ? [] : await this.#change({ epoch, closed: [], opened, deleted: [], failed }, streamOfId);
+    // The later rows of a refused stream must not overtake these, so all of them are left to another scan.
+    const isLeft = ({ id, stream }: ScannedRow) => (!streamOfId.has(id) || postponed.has(id)) && !refused.includes(stream);
+    this.#scanned = this.#scanned.filter(isLeft);
+    await Promise.all(attempts.filter(({ stream }) => !refused.includes(stream)).map((attempt) => this.#send(attempt)));
   }
 
   /** Resolves when the append has ended, or when it has taken so long that the other streams must go on without it. */
@@ -287,10 +318,11 @@ export class OutboxRounds {
     const { waits, fenced, ...change } = planFinish(this.#known, outcomes, (stream) => missingProblem(metadata.view, stream));
     const epoch = Math.max(this.#nextEpoch, ...fenced.values());
     const streamOfId = new Map(outcomes.flatMap(({ stream, rows }) => rows.map(({ id }) => [id, stream] as const)));
-    if (change.closed.length > 0 || change.opened.size > 0) await this.#change({ ...change, epoch }, streamOfId);
-    this.#sender.drop(outcomes);
+    const hasChange = change.closed.length > 0 || change.opened.size > 0;
+    const refused = hasChange ? await this.#change({ ...change, epoch }, streamOfId) : [];
+    this.#sender.drop(outcomes.filter(({ stream }) => !refused.includes(stream)));
     for (const { stream, cause, reason } of waits) this.waiting.begin(stream, cause, reason, RETRY_MS);
-    for (const stream of change.closed) {
+    for (const stream of change.closed.filter((closed) => !refused.includes(closed))) {
       // Scans have passed over its other rows meanwhile.
       if (this.waiting.causeOf(stream) !== null) this.#nextScanAtMs = 0;
       this.waiting.end(stream);
@@ -302,15 +334,51 @@ export class OutboxRounds {
     this.forget();
   }
 
-  /** Throws `NotApplied` unless it was applied. `streamOfId` covers the rows that it deletes or fails. */
-  async #change(change: OutboxChange, streamOfId: ReadonlyMap<string, string>): Promise<void> {
-    const from = this.#known;
+  /**
+   * Applies the change, except for the streams that it returns: the database refuses their part, so they wait. `streamOfId` covers the
+   * rows that it deletes or fails.
+   */
+  async #change(change: OutboxChange, streamOfId: ReadonlyMap<string, string>): Promise<string[]> {
     try {
-      if (!(await this.deps.database.change(from, change))) throw new NotApplied();
+      await this.#apply(change);
+      return [];
     } catch (error) {
-      const isLocked = isPicoError(error) && error.details.what === LOCKED;
-      throw isLocked && (await this.#pauseLockedStreams(change, streamOfId)) ? new NotApplied() : error;
+      if (!isPicoError(error) || change.deleted.length + change.failed.length === 0) throw error;
+      if (error.details.what === LOCKED && (await this.#pauseLockedStreams(change, streamOfId))) throw new NotApplied();
+      const refusal = refusalOf(error);
+      if (refusal === null) throw error;
+      return this.#changeInParts(change, streamOfId, refusal);
     }
+  }
+
+  /** Halves a refused change until it has found the streams that are the cause, and returns them. */
+  async #changeInParts(change: OutboxChange, streamOfId: ReadonlyMap<string, string>, refusal: Refusal): Promise<string[]> {
+    const streams = streamsIn(change, streamOfId);
+    const [first = ""] = streams;
+    if (streams.length === 1) {
+      // This is a change without rows. If it fails too, the cause is in none of them, and the round fails.
+      await this.#renewLease();
+      const reason = boundedText(describeRefusal(change, refusal), PROBLEM_CHARACTERS_MAX);
+      this.waiting.begin(first, refusal.keptId === null ? "refused" : "kept", reason, LOCKED_RETRY_MS);
+      return streams;
+    }
+    const middle = Math.floor(streams.length / 2);
+    const refused: string[] = [];
+    for (const half of [streams.slice(0, middle), streams.slice(middle)]) {
+      const epoch = Math.max(change.epoch, this.#nextEpoch);
+      refused.push(...(await this.#change({ ...partFor(half, change, streamOfId), epoch }, streamOfId)));
+    }
+    return refused;
+  }
+
+  #renewLease(): Promise<void> {
+    return this.#apply({ epoch: this.#nextEpoch, closed: [], opened: new Map(), deleted: [], failed: [] });
+  }
+
+  /** Throws `NotApplied` if another relay came first. */
+  async #apply(change: OutboxChange): Promise<void> {
+    const from = this.#known;
+    if (!(await this.#lease.write(change.epoch, () => this.deps.database.change(from, change)))) throw new NotApplied();
     const open = new Map(from.open);
     for (const stream of change.closed) open.delete(stream);
     for (const [stream, batch] of change.opened) open.set(stream, batch);

@@ -16,6 +16,7 @@ import { streamsOf } from "../cluster/units.ts";
 import { sourceOfQueue } from "../queues/directory.ts";
 import { queueStreamName } from "../queues/queue-service.ts";
 
+export const UNREADABLE_PROBLEM = "the row has bytes that cannot be converted from the database's encoding to UTF-8; correct its texts";
 export const MISSING_KEY_PROBLEM = "the stream is compacted, so the row needs a key";
 
 /** Returns why no row may have this `stream`, or null if one may. */

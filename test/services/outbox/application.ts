@@ -33,6 +33,15 @@ export class Application {
     return application;
   }
 
+  static async createWithEncoding(server: PostgresServer, encoding: string): Promise<Application> {
+    await using first = await Application.create(server, false);
+    const database = `${first.database}_encoded`;
+    await first.sql.unsafe(`CREATE DATABASE ${database} TEMPLATE template0 ENCODING '${encoding}' LOCALE 'C'`);
+    const application = new Application(server, database);
+    await application.createTables();
+    return application;
+  }
+
   async createTables(): Promise<void> {
     await this.sql.unsafe(OUTBOX_TABLES_SQL);
   }

@@ -170,15 +170,12 @@ describeOnPostgres("the outbox's database", (server) => {
     });
   });
 
-  test("while rows cannot be deleted, every round fails, and none appends them again", async () => {
-    await using stage = await Stage.start(server());
-    const { application } = stage;
-    const relay = stage.relay();
-    await application.insert("/a", ["one"]);
-    await application.sql.unsafe("CREATE TABLE orders (job bigint REFERENCES pico_outbox); INSERT INTO orders VALUES (1)");
-    for (let round = 0; round < 3; round++) await expect(relay.step()).rejects.toThrow("violates foreign key constraint");
-    await application.sql`DROP TABLE orders`;
-    await stage.drain(relay);
-    expect(relay.appendSizes).toEqual([1]);
+  test("statements run at READ COMMITTED whatever the database's default, so that they cannot fail the application's", async () => {
+    await using application = await Application.create(server());
+    await application.sql.unsafe(`ALTER DATABASE ${application.database} SET default_transaction_isolation = serializable`);
+    const connection = new OutboxConnection(configOf(application.url), new ManualClock());
+    const found = await connection.query("SELECT current_setting('transaction_isolation') AS level");
+    connection.close();
+    expect([...found]).toEqual([{ level: "read committed" }]);
   });
 });

@@ -264,14 +264,14 @@ describeOnPostgres("the outbox relay", (server) => {
       expect(await stage.bodies("/a")).toEqual([...expected]);
     });
 
-    test("may be truncated away, and its id used again", async () => {
+    test.each(["new", "old"])("may be truncated away, and its id used again for the body %p", async (body) => {
       await using stage = await Stage.start(server());
       await stage.application.insert("/a", ["old"]);
       await stage.relay().leaveOpen("stored");
       await stage.application.sql`TRUNCATE pico_outbox RESTART IDENTITY`;
-      await stage.application.insert("/a", ["new"]);
+      await stage.application.insert("/a", [body]);
       await stage.drain();
-      expect(await stage.bodies("/a")).toEqual(["old", "new"]);
+      expect(await stage.bodies("/a")).toEqual(["old", body]);
     });
 
     test.each([

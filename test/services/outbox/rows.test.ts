@@ -146,6 +146,15 @@ describeOnPostgres("the outbox's rows", (server) => {
       expect(await stage.bodies("/b")).toEqual(["other"]);
     });
 
+    test("the error says that the rows may be stored if only some partitions have rejected their first append", async () => {
+      await using stage = await Stage.start(server());
+      const relay = stage.relay();
+      relay.onAppend = () => Promise.reject(new PicoError("closed", "a partition is closed", { isPartial: true }));
+      await stage.application.insert("/a", ["one"]);
+      await stage.drain(relay);
+      expect(await stage.application.rows()).toEqual([failure("one", "a partition is closed (this row may have been stored")]);
+    });
+
     test("a client that has used the relay's producer id with a huge epoch affects only its own stream", async () => {
       await using stage = await Stage.start(server());
       const [state] = await stage.application.sql`SELECT producer FROM pico_outbox_state`;
@@ -203,11 +212,12 @@ describeOnPostgres("the outbox's rows", (server) => {
       const relay = stage.relay();
       await application.insert("/a", ["sent"]);
       await application.insert("/b", ["expired"]);
+      await application.sql`UPDATE pico_outbox SET created_at = now() - interval '61 minutes' WHERE stream = '/b'`;
       await relay.leaveOpen("not stored");
       for (const stream of ["/a", "/b"]) await core.cluster.delete(stream);
-      await relay.stepUntil("both wait", () => relay.rounds.waiting.list().every(({ cause }) => cause === "missing"));
+      await relay.stepUntil("only the young row waits", () => relay.rounds.waiting.list().every(({ cause }) => cause === "missing"));
+      expect(relay.rounds.waiting.causeOf("/a")).toBe("missing");
       await core.cluster.ensure("/a");
-      await application.sql`UPDATE pico_outbox SET created_at = now() - interval '61 minutes'`;
       await stage.drain(relay);
       expect(await stage.bodies("/a")).toEqual(["sent"]);
       expect(await application.rows()).toEqual([failure("expired", "does not exist")]);
@@ -234,8 +244,8 @@ describeOnPostgres("the outbox's rows", (server) => {
         return stream === "/a" ? Promise.reject(new PicoError(codes[failureCount++ % codes.length] ?? "internal", "not now")) : append();
       };
       await application.insert("/a", ["one"]);
-      await relay.stepUntil("each error has occurred", () => failureCount > codes.length);
       await application.sql`UPDATE pico_outbox SET created_at = now() - interval '1 day'`;
+      await relay.stepUntil("each error has occurred", () => failureCount > codes.length);
       await application.insert("/b", ["other"]);
       await relay.stepUntil("the other row is sent", () => relay.rounds.appendedRows === 1);
       expect(relay.rounds.waiting.list()).toMatchObject([{ stream: "/a", cause: "unavailable", reason: "not now" }]);

@@ -17,7 +17,7 @@ import { NodeCore } from "../../../src/node/core/node-core.ts";
 import type { NodeCoreSettings } from "../../../src/node/core/options.ts";
 import type { ClusterStreams, Sent } from "../../../src/services/cluster/cluster-streams.ts";
 import { streamsOf } from "../../../src/services/cluster/units.ts";
-import { OutboxRounds, RETRY_MS } from "../../../src/services/outbox/rounds.ts";
+import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "../../../src/services/outbox/rounds.ts";
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
@@ -33,6 +33,8 @@ export interface RelayOptions {
   readonly url?: string;
   readonly allowedPrefixes?: readonly string[];
   readonly requestBytesMax?: number;
+  /** By default 0, so that relays race, and the tests show that safety does not depend on the table's lease. */
+  readonly leaseMs?: number;
 }
 
 export class SteppedRelay {
@@ -48,13 +50,14 @@ export class SteppedRelay {
   beforeChange: () => Promise<unknown> = async () => {};
   afterChange: () => Promise<unknown> = async () => {};
 
-  constructor(core: NodeCore, { url, allowedPrefixes = ["/"], requestBytesMax = REQUEST_BYTES_DEFAULT }: RelayOptions & { url: string }) {
+  constructor(core: NodeCore, options: RelayOptions & { url: string }) {
+    const { url, allowedPrefixes = ["/"], requestBytesMax = REQUEST_BYTES_DEFAULT, leaseMs = 0 } = options;
     this.database = new PostgresOutbox(configOf(url), systemClock);
     const append: ClusterStreams["append"] = (stream, records, producer) => {
       this.appendSizes.push(records.length);
       return this.onAppend(stream, () => core.cluster.append(stream, records, producer));
     };
-    this.rounds = new OutboxRounds({
+    const deps: OutboxRoundsDeps = {
       clock: this.clock,
       log: this.logged.log,
       database: this.#intercepted(),
@@ -64,7 +67,8 @@ export class SteppedRelay {
       cluster: { append, exists: (stream) => core.cluster.exists(stream) },
       onOutcome() {},
       onFatal: (error) => core.fail(error),
-    });
+    };
+    this.rounds = new OutboxRounds(deps, leaseMs);
   }
 
   #intercepted(): OutboxDatabase {

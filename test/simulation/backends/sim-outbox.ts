@@ -25,7 +25,18 @@ export class SimOutboxTables {
   /** Takes an id, as an insert does. The row is visible once it is put into `rows`. */
   newRow(stream: string, key: string, body: string): OutboxRow {
     const id = String(++this.#lastId);
-    return { id, checksum: 0, stream, key, body, headers: null, sizeBytes: body.length, hasError: false, isOld: false };
+    return {
+      id,
+      checksum: 0,
+      stream,
+      key,
+      body,
+      headers: null,
+      sizeBytes: body.length,
+      hasError: false,
+      isUnreadable: false,
+      isOld: false,
+    };
   }
 }
 

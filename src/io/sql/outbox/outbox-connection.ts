@@ -7,6 +7,7 @@
  */
 import { withTimeout } from "../../../lib/async/with-timeout.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatPostgresLocation, type PostgresConfig, type PostgresHost } from "../postgres/config.ts";
 import type { PostgresConnection } from "../postgres/connection.ts";
 import { endsSession } from "../postgres/errors.ts";
@@ -51,7 +52,10 @@ export class OutboxConnection {
     this.#preamble = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT ${calls.join(", ")};`;
   }
 
-  /** Runs one statement, which has no parameters, and returns its rows. Rejects with `database_failed`, whose message has the remedy. */
+  /**
+   * Runs statements that have no parameters, and returns the rows of the last. Rejects with `database_failed`, whose message has the
+   * remedy. Its detail `causeMessage` is the driver's or the server's message alone.
+   */
   async query<Row>(statement: string): Promise<Row[]> {
     let connection: PostgresConnection | null = null;
     try {
@@ -66,7 +70,8 @@ export class OutboxConnection {
       return results.at(-1) as unknown as Row[];
     } catch (error) {
       if (connection !== null && endsSession(error)) this.#discard(connection);
-      throw toOutboxFailure(this.location, error);
+      const { code, message, details } = toOutboxFailure(this.location, error);
+      throw new PicoError(code, message, { ...details, causeMessage: messageOf(error) });
     }
   }
 

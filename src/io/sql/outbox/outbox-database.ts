@@ -2,9 +2,22 @@
  * The application's database, as the outbox relay uses it. Each call is one transaction, and ends within a bounded time. A call that
  * fails rejects with `database_failed`, whose message ends with the detail `remedy`. A `change` that fails may have taken effect.
  */
+import type { PicoError } from "../../../lib/errors.ts";
 
 /** The `what` of the error's details if a call has waited too long for a lock. */
 export const LOCKED = "lock";
+
+/** Why the database has rolled a change back, if the reason may lie in one of its rows. */
+export interface Refusal {
+  /** The database's own words. */
+  readonly message: string;
+  /** Set if a trigger or a rule has cancelled the DELETE or UPDATE of this row. */
+  readonly keptId: string | null;
+}
+
+export function refusalOf({ details: { refusal, keptId } }: PicoError): Refusal | null {
+  return typeof refusal === "string" ? { message: refusal, keptId: typeof keptId === "string" ? keptId : null } : null;
+}
 
 /** Identifies a row's content. A row that the application has edited has another checksum. */
 export interface RowVersion {
@@ -21,11 +34,13 @@ export interface OutboxRow extends RowVersion {
   readonly headers: string | null;
   readonly sizeBytes: number;
   readonly hasError: boolean;
+  /** Whether it has bytes that cannot be converted to UTF-8. Its `stream` is then empty, and its other texts are null. */
+  readonly isUnreadable: boolean;
   /** Whether it is older than `OUTBOX_MISSING_STREAM_MS`. */
   readonly isOld: boolean;
 }
 
-/** A name that is longer than any stream's is truncated, but stays too long. */
+/** A name that is longer than any stream's is truncated, but stays too long. One that cannot be converted to UTF-8 is empty. */
 export type ScannedRow = Pick<OutboxRow, "id" | "stream" | "isOld">;
 
 /** Rows that have been claimed for one append. It is stored as JSON, in `pico_outbox_state.open`. */
@@ -43,7 +58,7 @@ export interface OpenBatch {
 
 export interface OutboxState {
   readonly producer: string;
-  /** Every change raises it. */
+  /** Every change raises it, to at least the database's time in microseconds. */
   readonly epoch: number;
   /** By stream. */
   readonly open: ReadonlyMap<string, OpenBatch>;
@@ -99,7 +114,10 @@ export interface OutboxDatabase {
   scan(request: ScanRequest): Promise<Scan>;
   /** Reads rows in the order of `ids`, and stops after the one that brings their size to `bytesMax`. */
   load(ids: readonly string[], bytesMax: number): Promise<LoadedRows>;
-  /** Applies all of the change durably if the state is still `from`. Otherwise it changes nothing, and returns false. */
+  /**
+   * Applies all of the change durably if the state is still `from`. Otherwise it changes nothing, and returns false. If a row cannot be
+   * deleted or given its error, it changes nothing either, and rejects with an error that `refusalOf` explains.
+   */
   change(from: OutboxState, change: OutboxChange): Promise<boolean>;
   /** Returns those of the ids whose rows another transaction has locked. */
   findLocked(ids: readonly string[]): Promise<string[]>;

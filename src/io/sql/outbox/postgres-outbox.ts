@@ -1,15 +1,27 @@
 /** The outbox's statements for Postgres. */
 
 import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { isObject } from "../../../lib/json-value.ts";
 import { OUTBOX_MISSING_STREAM_MS, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import type { PostgresConfig } from "../postgres/config.ts";
 import { outboxFailure } from "./errors.ts";
 import { IS_READ_ONLY, jsonLiteral, OutboxConnection, readOnlyFailure } from "./outbox-connection.ts";
 import type { LoadedRows, OpenBatch, OutboxChange, OutboxDatabase, OutboxRow, OutboxState, Scan, ScanRequest } from "./outbox-database.ts";
+import { cutText, escapeToAscii, type IsUnreadable, isEncodingFailure, queryReadable } from "./readable-text.ts";
 
 const IS_OLD = `created_at < now() - interval '${OUTBOX_MISSING_STREAM_MS} milliseconds'`;
-const CHECKSUM = "hashtext(ROW(stream, key, body, headers)::text)";
+/**
+ * Part of the stored format. The time tells a row from an equal one that has got its id after a TRUNCATE. It is taken as a number,
+ * because its text depends on the session's settings.
+ */
+const CHECKSUM = "hashtext(ROW(stream, key, body, headers, extract(epoch FROM created_at))::text)";
+const ALL_TEXT = "concat_ws(' ', stream, key, body, headers)";
+const IS_WRITTEN_HERE = "xmin = pg_current_xact_id_if_assigned()::xid";
+const KEPT_ROW = "a trigger or rule has kept row ";
+const KEPT_ROW_ID = new RegExp(`${KEPT_ROW}(-?\\d+)`);
+/** The classes of SQLSTATE that concern the connection or the server, and so no particular row. */
+const SERVER_FAILURE = /^(08|25|28|3D|40|53|57|58|XX)/;
 const ROW_ID = /^-?\d{1,19}$/;
 const STATE_REMEDY = "empty pico_outbox_state, and run INSERT INTO pico_outbox_state DEFAULT VALUES";
 
@@ -40,22 +52,27 @@ export class PostgresOutbox implements OutboxDatabase {
   }
 
   async scan({ known, skipped, missing, rowsMax }: ScanRequest): Promise<Scan> {
-    const [found] = await this.#connection.query<ScanResult>(`
+    const head = `
       WITH state AS MATERIALIZED (SELECT producer, epoch, open FROM pico_outbox_state),
       head AS (
-        SELECT id, left(stream, ${STREAM_NAME_BYTES_MAX + 1}) AS stream, ${IS_OLD} AS is_old FROM pico_outbox
+        SELECT id, ${cutText("stream", STREAM_NAME_BYTES_MAX + 1)} AS stream, ${IS_OLD} AS is_old FROM pico_outbox
         WHERE error IS NULL
           AND NOT (SELECT open || ${setLiteral(skipped)} FROM state) ? stream
           AND (NOT ${setLiteral(missing)} ? stream OR ${IS_OLD})
         ORDER BY id LIMIT ${rowsMax}
-      )
+      )`;
+    const statement = (isUnreadable: IsUnreadable) => `${head}
       SELECT producer, epoch::text,
         CASE WHEN ${known === null ? "false" : isState(known)} THEN NULL ELSE open END AS open,
-        (SELECT json_agg(json_build_array(id::text, stream, is_old) ORDER BY id) FROM head) AS rows,
+        (
+          SELECT json_agg(json_build_array(id::text, CASE WHEN ${isUnreadable("stream")} THEN '' ELSE stream END, is_old) ORDER BY id)
+          FROM head
+        ) AS rows,
         ${IS_READ_ONLY} AS is_read_only,
         (extract(epoch FROM now()) * 1000000)::bigint AS now_us,
         extract(epoch FROM clock_timestamp() - now())::float8 * 1000 AS duration_ms
-      FROM state`);
+      FROM state`;
+    const [found] = await queryReadable<ScanResult>(this.#connection, { statement, texts: `${head} SELECT DISTINCT stream FROM head` });
     if (found === undefined) throw outboxFailure(this.location, "pico_outbox_state has no row", STATE_REMEDY);
     if (found.is_read_only) {
       this.#connection.disconnect();
@@ -78,7 +95,7 @@ export class PostgresOutbox implements OutboxDatabase {
 
   /** The recursion stops at the limit. A running sum would have to measure all the rows, which may have a gigabyte. */
   async load(ids: readonly string[], bytesMax: number): Promise<LoadedRows> {
-    const results = await this.#connection.query<LoadResult>(`
+    const taken = `
       WITH RECURSIVE taken (n, total, id, stream, key, body, headers, size, checksum, has_error, is_old) AS (
         SELECT 0, 0, NULL::bigint, NULL::text, NULL::text, NULL::text, NULL::text, 0, 0, false, false
         UNION ALL
@@ -88,33 +105,59 @@ export class PostgresOutbox implements OutboxDatabase {
           FROM pico_outbox WHERE id = (${idsLiteral(ids)})[n + 1] LIMIT 1
         ) next ON true
         WHERE n < ${ids.length} AND total < ${bytesMax}
-      )
-      SELECT id::text, stream, key, body, headers, size AS "sizeBytes", checksum, has_error AS "hasError", is_old AS "isOld"
-      FROM taken WHERE n > 0 ORDER BY n`);
+      )`;
+    const statement = (isUnreadable: IsUnreadable) => `${taken}
+      SELECT id::text, coalesce(texts.stream, '') AS stream, texts.key, texts.body, texts.headers, size AS "sizeBytes", checksum,
+        has_error AS "hasError", is_old AS "isOld", texts.stream IS NULL AS "isUnreadable"
+      FROM taken LEFT JOIN LATERAL (SELECT stream, key, body, headers WHERE NOT ${isUnreadable(ALL_TEXT)}) texts ON true
+      WHERE n > 0 ORDER BY n`;
+    const results = await queryReadable<LoadResult>(this.#connection, { statement, texts: `${taken} SELECT ${ALL_TEXT} FROM taken` });
     return { rows: results.filter((row) => row.id !== null), idCount: results.length };
+  }
+
+  async change(from: OutboxState, change: OutboxChange): Promise<boolean> {
+    try {
+      return await this.#apply(from, change).catch((error: unknown) => {
+        if (!isEncodingFailure(error)) throw error;
+        return this.#apply(from, { ...change, failed: change.failed.map((row) => ({ ...row, error: escapeToAscii(row.error) })) });
+      });
+    } catch (error) {
+      throw withRefusal(error);
+    }
   }
 
   /**
    * The commit is synchronous whatever the database's default is. If a crash undid a claim whose batch has been appended, its rows would
    * be claimed and appended again.
+   *
+   * A trigger or a rule can cancel a row's change without an error. So a second statement looks at the result, and rolls everything back
+   * if such a row is left. It does so with a cast that fails, because plain SQL cannot raise an error.
    */
-  async change(from: OutboxState, { epoch, closed, opened, deleted, failed }: OutboxChange): Promise<boolean> {
+  async #apply(from: OutboxState, { epoch, closed, opened, deleted, failed }: OutboxChange): Promise<boolean> {
     const checksums = jsonLiteral(Object.fromEntries([...deleted, ...failed].map(({ id, checksum }) => [id, checksum])));
     const errors = jsonLiteral(Object.fromEntries(failed.map(({ id, error }) => [id, error.toWellFormed()])));
-    const mayChangeRow = `EXISTS (TABLE won) AND ${CHECKSUM} = (${checksums} -> id::text)::integer`;
+    const isUnchanged = `${CHECKSUM} = (${checksums} -> id::text)::integer`;
+    const isDeleted = `id = ANY (${idsLiteral(deleted.map(({ id }) => id))})`;
+    const isFailed = `id = ANY (${idsLiteral(failed.map(({ id }) => id))})`;
+    const isKept = `(${IS_WRITTEN_HERE} OR ${isUnchanged})`;
+    const newOpen = `(open - ARRAY(SELECT jsonb_array_elements_text(${jsonLiteral(closed)}))) || ${jsonLiteral(Object.fromEntries(opened))}`;
     const won = await this.#connection.query(`
       WITH won AS (
-        UPDATE pico_outbox_state
-        SET epoch = ${epoch},
-          open = (open - ARRAY(SELECT jsonb_array_elements_text(${jsonLiteral(closed)}))) || ${jsonLiteral(Object.fromEntries(opened))}
+        UPDATE pico_outbox_state SET epoch = ${epoch}, open = ${closed.length + opened.size === 0 ? "open" : newOpen}
         WHERE ${isState(from)}
         RETURNING set_config('synchronous_commit', '${this.#commitMode}', true)
       ),
-      deleted AS (DELETE FROM pico_outbox WHERE id = ANY (${idsLiteral(deleted.map(({ id }) => id))}) AND ${mayChangeRow}),
-      failed AS (
-        UPDATE pico_outbox SET error = ${errors} ->> id::text WHERE id = ANY (${idsLiteral(failed.map(({ id }) => id))}) AND ${mayChangeRow}
+      deleted AS (DELETE FROM pico_outbox WHERE ${isDeleted} AND EXISTS (TABLE won) AND ${isUnchanged}),
+      failed AS (UPDATE pico_outbox SET error = ${errors} ->> id::text WHERE ${isFailed} AND EXISTS (TABLE won) AND ${isUnchanged})
+      TABLE won;
+
+      WITH kept AS (
+        SELECT id FROM pico_outbox WHERE ${isDeleted} AND ${isKept}
+        UNION ALL
+        SELECT id FROM pico_outbox WHERE ${isFailed} AND error IS NULL AND ${isKept}
       )
-      TABLE won`);
+      SELECT (SELECT ('${KEPT_ROW}' || id)::integer FROM kept LIMIT 1)
+      FROM pico_outbox_state WHERE epoch = ${epoch} AND ${IS_WRITTEN_HERE}`);
     return won.length > 0;
   }
 
@@ -133,6 +176,14 @@ export class PostgresOutbox implements OutboxDatabase {
   close(): void {
     this.#connection.close();
   }
+}
+
+function withRefusal(error: unknown): unknown {
+  if (!isPicoError(error)) return error;
+  const { sqlState, causeMessage } = error.details;
+  if (typeof sqlState !== "string" || SERVER_FAILURE.test(sqlState)) return error;
+  const refusal = String(causeMessage);
+  return new PicoError(error.code, error.message, { ...error.details, refusal, keptId: KEPT_ROW_ID.exec(refusal)?.[1] ?? null });
 }
 
 function isState({ producer, epoch }: OutboxState): string {

@@ -5,6 +5,7 @@
 import { assert } from "../../../lib/assert.ts";
 import { OUTBOX_SURVEY_ROWS_MAX, PROBLEM_CHARACTERS_MAX, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import type { OutboxConnection } from "./outbox-connection.ts";
+import { cutText, type IsUnreadable, queryReadable, shownText } from "./readable-text.ts";
 
 const GROUPS_MAX = 1000;
 const IDS_MAX = 5;
@@ -43,27 +44,32 @@ export interface OutboxSurvey {
 /** The application may write any time into `created_at`, even an infinite one. */
 const AGE_MS = `least(greatest((extract(epoch FROM now()) - extract(epoch FROM min(created_at))) * 1000, 0), ${Number.MAX_SAFE_INTEGER})`;
 
-const SURVEY_SQL = `
-  WITH waiting_rows AS (${bothEnds("error IS NULL")}),
-  failed_rows AS (${bothEnds("error IS NOT NULL")}),
-  waiting AS (SELECT stream, count(*) AS count, ${AGE_MS}::bigint AS "oldestAgeMs" FROM waiting_rows GROUP BY stream),
+const ROWS_SQL = `WITH waiting_rows AS (${bothEnds("error IS NULL")}), failed_rows AS (${bothEnds("error IS NOT NULL")})`;
+const TEXTS_SQL = `${ROWS_SQL} SELECT stream FROM waiting_rows UNION SELECT unnest(ARRAY[stream, error]) FROM failed_rows`;
+
+function surveySql(isUnreadable: IsUnreadable): string {
+  const stream = `${shownText("stream", isUnreadable)} AS stream`;
+  return `${ROWS_SQL},
+  waiting AS (SELECT ${stream}, count(*) AS count, ${AGE_MS}::bigint AS "oldestAgeMs" FROM waiting_rows GROUP BY stream),
   failed AS (
-    SELECT stream, error AS reason, count(*) AS count, (array_agg(id ORDER BY id))[1:${IDS_MAX}]::text[] AS ids
+    SELECT ${stream}, ${shownText("error", isUnreadable)} AS reason, count(*) AS count, (array_agg(id ORDER BY id))[1:${IDS_MAX}]::text[] AS ids
     FROM failed_rows GROUP BY stream, error
   )
   SELECT ${toRowGroups("waiting", '"oldestAgeMs" DESC, stream', "waiting_rows")} AS waiting,
     ${toRowGroups("failed", "ids[1]::bigint", "failed_rows")} AS failed`;
+}
 
 /** Rejects with `database_failed`. */
 export async function surveyOutbox(connection: Pick<OutboxConnection, "query">): Promise<OutboxSurvey> {
-  const [survey] = await connection.query<OutboxSurvey>(SURVEY_SQL);
+  const [survey] = await queryReadable<OutboxSurvey>(connection, { statement: surveySql, texts: TEXTS_SQL });
   assert(survey !== undefined, "a query without FROM returns a row");
   return survey;
 }
 
 /** The application may also write long texts, so they are cut. */
 function bothEnds(condition: string): string {
-  const rows = `SELECT id, left(stream, ${STREAM_NAME_BYTES_MAX + 1}) AS stream, created_at, left(error, ${PROBLEM_CHARACTERS_MAX}) AS error
+  const rows = `SELECT id, ${cutText("stream", STREAM_NAME_BYTES_MAX + 1)} AS stream, created_at,
+      ${cutText("error", PROBLEM_CHARACTERS_MAX)} AS error
     FROM pico_outbox WHERE ${condition}`;
   const limit = `LIMIT ${OUTBOX_SURVEY_ROWS_MAX / 2}`;
   return `(${rows} ORDER BY id ${limit}) UNION (${rows} ORDER BY id DESC ${limit})`;
