@@ -86,7 +86,7 @@ export class RequestHolds {
       deadlineMs ??= clock.monotonicMs() + HOLD_MS_MAX;
       if (error.trouble === "unreachable") this.#noteFailedConnection(error.node);
       for (let hasWaited = false; ; hasWaited = true) {
-        if (this.#isStopped || signal?.aborted === true || clock.monotonicMs() >= deadlineMs) return false;
+        if (this.#isStopped || signal?.aborted === true) return false;
         const outlook = this.#outlookOf(error);
         if (outlook === "served" && !hasWaited && !hasRetriedAtOnce) {
           // The failover ended while the error was on its way. A second time, the error may be a stored one that no retry changes.
@@ -94,6 +94,8 @@ export class RequestHolds {
           return true;
         }
         if (outlook === "served" || outlook === "alive") return hasWaited;
+        // The deadline comes second, so that a request which has only waited for its turn after a failover is served.
+        if (clock.monotonicMs() >= deadlineMs) return false;
         if (outlook === "hopeless" || this.#waiters.size >= HELD_REQUESTS_MAX) return false;
         if (isBrief && hasWaited) return true;
         await this.#nextCheck(signal);

@@ -183,3 +183,12 @@ test("all the waits of one request share one deadline", async () => {
   expect(holds.count).toBe(0);
   expect(await second).toBe(false);
 });
+
+test("a request whose turn comes after its deadline goes on if the failover has ended", async () => {
+  const { clock, hold, setState } = setUp();
+  setState("fenced");
+  const held = Array.from({ length: 2 * WAKES_PER_TURN }, () => hold(LOST));
+  setState("ended");
+  clock.stall(HOLD_MS_MAX);
+  expect(new Set(await Promise.all(held))).toEqual(new Set([true]));
+});
