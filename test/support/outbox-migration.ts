@@ -20,8 +20,15 @@ export interface Application extends AsyncDisposable {
   readonly outbox: Settings["outbox"];
 }
 
-export async function createApplication(server: PostgresServer): Promise<Application> {
+/** `databaseOptions` are those of `CREATE DATABASE`. */
+export async function createApplication(server: PostgresServer, databaseOptions?: string): Promise<Application> {
   const role = await server.makeDatabase();
+  if (databaseOptions !== undefined) {
+    const admin = server.client();
+    await admin.unsafe(`DROP DATABASE ${role}`);
+    await admin.unsafe(`CREATE DATABASE ${role} ${databaseOptions}`);
+    await admin.end();
+  }
   const sql = server.client(role);
   const { output: migration } = await pico(["outbox", "sql"]);
   const grant = /^-- (GRANT .* TO) pico$/m.exec(migration)?.[1];

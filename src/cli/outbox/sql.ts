@@ -14,7 +14,7 @@ export const OUTBOX_SQL_COMMAND: CommandDefinition = {
   summary: "print the SQL that creates the outbox's tables",
   description: [
     "Add it to your application's migrations, because a node never creates the tables. A comment has the GRANT for the node's role. " +
-      "The command needs no node and no database.",
+      "Running the SQL twice does no harm. The command needs no node and no database.",
   ],
   operands: [],
   flags: [],

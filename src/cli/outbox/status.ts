@@ -42,10 +42,11 @@ export const OUTBOX_STATUS_COMMAND: CommandDefinition = {
 };
 
 function toLines(status: OutboxStatus): readonly string[] {
-  const { configured, database, relayNodeId, waiting, failed } = status;
+  const { configured, database, schema, relayNodeId, waiting, failed } = status;
   if (!configured) return [];
+  const relay = `relay=${relayStateOf(status)} node=${relayNodeId ?? "-"} database=${database ?? "-"}`;
   return [
-    `relay=${relayStateOf(status)} node=${relayNodeId ?? "-"} database=${database ?? "-"}`,
+    schema === null ? relay : `${relay} schema=${escapeControls(schema)}`,
     ...(waiting === null ? [] : ["", ...waitingLines(waiting)]),
     ...(failed === null ? [] : ["", ...failedLines(failed)]),
   ];

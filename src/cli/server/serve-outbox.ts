@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import type { PostgresConfig } from "../../io/sql/postgres/config.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { OUTBOX_POLL_MS_DEFAULT } from "../../lib/limits.ts";
-import { hidePostgresUrl, isPostgresUrl, postgresConfigFromUrl } from "../../node/config/postgres-uri.ts";
+import { hidePostgresUrl, isPostgresUrl, outboxConfigFromUrl } from "../../node/config/postgres-uri.ts";
 import type { Settings } from "../../node/config/settings.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 
@@ -17,7 +17,7 @@ export function readOutboxDatabase(values: FlagValues, workingDirectory: string)
     const message = `${given.origin} is not a Postgres URL; use postgres://USER:PASSWORD@HOST/DATABASE`;
     throw new PicoError("settings", message, { flag: given.origin });
   }
-  return postgresConfigFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path), values.processEnvironment);
+  return outboxConfigFromUrl(given.text, given.origin, (path) => resolve(workingDirectory, path), values.processEnvironment);
 }
 
 /** Throws `settings`. */

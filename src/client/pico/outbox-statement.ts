@@ -15,7 +15,7 @@ export interface OutboxStatement {
   /** With `values`, this makes the statement an argument for `query` of `pg`. */
   readonly text: string;
   readonly values: string[];
-  /** The same statement as the arguments of a template tag, as in `sql(...template)` of postgres.js or Drizzle. */
+  /** The same statement as the arguments of a template tag, as in `sql(...template)` of postgres.js, Bun or Drizzle. */
   readonly template: readonly [strings: TemplateStringsArray, ...values: string[]];
 }
 
@@ -55,6 +55,8 @@ const BODY_REMEDY = "to store a value as JSON, pass JSON.stringify(value)";
 export function toStatement(rows: readonly OutboxRow[]): OutboxStatement {
   const json = JSON.stringify(rows);
   const strings = Object.assign([BEFORE_ROWS, AFTER_ROWS], { raw: [BEFORE_ROWS, AFTER_ROWS] });
+  // Bun's SQL tells a template from a plain array by this.
+  Object.defineProperty(strings, "raw", { enumerable: false });
   return { text: `${BEFORE_ROWS}$1${AFTER_ROWS}`, values: [json], template: [strings, json] };
 }
 

@@ -61,6 +61,36 @@ export function postgresConfigFromUrl(
   return readConfig(new PostgresParameters(splitConnectionString(text, invalid), environment, invalid, []), resolvePath, environment);
 }
 
+/** Prisma's parameters, because the outbox is often given the application's URL. All but `schema` tune Prisma's own pool, and are ignored. */
+const OUTBOX_PARAMETERS: readonly string[] = [
+  "schema",
+  "connection_limit",
+  "pool_timeout",
+  "socket_timeout",
+  "statement_cache_size",
+  "max_connection_lifetime",
+  "max_idle_connection_lifetime",
+];
+
+/** Like `postgresConfigFromUrl`, for the application's database. `schema` replaces the search path. */
+export function outboxConfigFromUrl(
+  text: string,
+  flag: string,
+  resolvePath: PathResolver,
+  environment: PostgresEnvironment,
+): PostgresConfig {
+  const invalid = errorFactory(text, flag);
+  const split = splitConnectionString(text, invalid);
+  const config = readConfig(new PostgresParameters(split, environment, invalid, OUTBOX_PARAMETERS), resolvePath, environment);
+  const [schema, repeated] = split.parameters.filter(([name]) => name === "schema").map(([, value]) => value);
+  if (schema === undefined) return config;
+  if (repeated !== undefined) throw invalid("parameter schema is given twice");
+  if (schema === "") throw invalid("parameter schema is empty; give a value or omit it");
+  const { settings = [], startup = "" } = config.options ?? {};
+  const quoted = `"${schema.replaceAll('"', '""')}"`;
+  return { ...config, options: { settings: [...settings, ["search_path", quoted]], startup } };
+}
+
 /** The WAL's own parameters. `segments` and `segmentBytes` size a ring buffer in other programs; they are accepted and ignored. */
 const WAL_PARAMETERS: readonly string[] = [
   "linger",

@@ -34,7 +34,7 @@ import { type Attempt, BatchSender, type RowRecord } from "./batch-sender.ts";
 import { describeRefusal, partFor, streamsIn } from "./change-parts.ts";
 import { planClaim } from "./claim-plan.ts";
 import { planFinish } from "./finish-plan.ts";
-import { missingProblem, nameProblem, queueHint, toRecord } from "./row-rules.ts";
+import { missingProblem, nameHint, nameProblem, toRecord } from "./row-rules.ts";
 import { LEASE_MS, TableLease } from "./table-lease.ts";
 import { WaitingStreams } from "./waiting-streams.ts";
 
@@ -254,7 +254,7 @@ export class OutboxRounds {
 
   #nameProblem(stream: string): string | null {
     const problem = nameProblem(stream, this.deps.settings.allowedPrefixes);
-    return problem === null ? null : problem + queueHint(this.deps.metadata.view, stream);
+    return problem === null ? null : problem + nameHint(this.deps.metadata.view, stream);
   }
 
   /** Returns why these rows of one stream all fail, or null. */

@@ -10,6 +10,7 @@ import { isObject } from "../../lib/json-value.ts";
 import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { pathOfKafkaName } from "../../wire/kafka-name.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { checkStreamName, reservedSegmentOf } from "../../wire/stream-name.ts";
 import { streamsOf } from "../cluster/units.ts";
@@ -21,6 +22,7 @@ export const MISSING_KEY_PROBLEM = "the stream is compacted, so the row needs a 
 
 /** Returns why no row may have this `stream`, or null if one may. */
 export function nameProblem(stream: string, allowedPrefixes: readonly string[]): string | null {
+  if (stream === "") return "stream is NULL or empty; set it to the name of a stream";
   try {
     checkStreamName(stream);
   } catch (error) {
@@ -32,8 +34,22 @@ export function nameProblem(stream: string, allowedPrefixes: readonly string[]):
   return `stream ${quoteInput(stream)} is not allowed; add a prefix of it to --outbox-allow`;
 }
 
-/** Returns the remedy if `stream` was probably meant as the name of a queue, and otherwise an empty string. */
-export function queueHint(view: View, stream: string): string {
+/** Returns the remedy if `stream` was probably meant as another name that exists, and otherwise an empty string. */
+export function nameHint(view: View, stream: string): string {
+  return queueHint(view, stream) || streamHint(view, stream);
+}
+
+function streamHint(view: View, stream: string): string {
+  const exists = (name: string) => reservedSegmentOf(name) === null && streamsOf(view, name).length > 0;
+  if (exists(stream)) return "";
+  const bareName = stream.replace(/^\//, "");
+  if (exists(`/${bareName}`)) return `; set stream to ${JSON.stringify(`/${bareName}`)}`;
+  const path = pathOfKafkaName(bareName);
+  if (path === null || !exists(path)) return "";
+  return `; to send to the Kafka topic ${quoteInput(bareName)}, set stream to ${JSON.stringify(path)}`;
+}
+
+function queueHint(view: View, stream: string): string {
   for (const queue of [stream, stream.slice(1)]) {
     const [entry] = streamsOf(view, queueStreamName(queue));
     if (entry === undefined || sourceOfQueue(entry) === stream) continue;
@@ -43,7 +59,7 @@ export function queueHint(view: View, stream: string): string {
 }
 
 export function missingProblem(view: View, stream: string): string {
-  return `stream ${quoteInput(stream)} does not exist${queueHint(view, stream) || "; create it, or the queue that reads it"}`;
+  return `stream ${quoteInput(stream)} does not exist${nameHint(view, stream) || "; create it, or the queue that reads it"}`;
 }
 
 export function needsKeys(view: View, stream: string): boolean {

@@ -213,6 +213,14 @@ describeOnPostgres("statements of the outbox", (server) => {
     expect((await Array.fromAsync(stream.records({ live: "off" }))).map(({ body }) => body?.length)).toEqual([lengthMax]);
   });
 
+  check("the template runs in Bun's SQL", async () => {
+    const queue = await newQueue();
+    await using database = new Bun.SQL(server().url(), { max: 1 });
+    await database(...queue.outboxStatement("from Bun").template);
+    await relay(queue.outboxBatchStatement([]));
+    expect(await values(queue)).toEqual(["from Bun"]);
+  });
+
   check("the template runs in a transaction of postgres.js, and a rollback sends nothing", async () => {
     const queue = await newQueue();
     const failing = sql.begin(async (transaction) => {

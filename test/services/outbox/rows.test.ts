@@ -65,7 +65,7 @@ describeOnPostgres("the outbox's rows", (server) => {
       const problems = [
         ["/b", "add a prefix of it to --outbox-allow"],
         ["group hidden", "does not begin with a slash"],
-        ["", "does not begin with a slash"],
+        ["", "is NULL or empty"],
         ["__proto__", "does not begin with a slash"],
         ["/_sys/x", "is reserved"],
         ["/a/../b", "has a . or .. segment"],

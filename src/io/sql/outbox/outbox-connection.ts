@@ -12,7 +12,7 @@ import { formatPostgresLocation, type PostgresConfig, type PostgresHost } from "
 import type { PostgresConnection } from "../postgres/connection.ts";
 import { endsSession } from "../postgres/errors.ts";
 import { literal } from "../postgres/session-settings.ts";
-import { outboxFailure, READ_ONLY_REMEDY, toOutboxFailure } from "./errors.ts";
+import { NO_RESPONSE, outboxFailure, READ_ONLY_REMEDY, toOutboxFailure } from "./errors.ts";
 
 const STATEMENT_TIMEOUT_MS = 20_000;
 /** Longer than the server's timeout, whose error says more. */
@@ -61,7 +61,7 @@ export class OutboxConnection {
     try {
       connection = await this.#open();
       const sent = connection.sql.unsafe(`${this.#preamble} ${statement}`);
-      const results = await withTimeout(this.clock, OUTBOX_RESPONSE_TIMEOUT_MS, sent, () => new Error("timed out waiting for a response"));
+      const results = await withTimeout(this.clock, OUTBOX_RESPONSE_TIMEOUT_MS, sent, () => new Error(NO_RESPONSE));
       if (this.#invalidReason !== null) {
         this.#discard(connection);
         throw outboxFailure(this.location, this.#invalidReason, READ_ONLY_REMEDY);

@@ -22,6 +22,8 @@ const KEPT_ROW = "a trigger or rule has kept row ";
 const KEPT_ROW_ID = new RegExp(`${KEPT_ROW}(-?\\d+)`);
 /** The classes of SQLSTATE that concern the connection or the server, and so no particular row. */
 const SERVER_FAILURE = /^(08|25|28|3D|40|53|57|58|XX)/;
+/** The column may have lost its NOT NULL. Such a row must fail, instead of being passed over. */
+const STREAM = "coalesce(stream, '')";
 const ROW_ID = /^-?\d{1,19}$/;
 const STATE_REMEDY = "empty pico_outbox_state, and run INSERT INTO pico_outbox_state DEFAULT VALUES";
 
@@ -55,10 +57,10 @@ export class PostgresOutbox implements OutboxDatabase {
     const head = `
       WITH state AS MATERIALIZED (SELECT producer, epoch, open FROM pico_outbox_state),
       head AS (
-        SELECT id, ${cutText("stream", STREAM_NAME_BYTES_MAX + 1)} AS stream, ${IS_OLD} AS is_old FROM pico_outbox
+        SELECT id, ${cutText(STREAM, STREAM_NAME_BYTES_MAX + 1)} AS stream, ${IS_OLD} AS is_old FROM pico_outbox
         WHERE error IS NULL
-          AND NOT (SELECT open || ${setLiteral(skipped)} FROM state) ? stream
-          AND (NOT ${setLiteral(missing)} ? stream OR ${IS_OLD})
+          AND NOT (SELECT open || ${setLiteral(skipped)} FROM state) ? ${STREAM}
+          AND (NOT ${setLiteral(missing)} ? ${STREAM} OR ${IS_OLD})
         ORDER BY id LIMIT ${rowsMax}
       )`;
     const statement = (isUnreadable: IsUnreadable) => `${head}
@@ -109,7 +111,7 @@ export class PostgresOutbox implements OutboxDatabase {
     const statement = (isUnreadable: IsUnreadable) => `${taken}
       SELECT id::text, coalesce(texts.stream, '') AS stream, texts.key, texts.body, texts.headers, size AS "sizeBytes", checksum,
         has_error AS "hasError", is_old AS "isOld", texts.stream IS NULL AS "isUnreadable"
-      FROM taken LEFT JOIN LATERAL (SELECT stream, key, body, headers WHERE NOT ${isUnreadable(ALL_TEXT)}) texts ON true
+      FROM taken LEFT JOIN LATERAL (SELECT ${STREAM} AS stream, key, body, headers WHERE NOT ${isUnreadable(ALL_TEXT)}) texts ON true
       WHERE n > 0 ORDER BY n`;
     const results = await queryReadable<LoadResult>(this.#connection, { statement, texts: `${taken} SELECT ${ALL_TEXT} FROM taken` });
     return { rows: results.filter((row) => row.id !== null), idCount: results.length };

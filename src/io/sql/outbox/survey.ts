@@ -35,6 +35,8 @@ export interface RowGroups<Group> {
 }
 
 export interface OutboxSurvey {
+  /** The schema in which the node finds `pico_outbox`, quoted if SQL needs that. */
+  readonly schema: string;
   /** By stream, oldest first. */
   readonly waiting: RowGroups<WaitingGroup>;
   /** By stream and error, lowest id first. */
@@ -55,7 +57,8 @@ function surveySql(isUnreadable: IsUnreadable): string {
     SELECT ${stream}, ${shownText("error", isUnreadable)} AS reason, count(*) AS count, (array_agg(id ORDER BY id))[1:${IDS_MAX}]::text[] AS ids
     FROM failed_rows GROUP BY stream, error
   )
-  SELECT ${toRowGroups("waiting", '"oldestAgeMs" DESC, stream', "waiting_rows")} AS waiting,
+  SELECT (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = 'pico_outbox'::regclass) AS schema,
+    ${toRowGroups("waiting", '"oldestAgeMs" DESC, stream', "waiting_rows")} AS waiting,
     ${toRowGroups("failed", "ids[1]::bigint", "failed_rows")} AS failed`;
 }
 
@@ -66,9 +69,9 @@ export async function surveyOutbox(connection: Pick<OutboxConnection, "query">):
   return survey;
 }
 
-/** The application may also write long texts, so they are cut. */
+/** The application may also write long texts, so they are cut. Its `stream` may allow NULL. */
 function bothEnds(condition: string): string {
-  const rows = `SELECT id, ${cutText("stream", STREAM_NAME_BYTES_MAX + 1)} AS stream, created_at,
+  const rows = `SELECT id, ${cutText("coalesce(stream, '')", STREAM_NAME_BYTES_MAX + 1)} AS stream, created_at,
       ${cutText("error", PROBLEM_CHARACTERS_MAX)} AS error
     FROM pico_outbox WHERE ${condition}`;
   const limit = `LIMIT ${OUTBOX_SURVEY_ROWS_MAX / 2}`;

@@ -8,9 +8,9 @@ export const OUTBOX_PRIVILEGES = ["SELECT", "UPDATE", "DELETE"] as const;
 
 /**
  * `body` is text, because jsonb would rewrite it. `vacuum_truncate` is off, because truncating the file takes a lock that blocks the
- * application's inserts.
+ * application's inserts. A second run changes nothing.
  */
-export const OUTBOX_TABLES_SQL = `CREATE TABLE pico_outbox (
+export const OUTBOX_TABLES_SQL = `CREATE TABLE IF NOT EXISTS pico_outbox (
   id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   stream text NOT NULL,
   key text,
@@ -20,14 +20,14 @@ export const OUTBOX_TABLES_SQL = `CREATE TABLE pico_outbox (
   error text,
   CHECK (octet_length(concat(stream, key, body, headers)) <= ${OUTBOX_ROW_BYTES_MAX})
 ) WITH (vacuum_truncate = off);
-CREATE INDEX ON pico_outbox (id) WHERE error IS NULL;
-CREATE INDEX ON pico_outbox (id) WHERE error IS NOT NULL;
+CREATE INDEX IF NOT EXISTS pico_outbox_waiting ON pico_outbox (id) WHERE error IS NULL;
+CREATE INDEX IF NOT EXISTS pico_outbox_failed ON pico_outbox (id) WHERE error IS NOT NULL;
 
-CREATE TABLE pico_outbox_state (
+CREATE TABLE IF NOT EXISTS pico_outbox_state (
   single boolean PRIMARY KEY DEFAULT true CHECK (single),
   producer uuid NOT NULL DEFAULT gen_random_uuid(),
   epoch bigint NOT NULL DEFAULT 0,
   open jsonb NOT NULL DEFAULT '{}'
 );
-INSERT INTO pico_outbox_state DEFAULT VALUES;
+INSERT INTO pico_outbox_state DEFAULT VALUES ON CONFLICT DO NOTHING;
 `;

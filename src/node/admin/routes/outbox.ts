@@ -11,6 +11,7 @@ import { describeOutbox, RETRY_SQL } from "../service/outbox.ts";
 const EXAMPLE: OutboxStatus = {
   configured: true,
   database: "postgres://db:5432/shop",
+  schema: "public",
   relayNodeId: 1,
   problem: null,
   nodesWithoutOutbox: [],

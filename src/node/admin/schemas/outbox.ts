@@ -45,6 +45,7 @@ export const OutboxResponse = t.Object(
   {
     configured: t.Boolean({ description: "Whether any node that responded has `--outbox`" }),
     database: Nullable(t.String({ description: "The application's database, without user and password" }), "if there is none"),
+    schema: Nullable(t.String({ description: "The schema in which the node finds `pico_outbox`" }), "if the table could not be read"),
     relayNodeId: Nullable(NodeId("The node that runs the relay"), "if none does"),
     problem: Nullable(t.String({ description: "Why nothing is relayed, or the table could not be read" }), "if all is well"),
     nodesWithoutOutbox: t.Array(NodeId("A node"), { description: "Nothing is relayed while one of these holds the lease" }),

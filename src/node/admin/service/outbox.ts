@@ -14,6 +14,7 @@ export function describeOutbox(report: OutboxReport, grant: Grant | null): Outbo
   return {
     configured: outbox !== null,
     database: grant?.isConfined === true ? null : (outbox?.database ?? null),
+    schema: grant?.isConfined === true ? null : (outbox?.survey?.schema ?? null),
     relayNodeId: report.relayNodeId,
     problem: problems.length === 0 ? null : problems.join(". Also, "),
     nodesWithoutOutbox: outbox === null ? [] : [...report.nodesWithoutOutbox],
@@ -61,9 +62,9 @@ function confine(outbox: NodeOutbox, grant: Grant): NodeOutbox {
   };
 }
 
-function confineSurvey({ waiting, failed }: OutboxSurvey, grant: Grant): OutboxSurvey {
+function confineSurvey({ schema, waiting, failed }: OutboxSurvey, grant: Grant): OutboxSurvey {
   const groups = failed.groups.map((group) => ({ ...group, reason: withoutRemedy(group.reason) }));
-  return { waiting: confineGroups(waiting, grant), failed: confineGroups({ ...failed, groups }, grant) };
+  return { schema, waiting: confineGroups(waiting, grant), failed: confineGroups({ ...failed, groups }, grant) };
 }
 
 function confineGroups<Group extends WaitingGroup | FailedGroup>(all: RowGroups<Group>, grant: Grant): RowGroups<Group> {

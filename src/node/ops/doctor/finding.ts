@@ -1,7 +1,7 @@
 /** The result of one check of `pico doctor`. */
 
 export interface Finding {
-  /** `fail`: a node would not start, would stop soon, or could not relay its outbox. `warn`: it would run, but something needs attention. */
+  /** `fail`: a node would not start, would stop soon, or could not relay its outbox correctly. `warn`: it would run, but something needs attention. */
   readonly level: "ok" | "warn" | "fail";
   /** A short label for what was checked. */
   readonly what: string;

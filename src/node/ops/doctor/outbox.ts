@@ -1,5 +1,5 @@
-/** Checks the application's database of `--outbox`: the connection, both tables, the role's rights, the indexes and the state's row. */
-import { countStateRows, inspectTable, type OutboxTable, type TableInspection } from "../../../io/sql/outbox/inspect.ts";
+/** Checks the application's database of `--outbox`: the connection, both tables and what is attached to them, the role's rights and the state's row. */
+import { countStateRows, inspectTable, type OutboxTable, readEncoding, type TableInspection } from "../../../io/sql/outbox/inspect.ts";
 import { OutboxConnection } from "../../../io/sql/outbox/outbox-connection.ts";
 import { OUTBOX_PRIVILEGES } from "../../../io/sql/outbox/tables.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -33,8 +33,16 @@ export async function* checkOutbox({ outbox }: Pick<Settings, "outbox">, clock: 
     const state = await inspectTable(connection, "pico_outbox_state");
     const tables = [rows, state];
     yield { level: "ok", what: "outbox", detail: `${connection.location} is reachable, and accepts writes` };
-    yield* toFindings("outbox tables", "fail", tables.flatMap(tableProblems), "both exist, with their columns");
-    if (!rows.isVisible || !state.isVisible) return;
+    const problems = [...tables.flatMap(tableProblems), ...tables.flatMap(definitionProblems), ...errorColumnProblems(rows)];
+    yield* toFindings("outbox tables", "fail", problems, `the node reads ${rows.schema}.pico_outbox, and both tables have their columns`);
+    if (rows.schema === null || state.schema === null) return;
+    const warnings = [
+      ...schemaWarnings(rows, state),
+      ...nullWarnings(rows),
+      ...tables.flatMap(triggerWarnings),
+      ...encodingWarnings(await readEncoding(connection)),
+    ];
+    for (const detail of warnings) yield { level: "warn", what: "outbox tables", detail };
     const granted = `${rows.role} has ${OUTBOX_PRIVILEGES.join(", ")} on both tables`;
     yield* toFindings("outbox rights", "fail", tables.flatMap(rightProblems), granted);
     yield* toFindings("outbox indexes", "warn", indexProblems(rows), "pico_outbox has all three");
@@ -51,19 +59,92 @@ function toFindings(what: string, level: Finding["level"], problems: readonly st
   return problems.length === 0 ? [{ level: "ok", what, detail: otherwise }] : problems.map((detail) => ({ level, what, detail }));
 }
 
-function tableProblems({ name, role, isVisible, schemas: [schema], columns }: TableInspection): readonly string[] {
-  if (schema === undefined) return [`${name} does not exist; create it with the SQL that pico outbox sql prints`];
-  if (!isVisible) {
-    const remedy = `put ${schema} on the role's search_path, and run GRANT USAGE ON SCHEMA ${schema} TO ${role}`;
-    return [`${name} is in the schema ${schema}, where ${role} does not find it; ${remedy}`];
+function tableProblems({ name, role, schema, schemas, columns }: TableInspection): readonly string[] {
+  const [first] = schemas;
+  if (first === undefined) return [`${name} does not exist; create it with the SQL that pico outbox sql prints`];
+  if (schema === null) {
+    const remedy = `name it with ?schema= in --outbox, and run GRANT USAGE ON SCHEMA ${first} TO ${role}`;
+    return [`${name} is in the schema ${first}, where ${role} does not find it; ${remedy}`];
   }
   return Object.entries(COLUMNS[name]).flatMap(([column, wanted]) => {
-    const found = columns[column];
+    const found = columns[column]?.type;
     if (found === undefined) return [`${name} has no column ${column}; add it as pico outbox sql prints it`];
     // Some ORMs declare every text this way.
     if (found === wanted || (wanted === "text" && found === "character varying")) return [];
     return [`${name}.${column} has the type ${found}; run ALTER TABLE ${name} ALTER ${column} TYPE ${wanted} USING ${column}::${wanted}`];
   });
+}
+
+/** Finds what would lose or reorder rows, or keep the relay from deleting them. */
+function definitionProblems({ name, isUnlogged, idSequences, foreignKeys, rules }: TableInspection): readonly string[] {
+  const problems: string[] = [];
+  if (isUnlogged) problems.push(`${name} is unlogged, so a crash or a failover empties it; run ALTER TABLE ${name} SET LOGGED`);
+  for (const sequence of idSequences.filter(({ cache, increment }) => cache > 1 || increment < 0)) {
+    const problem = `the sequence ${sequence.name} has CACHE ${sequence.cache} and INCREMENT ${sequence.increment}, so rows are sent out of order`;
+    problems.push(`${problem}; run ALTER SEQUENCE ${sequence.name} CACHE 1 INCREMENT 1`);
+  }
+  for (const key of foreignKeys) {
+    const problem = `the foreign key ${key.name} of ${key.table} points to ${name}, so deleting a sent row fails or changes ${key.table}`;
+    problems.push(`${problem}; run ALTER TABLE ${key.table} DROP CONSTRAINT ${key.name}`);
+  }
+  for (const rule of rules) problems.push(`the rule ${rule} rewrites the relay's changes to ${name}; run DROP RULE ${rule} ON ${name}`);
+  return problems;
+}
+
+function errorColumnProblems({ columns: { error } }: TableInspection): readonly string[] {
+  const problems: string[] = [];
+  if (error?.hasLengthLimit) {
+    problems.push(
+      "pico_outbox.error has a length limit, so one bad row can hold up all; run ALTER TABLE pico_outbox ALTER error TYPE text",
+    );
+  }
+  if (error !== undefined && (error.hasDefault || !error.isNullable)) {
+    const remedy = "run ALTER TABLE pico_outbox ALTER error DROP DEFAULT, ALTER error DROP NOT NULL";
+    problems.push(`pico_outbox.error has a default or is NOT NULL, but only rows without an error are sent; ${remedy}`);
+  }
+  return problems;
+}
+
+/** The application has a search path of its own, which the node cannot see. */
+function schemaWarnings(rows: TableInspection, state: TableInspection): readonly string[] {
+  const warnings: string[] = [];
+  const others = rows.schemas.filter((schema) => schema !== rows.schema);
+  if (others.length > 0) {
+    const problem = `the node reads ${rows.schema}.pico_outbox, and never sends the rows of pico_outbox in ${others.join(", ")}`;
+    warnings.push(`${problem}; drop the tables that the application does not use, or name its schema with ?schema= in --outbox`);
+  } else if (rows.isInRoleSchema) {
+    const problem = `pico_outbox is in the schema ${rows.schema}, which only the role ${rows.role} searches, so the application may not find it`;
+    const moves = [rows, state].map(({ schema, name }) => `ALTER TABLE ${schema}.${name} SET SCHEMA public`);
+    warnings.push(`${problem}; if it does, name the schema with ?schema= in --outbox, and otherwise run ${moves.join("; ")}`);
+  }
+  if (rows.schema !== state.schema) {
+    warnings.push(`the node reads ${rows.schema}.pico_outbox, but ${state.schema}.pico_outbox_state; keep both tables in one schema`);
+  }
+  return warnings;
+}
+
+function nullWarnings({ columns }: TableInspection): readonly string[] {
+  const effects = { stream: "fails", created_at: "waits for a missing stream for ever" };
+  return Object.entries(effects)
+    .filter(([column]) => columns[column]?.isNullable)
+    .map(
+      ([column, effect]) =>
+        `pico_outbox.${column} allows NULL, and such a row ${effect}; run ALTER TABLE pico_outbox ALTER ${column} SET NOT NULL`,
+    );
+}
+
+function triggerWarnings({ name, triggers }: TableInspection): readonly string[] {
+  return triggers.map((trigger) => {
+    const problem = `the trigger ${trigger} can cancel or alter the relay's changes to ${name}`;
+    return `${problem}; make it an AFTER trigger, or run DROP TRIGGER ${trigger} ON ${name}`;
+  });
+}
+
+function encodingWarnings(encoding: string): readonly string[] {
+  if (encoding !== "SQL_ASCII") return [];
+  return [
+    "the database has the encoding SQL_ASCII, so it accepts rows that are not UTF-8 and cannot be sent; use a database with the encoding UTF8",
+  ];
 }
 
 function rightProblems({ name, role, missingPrivileges, hasRowSecurity }: TableInspection): readonly string[] {
@@ -83,11 +164,11 @@ function indexProblems({ idIndexes }: TableInspection): readonly string[] {
     problems.push("pico_outbox has no primary key, so the relay reads the whole table; run ALTER TABLE pico_outbox ADD PRIMARY KEY (id)");
   }
   if (!idIndexes.includes(WAITING_CONDITION)) {
-    const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NULL";
+    const remedy = "run CREATE INDEX CONCURRENTLY pico_outbox_waiting ON pico_outbox (id) WHERE error IS NULL";
     problems.push(`pico_outbox has no index of its waiting rows, so each poll reads all failed ones; ${remedy}`);
   }
   if (!idIndexes.includes(FAILED_CONDITION)) {
-    const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NOT NULL";
+    const remedy = "run CREATE INDEX CONCURRENTLY pico_outbox_failed ON pico_outbox (id) WHERE error IS NOT NULL";
     problems.push(`pico_outbox has no index of its failed rows, so the status and the metrics read all waiting ones; ${remedy}`);
   }
   return problems;

@@ -12,7 +12,7 @@ import { TestNode } from "../../cluster/test-node.ts";
 import { installOnce, installPythonDriver, runTool } from "../clients/install.ts";
 
 const ROOT = join(import.meta.dir, "../../../..");
-const PACKAGES = ["pg@8.23.1", "@types/pg@8.23.1", "drizzle-orm@0.45.4"];
+const PACKAGES = ["pg@8.23.1", "@types/pg@8.23.1", "drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "knex@3.3.0"];
 /** It marks the calls that the types must exclude. */
 const REJECTED_CALLS = join(ROOT, "test/client/outbox/statement.test.ts");
 const INSTALL_MS_MAX = 480_000;
@@ -62,7 +62,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     await node[Symbol.asyncDispose]();
   }, TEST_MS_MAX);
 
-  async function run(...command: string[]): Promise<void> {
+  async function run(...command: string[]): Promise<string> {
     const env = {
       ...cleanEnvironment(),
       PATH: `${join(postgresHome, "bin")}:${process.env.PATH}`,
@@ -73,13 +73,14 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     const child = Bun.spawn(command, { cwd: node.folder, env, stdio: ["ignore", "pipe", "pipe"] });
     const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
     if (exitCode !== 0) throw new Error(`${command.join(" ")} exited with ${exitCode}:\n${output}${errors}`);
+    return output + errors;
   }
 
-  function runShell(script: string): Promise<void> {
+  function runShell(script: string): Promise<string> {
     return run("bash", "-e", "-o", "pipefail", "-c", `${PICO_FUNCTION}\n${script}`);
   }
 
-  function runProgram(interpreter: string, file: string, code: string): Promise<void> {
+  function runProgram(interpreter: string, file: string, code: string): Promise<string> {
     writeFileSync(join(node.folder, file), code.replaceAll("http://127.0.0.1:4437", url));
     return run(interpreter, file);
   }
@@ -95,7 +96,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     }));
   }
 
-  const check = (name: string, body: () => Promise<void>) => test(name, body, TEST_MS_MAX);
+  const check = (name: string, body: () => Promise<unknown>) => test(name, body, TEST_MS_MAX);
 
   check("the set-up relays a plain INSERT, with a role that has only the rights shown", async () => {
     await runShell(takeExample("sh", "pico outbox sql"));
@@ -129,6 +130,29 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
   check("Drizzle sends a batch", async () => {
     await runProgram(process.execPath, "with-drizzle.mts", takeExample("ts", "drizzle-orm"));
     expect((await workOff()).map(({ to }) => to)).toEqual(["alan@example.com", "edsger@example.com"]);
+  });
+
+  check("drizzle-kit push leaves the tables alone", async () => {
+    const schema = `import { pgTable, serial, text } from "drizzle-orm/pg-core";
+      export const orders = pgTable("orders", { id: serial().primaryKey(), email: text().notNull(), note: text() });`;
+    writeFileSync(join(node.folder, "schema.ts"), takeExample("ts", "pgSequence") + schema);
+    const filter = /`(tablesFilter: .*?)`/.exec(page)?.[1];
+    const config = `{ dialect: "postgresql", schema: "./schema.ts", dbCredentials: { url: process.env.DATABASE_URL }, ${filter} }`;
+    writeFileSync(join(node.folder, "drizzle.config.ts"), `export default ${config};`);
+    const output = await run(process.execPath, "node_modules/drizzle-kit/bin.cjs", "push", "--verbose");
+    expect(output).not.toMatch(/DROP|pico_outbox/);
+    expect(output).toContain("Changes applied");
+  });
+
+  check("Knex sends a job", async () => {
+    const program = `import knex from "knex";
+      import { PicoClient } from "picomq/client";
+      const statement = new PicoClient({ url: "${url}" }).queue("emails").outboxStatement({ to: "who?@example.com" });
+      const db = knex({ client: "pg", connection: process.env.DATABASE_URL });
+      await db.transaction(async (transaction) => { ${takeExample("js", "transaction.raw")} });
+      await db.destroy();`;
+    await runProgram(process.execPath, "with-knex.mjs", program);
+    expect((await workOff()).map(({ to }) => to)).toEqual(["who?@example.com"]);
   });
 
   check("psycopg sends a job with an option", async () => {

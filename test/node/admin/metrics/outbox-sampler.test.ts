@@ -6,7 +6,7 @@ import { ManualClock } from "../../../support/manual-clock.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 
 const NO_ROWS = { rowCount: 0, isComplete: true, groups: [], groupCount: 0 };
-const SURVEY: OutboxSurvey = { waiting: { ...NO_ROWS, rowCount: 7 }, failed: NO_ROWS };
+const SURVEY: OutboxSurvey = { schema: "public", waiting: { ...NO_ROWS, rowCount: 7 }, failed: NO_ROWS };
 
 /** Each query waits until the test resolves its entry in `queries`. */
 function createSampler() {

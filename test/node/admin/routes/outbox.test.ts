@@ -75,7 +75,7 @@ describeOnPostgres("the status of an outbox", (server) => {
 
       const { exitCode, output, errors } = await status(node);
       expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: "" });
-      expect(output).toStartWith(`relay=running node=1 database=${application.location}\n`);
+      expect(output).toStartWith(`relay=running node=1 database=${application.location} schema=public\n`);
       expect(output).toMatch(/^waiting: 2 rows\n.*\n\/app\/mail +2 +1\dm\S* +stream "\/app\/mail" does not exist; create it/m);
       expect(output).toMatch(/^failed: 1 row\n.*\n\/audit +1 +3 +stream "\/audit" is not allowed/m);
       const metrics = await metricsOf(node);
@@ -88,6 +88,21 @@ describeOnPostgres("the status of an outbox", (server) => {
       await eventually("all rows are appended", async () => (await metricsOf(node)).appended_rows_total === 3, WAIT_MS);
       expect((await status(node)).output).toEndWith("\n\nwaiting: 0 rows\n\nfailed: 0 rows\n");
       expect(await metricsOf(node)).toMatchObject({ waiting_rows: 0, failed_rows: 0, oldest_age_seconds: 0 });
+    },
+    TEST_MS,
+  );
+
+  test(
+    "shows a row whose stream is NULL, which fails and holds up no other",
+    async () => {
+      await using application = await createApplication(server());
+      await using node = await MemoryNode.start({ outbox: application.outbox });
+      await fetch(`${node.pico}/app/mail`, { method: "PUT" });
+      await application.sql`ALTER TABLE pico_outbox ALTER stream DROP NOT NULL`;
+      await application.sql`INSERT INTO pico_outbox (stream, body) VALUES (NULL, 'lost'), ('/app/mail', 'sent')`;
+      expect(await status(node)).toMatchObject({ errors: expect.not.stringContaining("does not match") });
+      const { failed } = await awaitStatus(node, "no row waits", ({ waiting }) => waiting?.count === 0);
+      expect(failed?.errors).toMatchObject([{ stream: "", ids: ["1"], error: expect.stringContaining("stream is NULL or empty") }]);
     },
     TEST_MS,
   );

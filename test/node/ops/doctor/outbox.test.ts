@@ -2,14 +2,16 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { checkOutbox } from "../../../../src/node/ops/doctor/outbox.ts";
+import { settingsOf } from "../../../deploy/launch.ts";
 import { type Application, createApplication, PASSWORD, pico } from "../../../support/outbox-migration.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 
 const TEST_MS = 90_000;
 const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
+const SKIP_FUNCTION = "CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'";
 
-async function problemsOf(application: Application): Promise<string[]> {
+async function problemsOf(application: Pick<Application, "outbox">): Promise<string[]> {
   const findings = await Array.fromAsync(checkOutbox(application, systemClock));
   return findings.filter(({ level }) => level !== "ok").map(({ level, detail }) => `${level}: ${detail}`);
 }
@@ -25,18 +27,87 @@ describeOnPostgres("the doctor's checks of an outbox", (server) => {
     ["row-level security", "ALTER TABLE pico_outbox_state ENABLE ROW LEVEL SECURITY", "fail: row-level security"],
     ["a body of jsonb", "ALTER TABLE pico_outbox ALTER body TYPE jsonb USING body::jsonb", "fail: pico_outbox.body has the type jsonb"],
     ["a missing state", "DELETE FROM pico_outbox_state", "fail: pico_outbox_state has no row"],
-    ["a missing index of failed rows", "DROP INDEX pico_outbox_id_idx1", "warn: pico_outbox has no index of its failed rows"],
-    ["a missing index", "DROP INDEX pico_outbox_id_idx", "warn: pico_outbox has no index of its waiting rows"],
+    ["a missing index of failed rows", "DROP INDEX pico_outbox_failed", "warn: pico_outbox has no index of its failed rows"],
+    ["a missing index", "DROP INDEX pico_outbox_waiting", "warn: pico_outbox has no index of its waiting rows"],
     ["a missing primary key", "ALTER TABLE pico_outbox DROP CONSTRAINT pico_outbox_pkey", "warn: pico_outbox has no primary key"],
     ["a schema that the role may not use", "REVOKE ALL ON SCHEMA public FROM PUBLIC", "fail: pico_outbox is in the schema public"],
+    ["cached ids", "ALTER TABLE pico_outbox ALTER id SET CACHE 20", "fail: .* out of order"],
+    ["descending ids", "ALTER TABLE pico_outbox ALTER id SET INCREMENT -1", "fail: .* out of order"],
+    [
+      "cached ids from a sequence of the application",
+      "CREATE SEQUENCE ids CACHE 5; ALTER TABLE pico_outbox ALTER id DROP IDENTITY, ALTER id SET DEFAULT nextval('ids')",
+      "fail: the sequence ids .* out of order",
+    ],
+    ["a nullable stream", "ALTER TABLE pico_outbox ALTER stream DROP NOT NULL", "warn: pico_outbox.stream allows NULL"],
+    ["a nullable time", "ALTER TABLE pico_outbox ALTER created_at DROP NOT NULL", "warn: pico_outbox.created_at allows NULL"],
+    ["a short error", "ALTER TABLE pico_outbox ALTER error TYPE varchar(40)", "fail: pico_outbox.error has a length limit"],
+    ["a default error", "ALTER TABLE pico_outbox ALTER error SET DEFAULT ''", "fail: pico_outbox.error has a default"],
+    ["a foreign key", "CREATE TABLE orders (job bigint REFERENCES pico_outbox)", "fail: the foreign key orders_job_fkey of orders"],
+    [
+      "a trigger before DELETE",
+      `${SKIP_FUNCTION}; CREATE TRIGGER "Keep" BEFORE DELETE ON pico_outbox FOR EACH ROW EXECUTE FUNCTION skip()`,
+      'warn: the trigger "Keep"',
+    ],
+    [
+      "a trigger before UPDATE of the state",
+      `${SKIP_FUNCTION}; CREATE TRIGGER keep BEFORE UPDATE ON pico_outbox_state FOR EACH ROW EXECUTE FUNCTION skip()`,
+      "warn: the trigger keep",
+    ],
+    ["a rule", "CREATE RULE keep AS ON DELETE TO pico_outbox DO INSTEAD NOTHING", "fail: the rule keep"],
+    ["an unlogged table", "ALTER TABLE pico_outbox SET UNLOGGED", "fail: pico_outbox is unlogged"],
+    ["an unlogged state", "ALTER TABLE pico_outbox_state SET UNLOGGED", "fail: pico_outbox_state is unlogged"],
+    [
+      "the schema that hides the tables from other roles",
+      "CREATE SCHEMA AUTHORIZATION $role; ALTER TABLE pico_outbox SET SCHEMA $role; ALTER TABLE pico_outbox_state SET SCHEMA $role",
+      "warn: .* which only the role \\w+ searches",
+    ],
   ])(
     "%s is found, and the printed statement repairs it",
     async (_, damage, expected) => {
       await using application = await createApplication(server());
-      await application.sql.unsafe(damage.replace("$role", application.role));
+      await application.sql.unsafe(damage.replaceAll("$role", application.role));
       const [problem = ""] = await problemsOf(application);
       expect(problem).toMatch(new RegExp(`^${expected}`));
       await application.sql.unsafe(problem.replace(/.* run /, ""));
+      expect(await problemsOf(application)).toEqual([]);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "tables in two schemas get a warning that names the one that the node reads, which ?schema= chooses",
+    async () => {
+      await using application = await createApplication(server());
+      const { sql, role, flags } = application;
+      const { output: migration } = await pico(["outbox", "sql"]);
+      await sql.unsafe(`CREATE SCHEMA "App"; SET search_path = "App"; ${migration}
+        GRANT USAGE ON SCHEMA "App" TO ${role}; GRANT ALL ON pico_outbox, pico_outbox_state TO ${role}`);
+      expect(await problemsOf(application)).toEqual([expect.stringMatching(/^warn: the node reads public.pico_outbox, .* in "App"/)]);
+      const settings = await settingsOf(["serve", ...flags.with(1, `${flags[1]}&schema=App`)], {});
+      expect(await problemsOf(settings)).toEqual([expect.stringMatching(/^warn: the node reads "App".pico_outbox, .* in public/)]);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "the encoding SQL_ASCII gets a warning",
+    async () => {
+      await using application = await createApplication(server(), "ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0");
+      expect(await problemsOf(application)).toEqual([expect.stringMatching(/^warn: the database has the encoding SQL_ASCII/)]);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "the printed SQL changes nothing when it runs again, and harmless triggers pass",
+    async () => {
+      await using application = await createApplication(server());
+      const { sql } = application;
+      const describe = async () => [...(await sql`SELECT indexname, producer FROM pg_indexes, pico_outbox_state ORDER BY 1`)];
+      const before = await describe();
+      await sql.unsafe((await pico(["outbox", "sql"])).output);
+      expect(await describe()).toEqual(before);
+      await sql.unsafe(`${SKIP_FUNCTION}; CREATE TRIGGER audit AFTER DELETE ON pico_outbox FOR EACH ROW EXECUTE FUNCTION skip()`);
       expect(await problemsOf(application)).toEqual([]);
     },
     TEST_MS,
