@@ -342,6 +342,18 @@ export class DeadLetters {
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     const { cluster } = this.context;
+    const hadStream = cluster.exists(this.#name);
+    try {
+      return await this.#readPage(cursor, limit);
+    } catch (error) {
+      // A delete of the queue removes this stream first, and may do so between two of the reads.
+      if (hadStream && isPicoError(error, "unavailable") && !cluster.exists(this.#name)) return { messages: [], next: null };
+      throw error;
+    }
+  }
+
+  async #readPage(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    const { cluster } = this.context;
     const [firstId, firstOffset] = parsePageCursor(cursor);
     await this.flush();
     const holderId = await findDeadLetterQueue(this.context, this.queues);
