@@ -4,8 +4,8 @@
  *   bun test/e2e/cluster/append-pipe.ts [--gib N] [--batch N] [--program PATH]
  *
  * Lines are numbered and vary in length. Afterwards every line must be in the stream once, in order and intact, every
- * acknowledgement on stderr must be correct, and the command must have stayed within its memory limit. Each line is regenerated
- * from its number for the comparison, so this program keeps none in memory.
+ * acknowledgement on stderr must be correct, and the command must never have read far beyond what was acknowledged. Each line is
+ * regenerated from its number for the comparison, so this program keeps none in memory.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -18,7 +18,11 @@ import { closeSuite } from "../../support/test-report.ts";
 import { EXECUTABLE, freePorts, NodeProcess, type Program } from "./node-process.ts";
 
 const GIB = 1024 * MIB;
+/** Most of the peak is garbage, which varies between runs. So it shows a leak only if the input is many times larger. */
 const RESIDENT_BYTES_MAX = 200 * MIB;
+const LEAK_CHECK_INPUT_BYTES_MIN = GIB;
+/** About 18 MiB, for the command's queue, the pipes in both directions, and the chunk that is being written. */
+const UNACKNOWLEDGED_LINES_MAX = 40_000;
 const NAME = "/pipe";
 /** Lines are generated in chunks of about this size. */
 const CHUNK_BYTES = 1 * MIB;
@@ -49,7 +53,9 @@ async function main(bytesMin: number): Promise<number> {
     const command = new AppendCommand(program, url);
     const startedMs = performance.now();
     const kills = KILLS_AT.map((part) => part * bytesMin);
-    const lines = await feed(command.child, bytesMin, async (bytes) => {
+    let aheadCount = 0;
+    const lines = await feed(command.child, bytesMin, async (bytes, count) => {
+      aheadCount = Math.max(aheadCount, count - command.ackedCount);
       if (bytes < (kills[0] ?? Number.POSITIVE_INFINITY)) return;
       kills.shift();
       console.log(`killing the server after ${(bytes / GIB).toFixed(2)} GiB of input, ${command.ackedCount} lines acknowledged`);
@@ -67,9 +73,12 @@ async function main(bytesMin: number): Promise<number> {
       [`the server was killed ${KILLS_AT.length - kills.length} times`, kills.length === 0],
       [`${command.ackedCount} of ${lines.count} lines were acknowledged`, command.ackedCount === lines.count],
       [`acknowledgements are in order: ${command.wrongAck ?? "yes"}`, command.wrongAck === null],
-      [`memory stays below ${RESIDENT_BYTES_MAX / MIB} MiB`, command.samples > 0 && command.peakBytes < RESIDENT_BYTES_MAX],
+      [`at most ${aheadCount} lines were unacknowledged, also during the outages`, aheadCount <= UNACKNOWLEDGED_LINES_MAX],
       await checkStream(url, lines.count),
     );
+    if (bytesMin >= LEAK_CHECK_INPUT_BYTES_MIN) {
+      checks.push([`memory stays below ${RESIDENT_BYTES_MAX / MIB} MiB`, command.samples > 0 && command.peakBytes < RESIDENT_BYTES_MAX]);
+    }
   } finally {
     await node.kill();
     rmSync(directory, { recursive: true, force: true });
@@ -134,11 +143,11 @@ class AppendCommand {
   }
 }
 
-/** Writes at least `bytesMin` bytes of lines, with backpressure. Calls `onChunk` with the total so far. */
+/** Writes at least `bytesMin` bytes of lines, with backpressure. Calls `onChunk` with the bytes and lines so far. */
 async function feed(
   child: ChildProcess,
   bytesMin: number,
-  onChunk: (bytes: number) => Promise<void>,
+  onChunk: (bytes: number, count: number) => Promise<void>,
 ): Promise<{ count: number; bytes: number }> {
   const input = child.stdin;
   if (input === null) throw new Error("the command has no input");
@@ -166,7 +175,7 @@ async function feed(
       wake = resolve;
     });
     if (!input.write(chunk.subarray(0, size))) await drained;
-    await onChunk(bytes);
+    await onChunk(bytes, count);
   }
   input.end();
   return { count, bytes };
