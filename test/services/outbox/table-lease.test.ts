@@ -54,7 +54,7 @@ describeOnPostgres("the lease on the outbox's table", (server) => {
     expect(await stage.bodies("/a")).toEqual(["one"]);
   });
 
-  test("an epoch in the future is respected while it moves, and taken over once it stands still", async () => {
+  test("an epoch in the future is respected while it changes, and taken over once it stops changing", async () => {
     await using stage = await Stage.start(server());
     await stage.application.sql`UPDATE pico_outbox_state SET epoch = ${START_US + 3600e6}`;
     await stage.application.insert("/a", ["one"]);

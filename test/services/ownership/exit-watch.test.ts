@@ -44,7 +44,7 @@ function setUp({ ownAddress = "http://self.test:4437", presence = 42, port = "op
   return { clock, lines, world, watch, poll };
 }
 
-test("a peer has exited if its counter stands still, it has no connection, and its port is closed", async () => {
+test("a peer has exited if its counter is unchanged, it has no connection, and its port is closed", async () => {
   const { world, watch, poll } = setUp();
   await poll(1, 0);
   Object.assign(world, { isHeld: false, port: "refused" });
