@@ -1,5 +1,6 @@
 /** Ports for the servers that tests and benchmarks start, and may restart on the same port. */
 import { randomInt } from "node:crypto";
+import { createSocket, type Socket } from "node:dgram";
 import { createServer } from "node:net";
 
 /**
@@ -10,18 +11,32 @@ const PORT_MIN = 18_000;
 const PORT_MAX = 32_000;
 const TRIES_MAX = 100;
 
-/** Ports already returned by this process. Their callers may not be listening on them yet. */
-const handedOut = new Set<number>();
+/** Kept so that the garbage collector does not close them. */
+const claims: Socket[] = [];
 
-/** Returns an unused loopback port, a different one on each call. */
+/** Returns an unused loopback port. No call returns it again while this process lives, neither here nor in another process. */
 export async function freePort(): Promise<number> {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const port = randomInt(PORT_MIN, PORT_MAX);
-    if (handedOut.has(port)) continue;
-    handedOut.add(port);
-    if (await isFree(port)) return port;
+    if ((await claim(port)) && (await isFree(port))) return port;
   }
   throw new Error(`no free port between ${PORT_MIN} and ${PORT_MAX}`);
+}
+
+/**
+ * Binds the UDP port of the same number. That shows other test processes that the TCP port is taken, even while its server has not
+ * started yet or is restarting. The claim ends with this process.
+ */
+function claim(port: number): Promise<boolean> {
+  const socket = createSocket("udp4");
+  return new Promise((resolve) => {
+    socket.once("error", () => socket.close(() => resolve(false)));
+    socket.bind(port, "127.0.0.1", () => {
+      socket.unref();
+      claims.push(socket);
+      resolve(true);
+    });
+  });
 }
 
 function isFree(port: number): Promise<boolean> {
