@@ -7,6 +7,7 @@ import ts from "typescript";
 
 /** Every folder of `src/`, bottom layer first. A file may import from its own folder and from earlier ones. */
 const FOLDER_ORDER: readonly string[] = [
+  "lib/wasm",
   "lib",
   "lib/identity",
   "lib/collections",

@@ -1,89 +1,55 @@
 /**
- * Decodes one LZ4 block, which Kafka's frames and Parquet's pages both hold.
+ * Decodes one LZ4 block, which Kafka's frames and Parquet's pages both hold. The decoder is `wasm/lz4-block.wat`.
  *
- * Invariants: a block is decoded only within its own input and the room reserved for it, and a match only copies bytes that
- * were already written.
+ * Invariant: the result depends only on the arguments, although all calls share the module's memory, and that is never cleared.
  */
+import { EMPTY_BYTES } from "./bytes.ts";
+import { MIB } from "./limits.ts";
+import { LZ4_BLOCK_SCALAR, LZ4_BLOCK_SIMD } from "./wasm/binaries.ts";
+import { WasmModule } from "./wasm/wasm-module.ts";
 
-const MATCH_BYTES_MIN = 4;
-/** Up to this length, a loop is faster than a call that copies. */
-const SHORT_COPY_BYTES = 128;
-/** That loop copies this much at a time, so it needs this much room beyond the end. */
-const STEP_BYTES = 8;
+/** The longest distance of a match. */
+const HISTORY_BYTES_MAX = 65_535;
+/** One more byte of a match's length adds at most this much output. */
+const EXPANSION_MAX = 255;
+/** The decoder reads and writes this far beyond its input and its output. */
+const SPARE_BYTES = 128;
+/** Keeps the decoder's addresses within signed 32-bit integers. */
+const MEMORY_BYTES_MAX = 2047 * MIB;
 
-/**
- * Writes to `out` from `start`, at most up to `limit`, and returns the end, or null if the block is malformed.
- * Matches may reach back to `windowStart`. The bytes between the end and `limit` may be overwritten.
- */
-export function decodeLz4Block(block: Uint8Array, out: Uint8Array, start: number, limit: number, windowStart: number): number | null {
-  const { length } = block;
-  const input = new DataView(block.buffer, block.byteOffset, length);
-  const output = new DataView(out.buffer, out.byteOffset, out.length);
-  let at = 0;
-  let to = start;
-  while (at < length) {
-    const token = block[at++] ?? 0;
-    let literals = token >> 4;
-    for (let more = literals === 15; more && at < length; at++) {
-      literals += block[at] ?? 0;
-      more = block[at] === 255;
-    }
-    if (literals > length - at || literals > limit - to) break;
-    if (literals <= SHORT_COPY_BYTES && literals + STEP_BYTES <= Math.min(length - at, limit - to))
-      copyInSteps(input, at, output, to, literals);
-    else out.set(block.subarray(at, at + literals), to);
-    at += literals;
-    to += literals;
-    // The last sequence has no match.
-    if (at === length) return to;
-
-    if (length - at < 2) break;
-    const from = to - ((block[at] ?? 0) | ((block[at + 1] ?? 0) << 8));
-    at += 2;
-    let matched = (token & 15) + MATCH_BYTES_MIN;
-    for (let more = (token & 15) === 15; more && at < length; at++) {
-      matched += block[at] ?? 0;
-      more = block[at] === 255;
-    }
-    if (from === to || from < windowStart || matched > limit - to) break;
-    const end = to + matched;
-    if (matched <= SHORT_COPY_BYTES) {
-      if (to - from >= STEP_BYTES && end + STEP_BYTES <= limit) copyInSteps(output, from, output, to, matched);
-      else for (let i = 0; i < matched; i++) out[to + i] = out[from + i] ?? 0;
-      to = end;
-    }
-    // A match may overlap its own output. Each copy then doubles the repeated part.
-    while (to < end) {
-      const count = Math.min(to - from, end - to);
-      out.copyWithin(to, from, from + count);
-      to += count;
-    }
-  }
-  return null;
+interface Lz4Exports {
+  decode(input: number, inputEnd: number, window: number, output: number, outputEnd: number): [end: number, hasRegularEnd: number];
 }
 
-function copyInSteps(source: DataView, from: number, target: DataView, to: number, count: number): void {
-  let done = 0;
-  do {
-    target.setInt32(to + done, source.getInt32(from + done, true), true);
-    target.setInt32(to + done + 4, source.getInt32(from + done + 4, true), true);
-    done += STEP_BYTES;
-  } while (done < count);
+export interface DecodedBlock {
+  /** A view of the decoder's memory. Copy it at once, because the next call overwrites it, perhaps with another client's bytes. */
+  readonly borrowedBytes: Uint8Array;
+  /**
+   * Whether the block keeps the format's rules for its end, which other decoders need: the last five bytes are literals,
+   * and the last match starts at least twelve bytes before the end.
+   */
+  readonly hasRegularEnd: boolean;
 }
 
-/**
- * Whether a valid block keeps the format's rules for its end, which `decodeLz4Block` does not need: the last five bytes are literals,
- * and the last match starts at least twelve bytes before the end.
- */
-export function hasRegularEnd(block: Uint8Array): boolean {
-  let matched = 0;
-  for (let at = 0; ; ) {
-    const token = block[at++] ?? 0;
-    let literals = token >> 4;
-    for (let more = literals === 15; more; more = block[at++] === 255) literals += block[at] ?? 0;
-    at += literals + 2;
-    if (at > block.length) return matched === 0 || (literals >= 5 && matched + literals >= 12);
-    matched = (token & 15) + MATCH_BYTES_MIN;
-    for (let more = (token & 15) === 15; more; more = block[at++] === 255) matched += block[at] ?? 0;
+/** Loaded on first use. */
+let decoder: WasmModule<Lz4Exports> | undefined;
+
+/** Returns null if the block is malformed, or decodes to more than `bytesMax`. Matches may reach back into `history`. */
+export function decodeLz4Block(block: Uint8Array, bytesMax: number, history: Uint8Array = EMPTY_BYTES): DecodedBlock | null {
+  // The memory holds the block, spare bytes, the end of the history, the output, and spare bytes.
+  const historyBytes = Math.min(history.length, HISTORY_BYTES_MAX);
+  const windowAt = block.length + SPARE_BYTES;
+  const outputAt = windowAt + historyBytes;
+  const outputEnd = outputAt + Math.min(bytesMax, block.length * EXPANSION_MAX);
+  if (outputEnd > MEMORY_BYTES_MAX) {
+    throw new RangeError(`an LZ4 block and its output take ${outputEnd} bytes, the limit is ${MEMORY_BYTES_MAX}; write smaller blocks`);
   }
+
+  decoder ??= new WasmModule(WasmModule.isSupported(LZ4_BLOCK_SIMD) ? LZ4_BLOCK_SIMD : LZ4_BLOCK_SCALAR);
+  decoder.reserve(outputEnd + SPARE_BYTES);
+  const { heap, exports } = decoder;
+  heap.set(block);
+  if (historyBytes > 0) heap.set(history.subarray(-historyBytes), windowAt);
+  const [end, hasRegularEnd] = exports.decode(0, block.length, windowAt, outputAt, outputEnd);
+  return end < 0 ? null : { borrowedBytes: heap.subarray(outputAt, end), hasRegularEnd: hasRegularEnd === 1 };
 }

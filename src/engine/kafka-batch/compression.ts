@@ -48,7 +48,7 @@ export function* decompress(
   buffer?: Uint8Array,
 ): Job<Uint8Array> {
   if (compression === "snappy") return yield* decompressSnappy(input, bytesMax);
-  if (compression === "lz4") return yield* decompressLz4(input, bytesMax, buffer);
+  if (compression === "lz4") return (yield* decompressLz4(input, bytesMax, buffer)).content;
   try {
     const output =
       background === undefined || bytesMax <= BLOCKING_BYTES_MAX

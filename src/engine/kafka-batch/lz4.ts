@@ -3,9 +3,8 @@
  */
 
 import type { Steps } from "../../lib/async/work-queue.ts";
-import { ByteWriter } from "../../lib/bytes.ts";
-import { KIB } from "../../lib/limits.ts";
-import { decodeLz4Block, hasRegularEnd } from "../../lib/lz4-block.ts";
+import { ByteWriter, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { decodeLz4Block } from "../../lib/lz4-block.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
 const FRAME_MAGIC = 0x184d2204;
@@ -18,14 +17,15 @@ const CONTENT_CHECKSUM_FLAG = 0x04;
 /** A reserved bit, and the bit for a dictionary. */
 const UNSUPPORTED_FLAGS = 0x03;
 const UNCOMPRESSED_BLOCK_FLAG = 0x80000000;
-/** One more byte of a match's length adds at most this much output. */
-const EXPANSION_MAX = 255;
 
-/** Fits a block of the size that producers use. Each step finishes with it before it yields. */
-const scratch = new Uint8Array(64 * KIB);
+export interface Lz4Frame {
+  readonly content: Uint8Array;
+  /** Whether the blocks are independent, which the Java client requires, and end as the LZ4 library requires. */
+  readonly isPortable: boolean;
+}
 
-/** Yields after each block. The output is the start of `buffer` if that has room, and otherwise new memory. */
-export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uint8Array): Steps<Uint8Array> {
+/** Yields after each block. The content is the start of `buffer` if that has room, and otherwise new memory. */
+export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uint8Array): Steps<Lz4Frame> {
   const view = new DataView(input.buffer, input.byteOffset, input.length);
   let at = 0;
   const take = (count: number): number => {
@@ -46,6 +46,8 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uin
   const headerChecksum = (Bun.hash.xxHash32(input.subarray(4, at)) >>> 8) & 0xff;
   if (view.getUint8(take(1)) !== headerChecksum) throw undecodable("lz4", "the header's checksum does not match");
 
+  const isLinked = !(flags & INDEPENDENT_BLOCKS_FLAG);
+  let isPortable = !isLinked;
   const out = new ByteWriter(0);
   if (buffer !== undefined) out.moveTo(buffer);
   for (let word = u32(); word !== 0; word = u32()) {
@@ -55,15 +57,10 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uin
     if (word >= UNCOMPRESSED_BLOCK_FLAG) {
       out.bytes(block);
     } else {
-      const room = Math.min(blockBytesMax, block.length * EXPANSION_MAX);
-      // Most frames have one block, which needs far less than its room.
-      const usesScratch = out.buffer.length === 0 && room <= scratch.length;
-      if (!usesScratch) out.reserve(room);
-      const windowStart = flags & INDEPENDENT_BLOCKS_FLAG ? out.length : 0;
-      const end = decodeLz4Block(block, usesScratch ? scratch : out.buffer, out.length, out.length + room, windowStart);
-      if (end === null) throw undecodable("lz4", "a block is malformed");
-      if (usesScratch) out.moveTo(scratch.slice(0, end));
-      out.length = end;
+      const decoded = decodeLz4Block(block, blockBytesMax, isLinked ? out.written() : EMPTY_BYTES);
+      if (decoded === null) throw undecodable("lz4", "a block is malformed");
+      out.bytes(decoded.borrowedBytes);
+      isPortable &&= decoded.hasRegularEnd;
     }
     if (out.length > bytesMax) throw expandsTooFar(bytesMax);
     yield;
@@ -72,19 +69,5 @@ export function* decompressLz4(input: Uint8Array, bytesMax: number, buffer?: Uin
   if (flags & CONTENT_CHECKSUM_FLAG && u32() !== Bun.hash.xxHash32(content)) throw undecodable("lz4", "the checksum does not match");
   if (contentBytes !== null && contentBytes !== content.length) throw undecodable("lz4", "the content does not have the declared size");
   if (at < input.length) throw undecodable("lz4", "bytes follow the frame");
-  return content;
-}
-
-/** Whether the blocks of a valid frame are independent, which the Java client requires, and end as the LZ4 library requires. */
-export function isPortableLz4(input: Uint8Array): boolean {
-  const view = new DataView(input.buffer, input.byteOffset, input.length);
-  const flags = view.getUint8(4);
-  if (!(flags & INDEPENDENT_BLOCKS_FLAG)) return false;
-  let at = flags & CONTENT_SIZE_FLAG ? 15 : 7;
-  for (let word = view.getUint32(at, true); word !== 0; word = view.getUint32(at, true)) {
-    const end = at + 4 + (word & ~UNCOMPRESSED_BLOCK_FLAG);
-    if (word < UNCOMPRESSED_BLOCK_FLAG && !hasRegularEnd(input.subarray(at + 4, end))) return false;
-    at = end + (flags & BLOCK_CHECKSUM_FLAG ? 4 : 0);
-  }
-  return true;
+  return { content, isPortable };
 }

@@ -1,7 +1,26 @@
-/** CRC-32C (Castagnoli), which Bun lacks. It processes 16 bytes per step ("slicing by 16"). */
+/**
+ * CRC-32C (Castagnoli), which Bun lacks. Tables process 16 bytes per step ("slicing by 16"). If the CPU has SIMD, a long input is
+ * first reduced to a short one with the same checksum, which `crc32c.wat` explains.
+ */
+import { KIB } from "../../../lib/limits.ts";
+import { CRC32C_SIMD } from "../../../lib/wasm/binaries.ts";
+import { WasmModule } from "../../../lib/wasm/wasm-module.ts";
 
 const POLYNOMIAL = 0x82f63b78;
 const STEP_BYTES = 16;
+
+/** Below this length, the tables alone are faster. */
+const REDUCED_BYTES_MIN = 2 * KIB;
+/** A longer input is reduced in parts, which bounds the module's memory. */
+const REDUCED_BYTES_MAX = 120 * KIB;
+/** The layout of the module's memory. */
+const REMAINDER_BYTES = 836;
+const INPUT_AT = 2 * KIB;
+
+type Reducer = WasmModule<{ reduce(length: number, crc: number): void }>;
+
+/** Loaded on first use. Null without SIMD. */
+let reducer: Reducer | null | undefined;
 
 /** Entry `256 * n + byte` is the checksum of that byte followed by `n` zero bytes. Filled on first use. */
 const TABLE = new Int32Array(STEP_BYTES * 256);
@@ -31,15 +50,33 @@ function fold(word: number, distance: number): number {
 
 /** Returns the checksum as an unsigned integer. */
 export function crc32c(bytes: Uint8Array): number {
+  let crc = -1;
+  let rest = bytes;
+  while (rest.length >= REDUCED_BYTES_MIN) {
+    if (reducer === undefined) reducer = WasmModule.isSupported(CRC32C_SIMD) ? new WasmModule(CRC32C_SIMD) : null;
+    if (reducer === null) break;
+    crc = updateByReducing(reducer, crc, rest.subarray(0, REDUCED_BYTES_MAX));
+    rest = rest.subarray(REDUCED_BYTES_MAX);
+  }
+  return ~updateByTables(crc, rest) >>> 0;
+}
+
+function updateByReducing({ heap, exports }: Reducer, crc: number, bytes: Uint8Array): number {
+  heap.set(bytes, INPUT_AT);
+  exports.reduce(bytes.length, crc);
+  return updateByTables(0, heap.subarray(0, REMAINDER_BYTES));
+}
+
+function updateByTables(initial: number, bytes: Uint8Array): number {
   if (TABLE[1] === 0) fillTable();
   const { length } = bytes;
   const view = new DataView(bytes.buffer, bytes.byteOffset, length);
-  let crc = -1;
+  let crc = initial;
   let at = 0;
   for (; at + STEP_BYTES <= length; at += STEP_BYTES) {
     const rest = fold(view.getInt32(at + 4, true), 8) ^ fold(view.getInt32(at + 8, true), 4) ^ fold(view.getInt32(at + 12, true), 0);
     crc = rest ^ fold(crc ^ view.getInt32(at, true), 12);
   }
   for (; at < length; at++) crc = (crc >>> 8) ^ (TABLE[(crc ^ view.getUint8(at)) & 0xff] ?? 0);
-  return ~crc >>> 0;
+  return crc;
 }

@@ -2,9 +2,10 @@
  * Our decoders accept more than those of some consumers. A batch is served as it arrived only if it has the plain form that
  * producers' libraries write, because a consumer cannot get past a batch that it fails to decode.
  */
-import type { Compression } from "../../../engine/kafka-batch/compression.ts";
-import { isPortableLz4 } from "../../../engine/kafka-batch/lz4.ts";
+import { type BackgroundDecompressor, type Compression, decompress } from "../../../engine/kafka-batch/compression.ts";
+import { decompressLz4 } from "../../../engine/kafka-batch/lz4.ts";
 import { isPortableSnappy } from "../../../engine/kafka-batch/snappy.ts";
+import type { Job } from "../../../lib/async/work-queue.ts";
 
 const ZSTD_MAGIC = 0xfd2fb528;
 const ZSTD_SINGLE_SEGMENT_FLAG = 0x20;
@@ -13,20 +14,30 @@ const ZSTD_DICTIONARY_MASK = 0x03;
 const ZSTD_BLOCK_HEADER_BYTES = 3;
 const ZSTD_RUN_BLOCK = 1;
 
-/** `input` must have been decompressed to `output` without an error. */
-export function isPortable(compression: Compression, input: Uint8Array, output: Uint8Array): boolean {
-  switch (compression) {
-    case "none":
-      return true;
-    case "gzip":
-      return isOneGzipMember(input, output);
-    case "snappy":
-      return isPortableSnappy(input);
-    case "lz4":
-      return isPortableLz4(input);
-    case "zstd":
-      return isOneZstdFrame(input);
+const PORTABILITY_CHECKS = { gzip: isOneGzipMember, snappy: isPortableSnappy, zstd: isOneZstdFrame };
+
+export interface SentRecords {
+  readonly plain: Uint8Array;
+  /** Whether every consumer can decompress them. Call it only if `plain` is not empty. */
+  isPortable(): boolean;
+}
+
+/** Like `decompress`, for the records that a producer sent. Uncompressed records are not copied. */
+export function* decompressSent(
+  compression: Compression,
+  sent: Uint8Array,
+  bytesMax: number,
+  background: BackgroundDecompressor | undefined,
+  buffer: Uint8Array | undefined,
+): Job<SentRecords> {
+  if (compression === "none") return { plain: sent, isPortable: () => true };
+  if (compression === "lz4") {
+    // The decoder knows, which saves a second pass over the blocks.
+    const frame = yield* decompressLz4(sent, bytesMax, buffer);
+    return { plain: frame.content, isPortable: () => frame.isPortable };
   }
+  const plain = yield* decompress(compression, sent, bytesMax, background, buffer);
+  return { plain, isPortable: () => PORTABILITY_CHECKS[compression](sent, plain) };
 }
 
 /** A member ends with the checksum and the length of its own output. */

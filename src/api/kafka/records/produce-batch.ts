@@ -20,7 +20,7 @@ import {
   RECORDS_AT,
   TRANSACTIONAL_FLAG,
 } from "../../../engine/kafka-batch/batch-format.ts";
-import { type BackgroundDecompressor, COMPRESSIONS, type Compression, decompress } from "../../../engine/kafka-batch/compression.ts";
+import { type BackgroundDecompressor, COMPRESSIONS, type Compression } from "../../../engine/kafka-batch/compression.ts";
 import { packRecords, type RecordsSurvey, surveyRecords } from "../../../engine/kafka-batch/record-packing.ts";
 import { SMALL_BATCH_BYTES } from "../../../engine/kafka-batch/wrapping.ts";
 import { PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
@@ -28,7 +28,7 @@ import type { Job } from "../../../lib/async/work-queue.ts";
 import { KAFKA_BATCH_BYTES_DEFAULT, MIB } from "../../../lib/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
-import { isPortable } from "./portable-compression.ts";
+import { decompressSent } from "./portable-compression.ts";
 
 export interface BatchLimits {
   /** The batch as it was sent. */
@@ -125,12 +125,12 @@ function* decode(
   else if (isTransactional(batch)) throw invalid("a transactional batch needs a producer id");
 
   const sent = batch.subarray(RECORDS_AT);
-  const plain = compression === "none" ? sent : yield* decompress(compression, sent, limits.decompressedBytesMax, background, buffer);
+  const { plain, isPortable } = yield* decompressSent(compression, sent, limits.decompressedBytesMax, background, buffer);
   const decompressedBytes = plain.length;
   if (count * RECORD_BYTES_MIN > plain.length) throw invalid(`the batch counts ${count} records, but they have only ${plain.length} bytes`);
   if (count > PRODUCE_RECORDS_MAX) throw tooLarge(`${count} records`, PRODUCE_RECORDS_MAX);
   const baseTimestampMs = Number(header.getBigInt64(BASE_TIMESTAMP_AT));
-  if (mayWrap && !isAppendTime && isWorthWrapping(batch.length, decompressedBytes) && isPortable(compression, sent, plain)) {
+  if (mayWrap && !isAppendTime && isWorthWrapping(batch.length, decompressedBytes) && isPortable()) {
     const survey = yield* surveyRecords(plain, count, baseTimestampMs);
     if (survey !== null) {
       const wrapped = new WrappedBatch(

@@ -5,9 +5,10 @@ const LENGTH_BYTES = 4;
 
 /** `LZ4_RAW`: the page is one block. */
 export function decompressLz4Raw(input: Uint8Array, length: number): Uint8Array {
-  const out = new Uint8Array(length);
-  if (length > 0 && decodeLz4Block(input, out, 0, length, 0) !== length) throw new Error("an LZ4 block is malformed");
-  return out;
+  if (length === 0) return new Uint8Array(0);
+  const decoded = decodeLz4Block(input, length);
+  if (decoded?.borrowedBytes.length !== length) throw new Error("an LZ4 block is malformed");
+  return decoded.borrowedBytes.slice();
 }
 
 /** `LZ4`: Spark and Hive use Hadoop's framing, but fastparquet and old versions of Arrow write one block. */
@@ -30,9 +31,10 @@ function decodeHadoopFrames(input: Uint8Array, length: number): Uint8Array | nul
       if (frameEnd > length) return null;
       continue;
     }
-    const end = at + size > input.length ? null : decodeLz4Block(input.subarray(at, at + size), out, written, frameEnd, written);
-    if (end === null) return null;
-    written = end;
+    const decoded = at + size > input.length ? null : decodeLz4Block(input.subarray(at, at + size), frameEnd - written);
+    if (decoded === null) return null;
+    out.set(decoded.borrowedBytes, written);
+    written += decoded.borrowedBytes.length;
     at += size;
   }
   return written === length ? out : null;

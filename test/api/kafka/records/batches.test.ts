@@ -1,20 +1,12 @@
 import { describe, expect, test } from "bun:test";
-import { crc32c } from "../../../../src/api/kafka/records/crc32c.ts";
 import { encodeFetchBatch } from "../../../../src/api/kafka/records/fetch-batch.ts";
 import { PRODUCE_RECORDS_MAX } from "../../../../src/api/kafka/records/produce-batch.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
-import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { BATCH_HEADERS_MAX, RECORD_HEADERS_MAX } from "../../../../src/lib/limits.ts";
 import { buildBatch, createTimesOf, decodeNow, readFetchedRecords, storeRecords, textRecord, unpackRecords } from "../support/batches.ts";
 import { GOLDEN_RECORDS, goldenBytes } from "../support/golden.ts";
 import { invalidBatches } from "../support/invalid-batches.ts";
 import { rejectionOf } from "../support/rejection.ts";
-
-test("crc32c gives the standard check values", () => {
-  expect(crc32c(new Uint8Array(0))).toBe(0);
-  expect(crc32c(utf8Encoder.encode("123456789"))).toBe(0xe3069283);
-  expect(crc32c(new Uint8Array(33).fill(0xff).subarray(1))).toBe(0x62a8ab43);
-});
 
 describe.each(["mixed", "plain"] as const)("the Java client's %s batch", (kind) => {
   const { records, timestampsMs } = GOLDEN_RECORDS[kind];

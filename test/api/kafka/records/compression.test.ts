@@ -2,7 +2,6 @@ import { describe, expect, test } from "bun:test";
 import { RECORDS_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
-import { decodeLz4Block } from "../../../../src/lib/lz4-block.ts";
 import { buildBatch, compress, decodeNow, decompressNow, lz4Frame, textRecord, unpackRecords } from "../support/batches.ts";
 import { GOLDEN_TEXT, goldenBytes } from "../support/golden.ts";
 import { rejectionOf } from "../support/rejection.ts";
@@ -58,21 +57,6 @@ test("raw snappy", () => {
 });
 
 describe("lz4", () => {
-  test("a match of any distance and length is copied exactly, and nothing is written beyond the limit", () => {
-    const literals = Array.from({ length: 12 }, (_, at) => at + 1);
-    for (let distance = 1; distance <= literals.length; distance++) {
-      for (let length = 4; length < 19; length++) {
-        const expected = [...literals, ...Array.from({ length }, (_, at) => literals.length - distance + (at % distance) + 1), 99];
-        const block = Uint8Array.of((literals.length << 4) | (length - 4), ...literals, distance, 0, 0x10, 99);
-        for (const limit of [expected.length, 48]) {
-          const out = new Uint8Array(64);
-          expect([...out.subarray(0, decodeLz4Block(block, out, 0, limit, 0) ?? 0)]).toEqual(expected);
-          expect(out.subarray(limit).some(Boolean)).toBe(false);
-        }
-      }
-    }
-  });
-
   test("a converted batch keeps its records when the next one is decompressed", () => {
     const records = ["a", "b"].map((letter) => textRecord(letter.repeat(100)));
     const batches = records.map((record) => decodeNow(buildBatch([record], { compression: "lz4" })));

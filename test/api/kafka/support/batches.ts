@@ -193,9 +193,9 @@ export function compress(compression: Compression, bytes: Uint8Array): Uint8Arra
   return lz4Frame(blocks, { isCompressed: false });
 }
 
-/** An LZ4 frame of blocks that are already encoded. Each may decode to 64 KiB. */
-export function lz4Frame(blocks: readonly Uint8Array[], { isCompressed = true, flags = 0x60 } = {}): Uint8Array {
-  const descriptor = Uint8Array.of(flags, 0x40);
+/** An LZ4 frame of blocks that are already encoded. By default, each may decode to 64 KiB. */
+export function lz4Frame(blocks: readonly Uint8Array[], { isCompressed = true, flags = 0x60, sizeCode = 4 } = {}): Uint8Array {
+  const descriptor = Uint8Array.of(flags, sizeCode << 4);
   const word = (value: number): Uint8Array => new Uint8Array(Uint32Array.of(value).buffer);
   const body = blocks.flatMap((block) => [word(block.length + (isCompressed ? 0 : 2 ** 31)), block]);
   return concatBytes([word(0x184d2204), descriptor, Uint8Array.of(Bun.hash.xxHash32(descriptor) >>> 8), ...body, word(0)]);
