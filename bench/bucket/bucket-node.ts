@@ -13,6 +13,11 @@ export const PARTITIONS = 12;
 /** Merging has settled once it has read and written nothing for this long. */
 const QUIET_MS = 8000;
 
+export interface BucketNodeOptions extends OurServerOptions {
+  /** Leaves the bucket unused, to compare it with local files. */
+  readonly usesFiles?: boolean;
+}
+
 export class BucketNode implements AsyncDisposable {
   #earlierPeakBytes = 0;
 
@@ -24,11 +29,12 @@ export class BucketNode implements AsyncDisposable {
     public server: ServerProcess,
   ) {}
 
-  static async start(options: OurServerOptions, mibPerSecond?: number): Promise<BucketNode> {
+  static async start(options: BucketNodeOptions, mibPerSecond?: number): Promise<BucketNode> {
     Object.assign(process.env, CloudBucket.environment);
     const [bucket, port, directory] = [await CloudBucket.start(mibPerSecond), await freePort(), makeTempDirectory()];
     try {
-      const flags = [...options.flags, "--storage", bucket.uri, "--kafka-listen", `127.0.0.1:${port}`];
+      const storage = options.usesFiles === true ? [] : ["--storage", bucket.uri];
+      const flags = [...options.flags, ...storage, "--kafka-listen", `127.0.0.1:${port}`];
       const command = await ourServer({ ...options, flags }).prepare(join(directory, "node"));
       const node = new BucketNode(bucket, port, directory, command, await ServerProcess.start(command, join(directory, "log")));
       await createTopic({ id: "pico", port }, TOPIC, PARTITIONS);
@@ -56,11 +62,12 @@ export class BucketNode implements AsyncDisposable {
     return NodeMetrics.read(new URL(this.command.probe.url).origin);
   }
 
-  /** Uploads what is in the WAL, and empties the caches. */
-  async restart(): Promise<void> {
+  /** Uploads what is in the WAL, and empties the caches. Only a node that was started with an `executable` can change to another. */
+  async restart(executable?: string): Promise<void> {
     this.#earlierPeakBytes = this.peakBytes;
     await this.server.stop();
-    this.server = await ServerProcess.start(this.command, join(this.directory, "log"));
+    const command = executable === undefined ? this.command.command : this.command.command.with(0, executable);
+    this.server = await ServerProcess.start({ ...this.command, command }, join(this.directory, "log"));
   }
 
   async awaitMerging(): Promise<void> {

@@ -1,10 +1,13 @@
 /**
  * What consumers of many partitions cost a node on a slow bucket.
  *
- *   bun bench/kafka/fetch.ts catch-up [--partitions 12,2000] [--mib 128] [--source]
+ *   bun bench/kafka/fetch.ts catch-up [--partitions 12,2000] [--mib 128] [--json] [--rounds 1] [--source] [EXECUTABLE...]
+ *   bun bench/kafka/fetch.ts disk [--partitions 12,2000] [--mib 128] [--json] [--rounds 1] [--source] [EXECUTABLE...]
  *   bun bench/kafka/fetch.ts idle [--consumers 20,200] [--seconds 10] [--source]
  *
- * Each runs with fetch sessions, like Java's consumer and franz-go, and without, like librdkafka.
+ * Each runs with fetch sessions, like Java's consumer and franz-go, and without, like librdkafka. `disk` is `catch-up` on local files.
+ * Records are random bytes, or with `--json` click events, which data objects compress. The first executable writes them, so name the
+ * oldest first. All read them in turns, and a figure is the median of its rounds.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -15,9 +18,12 @@ import { RawConsumer, type TopicPartition } from "../../test/api/kafka/fetch/raw
 import { buildBatch } from "../../test/api/kafka/support/batches.ts";
 import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import { BucketNode } from "../bucket/bucket-node.ts";
+import { clickEvents } from "../bucket/events.ts";
 import { describeMachine } from "../lib/machine.ts";
+import { storeCountsBetween } from "../lib/node-metrics.ts";
 import { memoryBytesOf, startCpuMeter } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
+import { median } from "../lib/statistics.ts";
 import { createTopic } from "./brokers.ts";
 
 const TOPIC_PARTITIONS = 1000;
@@ -25,12 +31,18 @@ const BATCH_RECORDS = 16;
 const RECORD_BYTES = KIB;
 const BATCHES_PER_REQUEST = 250;
 const DEFAULT_WAIT = { maxWaitMs: 500 };
+const DISTINCT_BATCHES = 101;
+/** Click events have about 300 bytes. */
+const EVENTS_PER_RECORD = 4;
+const CATCH_UP_FIGURES = ["first records s", "then MiB/s", "GETs/MiB", "read/returned", "server CPU ms/MiB", "peak MiB"];
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     partitions: { type: "string", default: "12,2000" },
     mib: { type: "string", default: "128" },
+    rounds: { type: "string", default: "1" },
+    json: { type: "boolean", default: false },
     consumers: { type: "string", default: "20,200" },
     seconds: { type: "string", default: "10" },
     source: { type: "boolean", default: false },
@@ -38,19 +50,21 @@ const { values, positionals } = parseArgs({
 });
 
 for (const line of describeMachine("raw Fetch requests")) console.log(line);
-if (positionals[0] === "catch-up") {
-  const rows = [["partitions", "session", "first records s", "then MiB/s", "GETs/MiB", "read/returned", "server CPU ms/MiB"]];
-  for (const count of values.partitions.split(",")) rows.push(...(await measureCatchUp(Number(count), Number(values.mib) * MIB)));
+const [workload, ...executables] = positionals;
+if (workload === "catch-up" || workload === "disk") {
+  const rows = [["program", "partitions", "session", ...CATCH_UP_FIGURES]];
+  for (const count of values.partitions.split(",")) rows.push(...(await compareCatchUp(Number(count), Number(values.mib) * MIB)));
   console.log(renderTable(rows));
-} else if (positionals[0] === "idle") {
+} else if (workload === "idle") {
   const rows = [[`consumers of ${TOPIC_PARTITIONS} partitions`, "session", "fetches/s", "errors", "% of a core", "server MiB"]];
   for (const count of values.consumers.split(","))
     for (const usesSession of [true, false]) rows.push(await measureIdle(Number(count), usesSession));
   console.log(renderTable(rows));
-} else throw new Error(`unknown workload "${positionals[0]}": expected catch-up or idle`);
+} else throw new Error(`unknown workload "${workload}": expected catch-up, disk or idle`);
 
-function startNode(): Promise<BucketNode> {
-  return BucketNode.start({ id: "pico", checkout: join(import.meta.dir, "../.."), fromSource: values.source, flags: [] });
+function startNode(executable?: string): Promise<BucketNode> {
+  const options = { id: "pico", checkout: join(import.meta.dir, "../.."), fromSource: values.source, executable, flags: [] } as const;
+  return BucketNode.start({ ...options, usesFiles: workload === "disk" });
 }
 
 async function createPartitions({ kafkaPort: port }: BucketNode, count: number): Promise<TopicPartition[]> {
@@ -65,9 +79,10 @@ async function createPartitions({ kafkaPort: port }: BucketNode, count: number):
 /** Writes to the partitions in turn, so that every upload has some of each. Returns the number of records. */
 async function fill(node: BucketNode, partitions: readonly TopicPartition[], bytes: number): Promise<number> {
   using client = await RawKafkaClient.connect(node.kafkaPort);
-  const batch = () =>
-    buildBatch(Array.from({ length: BATCH_RECORDS }, () => ({ key: null, headers: [], body: randomBytes(RECORD_BYTES) })));
-  const batches = Array.from({ length: 101 }, batch);
+  const events = clickEvents(DISTINCT_BATCHES * BATCH_RECORDS * EVENTS_PER_RECORD);
+  const body = () => (values.json ? Buffer.alloc(RECORD_BYTES, events.splice(0, EVENTS_PER_RECORD).join()) : randomBytes(RECORD_BYTES));
+  const batch = () => buildBatch(Array.from({ length: BATCH_RECORDS }, () => ({ key: null, headers: [], body: body() })));
+  const batches = Array.from({ length: DISTINCT_BATCHES }, batch);
   const rounds = Math.max(1, Math.round(bytes / (partitions.length * BATCH_RECORDS * RECORD_BYTES)));
   const writes = Array.from({ length: rounds }, () => partitions)
     .flat()
@@ -87,29 +102,55 @@ async function fill(node: BucketNode, partitions: readonly TopicPartition[], byt
   return rounds * partitions.length * BATCH_RECORDS;
 }
 
-/** Reads everything after a restart, so the first records include opening the partitions. */
-async function measureCatchUp(count: number, bytes: number): Promise<string[][]> {
-  await using node = await startNode();
+async function compareCatchUp(count: number, bytes: number): Promise<string[][]> {
+  const programs = executables.length === 0 ? [undefined] : executables;
+  await using node = await startNode(programs[0]);
   const partitions = await createPartitions(node, count);
   const recordCount = await fill(node, partitions, bytes);
   // Merging would add its own reads.
-  await node.restart();
-  await node.awaitMerging();
+  for (const program of programs.toReversed()) {
+    await node.restart(program);
+    await node.awaitMerging();
+  }
   const rows: string[][] = [];
   for (const usesSession of [true, false]) {
-    await node.restart();
-    using client = await RawKafkaClient.connect(node.kafkaPort);
-    const consumer = new RawConsumer(client, partitions, usesSession);
-    const [before, cpuSeconds, startedMs] = [await node.bucket.counts(), startCpuMeter(node.server.pid), performance.now()];
-    while (consumer.offsetCount === 0) await consumer.poll(DEFAULT_WAIT);
-    const [firstMs, firstMib] = [performance.now(), consumer.receivedBytes / MIB];
-    while (consumer.offsetCount < recordCount) await consumer.poll(DEFAULT_WAIT);
-    const [seconds, mib, after] = [(performance.now() - firstMs) / 1000, consumer.receivedBytes / MIB, await node.bucket.counts()];
-    const costs = [after.gets - before.gets, (after.readBytes - before.readBytes) / MIB, cpuSeconds() * 1000].map((total) => total / mib);
-    const figures = [(firstMs - startedMs) / 1000, (mib - firstMib) / seconds, ...costs];
-    rows.push([String(count), usesSession ? "yes" : "no", ...figures.map((figure) => figure.toFixed(2))]);
+    const results = programs.map((program) => ({ program, rounds: [] as number[][] }));
+    for (let round = 0; round < Number(values.rounds); round++) {
+      for (const { program, rounds } of results) {
+        await node.restart(program);
+        rounds.push(await measureCatchUp(node, partitions, recordCount, usesSession));
+      }
+    }
+    for (const { program = "pico", rounds } of results) {
+      const medians = CATCH_UP_FIGURES.map((_, column) => median(rounds.map((figures) => figures[column] ?? Number.NaN)));
+      rows.push([program, String(count), usesSession ? "yes" : "no", ...medians.map((figure) => figure.toFixed(2))]);
+    }
   }
   return rows;
+}
+
+/** Reads everything from a restarted node, so the first records include opening the partitions. Returns the `CATCH_UP_FIGURES`. */
+async function measureCatchUp(
+  node: BucketNode,
+  partitions: TopicPartition[],
+  recordCount: number,
+  usesSession: boolean,
+): Promise<number[]> {
+  using client = await RawKafkaClient.connect(node.kafkaPort);
+  const consumer = new RawConsumer(client, partitions, usesSession);
+  const before = (await node.metrics()).store();
+  const cpuSeconds = startCpuMeter(node.server.pid);
+  const startedMs = performance.now();
+  while (consumer.offsetCount === 0) await consumer.poll(DEFAULT_WAIT);
+  const firstMs = performance.now();
+  const firstMib = consumer.receivedBytes / MIB;
+  while (consumer.offsetCount < recordCount) await consumer.poll(DEFAULT_WAIT);
+  const seconds = (performance.now() - firstMs) / 1000;
+  const cpuMs = cpuSeconds() * 1000;
+  const mib = consumer.receivedBytes / MIB;
+  const { reads, readBytes } = storeCountsBetween(before, (await node.metrics()).store());
+  const costs = [reads, readBytes / MIB, cpuMs].map((total) => total / mib);
+  return [(firstMs - startedMs) / 1000, (mib - firstMib) / seconds, ...costs, memoryBytesOf(node.server.pid, "VmHWM") / MIB];
 }
 
 async function measureIdle(count: number, usesSession: boolean): Promise<string[]> {

@@ -35,15 +35,17 @@ export interface OurServerOptions {
   readonly checkout: string;
   /** Run the sources even if there is a compiled executable. */
   readonly fromSource: boolean;
+  /** Run this instead of the checkout's program. */
+  readonly executable?: string | undefined;
   readonly flags: readonly string[];
 }
 
 /** Runs PicoMQ from the compiled executable if it is up to date, otherwise from the sources. */
-export function ourServer({ id, checkout, fromSource, flags }: OurServerOptions): Subject {
-  const binary = join(checkout, "dist/pico");
-  const useBinary = !fromSource && isCurrent(binary, checkout);
+export function ourServer({ id, checkout, fromSource, executable, flags }: OurServerOptions): Subject {
+  const binary = executable ?? join(checkout, "dist/pico");
+  const useBinary = executable !== undefined || (!fromSource && isCurrent(binary, checkout));
   const program = useBinary ? [binary] : [process.execPath, join(checkout, "src/cli/main.ts")];
-  const commit = runText(["git", "-C", checkout, "rev-parse", "--short=12", "HEAD"]);
+  const commit = executable ?? runText(["git", "-C", checkout, "rev-parse", "--short=12", "HEAD"]);
   const settings = flags.length === 0 ? "default settings" : flags.join(" ");
   return {
     id,
