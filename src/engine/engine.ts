@@ -21,7 +21,7 @@ import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../lib/limits.ts";
-import type { TrafficMeter } from "../lib/memory-governor.ts";
+import type { GarbageMeter, TrafficMeter } from "../lib/memory-governor.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
@@ -93,7 +93,7 @@ export interface EngineDeps {
   readonly readers: ObjectReader;
   readonly uploader: Uploader;
   readonly deleteGuard: DeleteGuard;
-  readonly memory?: TrafficMeter | undefined;
+  readonly memory?: (TrafficMeter & GarbageMeter) | undefined;
   /** Whether this node cleans up after other nodes' ended registrations. */
   readonly isCleaner: () => boolean;
   readonly settings: EngineSettings;

@@ -2,7 +2,8 @@
  * Runs full garbage collections earlier than the runtime would. JavaScriptCore lets the heap double between two of them, and the
  * caches count as heap. Left alone, a busy node would grow to several times what it uses, and an idle one would never shrink.
  *
- * A collection is due when enough data has passed through the node, when a large heap has grown, or when the caches have shrunk.
+ * A collection is due when enough data has passed through the node or is known to be garbage, when a large heap has grown, or when the
+ * caches have shrunk.
  *
  * Known limit: the runtime offers only a blocking full collection. It takes 100 to 300 ms per million streams.
  */
@@ -13,6 +14,9 @@ import { MIB } from "./limits.ts";
 const TRAFFIC_BYTES_MIN = 48 * MIB;
 /** A collection pauses the node for longer if it has many streams. This keeps the pauses to a quarter of a millisecond per MiB. */
 const TRAFFIC_BYTES_PER_PAUSE_MS = 4 * MIB;
+/** Known garbage is limited to this, or to a share of the live size if that is more, however long a busy machine makes the pauses. */
+const GARBAGE_BYTES_MIN = 96 * MIB;
+const GARBAGE_SHARE_MAX = 1 / 2;
 /** After a longer pause, traffic starts no collection. Pauses grow with the heap, and must never approach the failover timeout. */
 const PAUSE_MS_MAX = 1000;
 
@@ -44,9 +48,12 @@ export const systemHeap: Heap = {
 
 /** What the components that move data need of the governor. */
 export type TrafficMeter = Pick<MemoryGovernor, "noteTraffic">;
+/** What the components that drop large buffers need of it. */
+export type GarbageMeter = Pick<MemoryGovernor, "noteGarbage">;
 
 export class MemoryGovernor {
   #trafficBytesLeft = TRAFFIC_BYTES_MIN;
+  #garbageBytesLeft = GARBAGE_BYTES_MIN;
   /** The smallest size of the heap since the last collection. */
   #liveBytes = 0;
   /** The largest size of the caches since the last sweep. */
@@ -76,6 +83,13 @@ export class MemoryGovernor {
     if (this.#trafficBytesLeft <= 0) this.#collect(false);
   }
 
+  /** Like `noteTraffic`, for buffers that have just been dropped, and that only a full collection is sure to free. */
+  noteGarbage(bytes: number): void {
+    this.#garbageBytesLeft -= bytes;
+    if (this.#garbageBytesLeft <= 0) this.#collect(false);
+    else this.noteTraffic(bytes);
+  }
+
   #check(): void {
     this.start();
     const usedBytes = this.heap.usedBytes();
@@ -96,6 +110,9 @@ export class MemoryGovernor {
     this.#liveBytes = this.heap.usedBytes();
     this.#notBeforeMs = startedMs + pauseMs / PAUSED_SHARE_MAX;
     const dueBytes = Math.max(TRAFFIC_BYTES_MIN, pauseMs * TRAFFIC_BYTES_PER_PAUSE_MS);
-    this.#trafficBytesLeft = pauseMs > PAUSE_MS_MAX ? Number.POSITIVE_INFINITY : dueBytes;
+    const garbageBytesMax = Math.max(GARBAGE_BYTES_MIN, this.#liveBytes * GARBAGE_SHARE_MAX);
+    const isTooSlow = pauseMs > PAUSE_MS_MAX;
+    this.#trafficBytesLeft = isTooSlow ? Number.POSITIVE_INFINITY : dueBytes;
+    this.#garbageBytesLeft = isTooSlow ? Number.POSITIVE_INFINITY : garbageBytesMax;
   }
 }

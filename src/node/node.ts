@@ -33,7 +33,7 @@ import { sharedAbortController } from "../lib/async/shared-abort.ts";
 import { WorkQueue } from "../lib/async/work-queue.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
-import { MemoryGovernor, systemHeap } from "../lib/memory-governor.ts";
+import { type GarbageMeter, MemoryGovernor, systemHeap } from "../lib/memory-governor.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
@@ -267,7 +267,7 @@ class Node implements RunningNode {
     this.#startGate.close();
     this.#metrics.startHistory(core);
     this.#metrics.startOutbox(core, this.#settings.outbox?.config);
-    const addresses = this.#startListeners(core, secret);
+    const addresses = this.#startListeners(core, secret, deps.memory);
     this.#isServing = true;
     await core.start(addresses, () => this.#startGate.open());
     return core;
@@ -332,10 +332,10 @@ class Node implements RunningNode {
   }
 
   /** Binds the stream listeners. Their requests wait until startup has finished. */
-  #startListeners(core: NodeCore, secret: ClusterSecret): Addresses {
+  #startListeners(core: NodeCore, secret: ClusterSecret, memory: GarbageMeter | undefined): Addresses {
     const { pico, durableStreams, streamOrigins, longPollSeconds, sseSeconds, pageBytesDefault, requestBytesMax } = this.#settings;
     const bound = this.#bound;
-    const bodies = new RequestBodies(requestBytesMax);
+    const bodies = new RequestBodies(requestBytesMax, { memory });
     const forwardHeaders = new ForwardHeaders(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     const context: ProtocolContext = {

@@ -95,6 +95,22 @@ test.each([
   expect(collectedAt).toEqual(expected);
 });
 
+test.each([
+  [1, 50, [48, 96, 144, 192, 240, 288]],
+  [100, 50, [48, 144, 240]],
+  [100, 400, [48, 248]],
+  [1001, 50, [48]],
+])("known garbage starts collections that take %d ms, with %d MiB live, after %j MiB", (pauseMs, liveMebibytes, expected) => {
+  const { node, governor } = started(liveMebibytes * MIB);
+  node.pauseMs = pauseMs;
+  const collectedAt = [];
+  for (let mebibytes = 1; mebibytes <= 300; mebibytes++) {
+    governor.noteGarbage(MIB);
+    if (node.collections > collectedAt.length) collectedAt.push(mebibytes);
+  }
+  expect(collectedAt).toEqual(expected);
+});
+
 test("a collection counts for every reason, whatever started it", async () => {
   const { node, governor, run } = started(600 * MIB);
   governor.noteTraffic(48 * MIB);

@@ -11,7 +11,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import type { TrafficMeter } from "../../lib/memory-governor.ts";
+import type { GarbageMeter } from "../../lib/memory-governor.ts";
 import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 
 /** The share of the block cache that read-ahead may take. While a block waits, as much is read and as much again is prefetched. */
@@ -64,7 +64,7 @@ export class BlockCache {
   constructor(
     readonly bytesMax: number,
     /** Told of evictions. A cached block lives so long that only a full collection frees it. */
-    private readonly memory?: TrafficMeter,
+    private readonly memory?: GarbageMeter,
   ) {}
 
   /** The limit on unread prefetched bytes. 0 if the cache is too small for prefetching. */
@@ -220,7 +220,7 @@ export class BlockCache {
       this.#entries.delete(key);
       this.#forgetPrefetched(key);
     }
-    this.memory?.noteTraffic(group.bytes);
+    this.memory?.noteGarbage(group.bytes);
   }
 
   /** Returns a block's share of the prefetch budget once it is read or evicted, or its fetch fails. */

@@ -9,7 +9,7 @@ import type { PortProbe } from "../../io/port-probe.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { TrafficMeter } from "../../lib/memory-governor.ts";
+import type { GarbageMeter, TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
@@ -82,7 +82,7 @@ export interface NodeDeps extends Backends {
   /** The metrics exist before the node does, so they supply the counters. */
   readonly streamStats?: StreamStats;
   /** @default garbage is left to the runtime */
-  readonly memory?: TrafficMeter;
+  readonly memory?: TrafficMeter & GarbageMeter;
   /** Compresses the blocks of data objects. @default on this thread */
   readonly codec?: BlockCodec;
   /** Reaches the owners of topic segments. @default no other node can be reached */

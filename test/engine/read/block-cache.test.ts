@@ -172,7 +172,7 @@ async function untilFetched(cache: BlockCache): Promise<void> {
 
 test("evicted bytes count towards the next garbage collection", () => {
   const noted: number[] = [];
-  const cache = new BlockCache(2 * ENTRY_BYTES, { noteTraffic: (bytes) => void noted.push(bytes) });
+  const cache = new BlockCache(2 * ENTRY_BYTES, { noteGarbage: (bytes) => void noted.push(bytes) });
   for (const key of ["a", "b", "c"]) cache.offer(key, block(1));
   expect(noted).toEqual([ENTRY_BYTES]);
 });

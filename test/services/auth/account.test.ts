@@ -103,7 +103,7 @@ test("holders that take all they can leave room for another", () => {
 // The signature of an SQS request covers its body, so the token is known only afterwards.
 test.each(["before", "after"])("a token without limits, known %s the body, cannot fill the budget for request bodies", async (when) => {
   const { accounts } = start();
-  const bodies = new RequestBodies(MIB, 8 * MIB);
+  const bodies = new RequestBodies(MIB, { bytesInFlightMax: 8 * MIB });
   const source = { nowMs: () => 0, token: () => null, watch: () => () => {} };
   const held: Exchange[] = [];
   const read = async (id: string) => {

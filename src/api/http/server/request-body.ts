@@ -18,6 +18,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
 import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
+import type { GarbageMeter } from "../../../lib/memory-governor.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";
@@ -40,22 +41,35 @@ export interface BodyChunks {
   readonly chunks: AsyncGenerator<Uint8Array>;
 }
 
+export interface RequestBodiesOptions {
+  /** @default REQUEST_BODIES_BYTES_MAX */
+  readonly bytesInFlightMax?: number | undefined;
+  /** The listener's idle timeout. @default IDLE_SECONDS */
+  readonly idleSeconds?: number;
+  /** Told of the large bodies of failed requests. */
+  readonly memory?: GarbageMeter | undefined;
+}
+
 /** Reads and accounts for the bodies of all requests in flight on one node. */
 export class RequestBodies {
   /** The size limit for one body. */
   readonly #bytesMax: number;
   readonly #bytesInFlightMax: number;
   readonly #idleSeconds: number;
+  readonly #memory: GarbageMeter | undefined;
   readonly #shares = new FairShares();
   #bytesInFlight = 0;
   /** The part of `#bytesInFlight` that is reserved for small bodies that have not arrived yet. */
   #bytesDeclared = 0;
 
-  /** `idleSeconds` is the listener's idle timeout. */
-  constructor(bytesMax: number, bytesInFlightMax = REQUEST_BODIES_BYTES_MAX, idleSeconds = IDLE_SECONDS) {
+  constructor(
+    bytesMax: number,
+    { bytesInFlightMax = REQUEST_BODIES_BYTES_MAX, idleSeconds = IDLE_SECONDS, memory }: RequestBodiesOptions = {},
+  ) {
     this.#bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
     this.#idleSeconds = idleSeconds;
+    this.#memory = memory;
   }
 
   get bytesInFlight(): number {
@@ -224,7 +238,11 @@ export class RequestBodies {
     // Not `buffer.length`, which becomes 0 if the handler frees the body.
     let reservedBytes = 0;
     const holder = holderOf(exchange);
-    exchange.releaseBody = () => this.charge(-reservedBytes, holder);
+    exchange.releaseBody = () => {
+      this.charge(-reservedBytes, holder);
+      // The chunks and the buffer of a rejected body are garbage, and a node that rejects appends has no other traffic.
+      if (exchange.error !== undefined) this.#memory?.noteGarbage(size + reservedBytes);
+    };
     for await (const chunk of this.#receive(exchange, body)) {
       const end = size + chunk.length;
       if (end > bytesMax) throw tooLarge(bytesMax, end);

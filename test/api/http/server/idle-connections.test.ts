@@ -90,7 +90,7 @@ test("an upload that keeps making progress succeeds even if it outlasts the idle
   };
   // The runtime checks timeouts every four seconds, so a timeout of a single tick would expire regardless of progress.
   const idleSeconds = 5;
-  const listeners = listenTo(stream, { idleSeconds, bodies: new RequestBodies(MIB, MIB, idleSeconds) });
+  const listeners = listenTo(stream, { idleSeconds, bodies: new RequestBodies(MIB, { bytesInFlightMax: MIB, idleSeconds }) });
   const statusLines = await Promise.all([true, false].map((isChunked) => slowAppend(`${listeners.durableStreams}/s`, isChunked)));
   expect(statusLines).toEqual(["HTTP/1.1 204 No Content", "HTTP/1.1 204 No Content"]);
   await listeners.stop();

@@ -24,13 +24,18 @@ class HangingStore extends MemoryObjectStore {
 }
 
 let bodies: RequestBodies;
+let garbageBytes: number;
 let listeners: TestListeners;
 const sockets: Socket[] = [];
 
 beforeEach(async () => {
   const node = await new TestNode().start(1);
   await node.create("/s");
-  bodies = new RequestBodies(200 * KIB, BUDGET_BYTES);
+  garbageBytes = 0;
+  const noteGarbage = (bytes: number): void => {
+    garbageBytes += bytes;
+  };
+  bodies = new RequestBodies(200 * KIB, { bytesInFlightMax: BUDGET_BYTES, memory: { noteGarbage } });
   listeners = listenTo(node.streams, { bodies });
 });
 
@@ -59,6 +64,14 @@ async function until(holds: () => boolean): Promise<void> {
 }
 
 const append = (bytes: number) => fetch(`${listeners.pico}/s`, { method: "POST", body: "x".repeat(bytes) });
+
+test("the memory governor is told of a rejected body, and not of a stored one, which the WAL reports", async () => {
+  expect((await append(BODY_BYTES)).status).toBe(200);
+  expect(garbageBytes).toBe(0);
+  const rejected = await fetch(`${listeners.pico}/missing`, { method: "POST", body: "x".repeat(BODY_BYTES) });
+  expect(rejected.status).toBe(404);
+  expect(garbageBytes).toBe(2 * BODY_BYTES);
+});
 
 test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodies still succeed", async () => {
   const waiting = [begin(90 * KIB), begin(90 * KIB)];

@@ -83,7 +83,7 @@ interface ListenerOptions {
 export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 256 * MIB, credentials = null }: ListenerOptions = {}) {
   const clock = new ManualClock();
   const { log, lines } = noted();
-  const bodies = new RequestBodies(FRAME_BYTES_MAX, budgetBytes);
+  const bodies = new RequestBodies(FRAME_BYTES_MAX, { bytesInFlightMax: budgetBytes });
   const stats = new KafkaStats();
   const settings = { clusterId: "test", createsTopics: true, partitionsDefault: 1, rebalanceDelayMs: 0, requestBytesMax: FRAME_BYTES_MAX };
   const context = { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} };
