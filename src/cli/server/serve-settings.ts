@@ -3,6 +3,7 @@
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
 import { isWebhookTarget } from "../../api/http/webhooks/policy.ts";
+import { pathOfUrlPath } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
 import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
@@ -267,7 +268,8 @@ function readMetadata(values: FlagValues, dataDirectory: string, workingDirector
   const path = /^sqlite:(?:\/\/)?(.*)$/s.exec(given.text)?.[1];
   if (path === undefined) throw invalid("use sqlite:PATH, sqlite::memory: or postgres://USER:PASSWORD@HOST/DATABASE");
   if (path === "" || path.includes("\0")) throw invalid("the path is empty or invalid; use sqlite:PATH or sqlite::memory:");
-  return path === ":memory:" ? { kind: "sqlite-memory" } : { kind: "sqlite-file", path: resolve(workingDirectory, path) };
+  if (path === ":memory:") return { kind: "sqlite-memory" };
+  return { kind: "sqlite-file", path: resolve(workingDirectory, pathOfUrlPath(path)) };
 }
 
 function readBuckets(
@@ -276,7 +278,7 @@ function readBuckets(
   dataDirectory: string,
   workingDirectory: string,
 ): Pick<Settings, "storage" | "wal"> {
-  const toAbsolute = (path: string) => resolve(workingDirectory, path);
+  const toAbsolute = (path: string) => resolve(workingDirectory, pathOfUrlPath(path));
   const objects: BucketUri = { id: STORAGE_ID_DEFAULT, scheme: "file", path: join(dataDirectory, "objects"), parameters: new Map() };
   const given = readBucket(values, "--storage", STORAGE_ID_DEFAULT) ?? { uri: objects, origin: "--storage" };
   const storage = storageFromUri(given.uri, toAbsolute, given.origin);
@@ -290,7 +292,7 @@ export function readStoreRoot(values: FlagValues, flag: string, workingDirectory
   const given = values.text(flag);
   if (given === null) return undefined;
   if (given.text === "") throw invalidFlagValue(given, "is not a directory or a URI such as s3://BUCKET/PREFIX");
-  const toAbsolute = (path: string) => resolve(workingDirectory, path);
+  const toAbsolute = (path: string) => resolve(workingDirectory, pathOfUrlPath(path));
   const directory = given.text.replace(/^file:\/\//, "");
   if (!directory.includes("://")) return { kind: "file", id: STORAGE_ID_DEFAULT, directory: toAbsolute(directory) };
   return storageFromUri(parseBucketUri(given.text, given.origin), toAbsolute, given.origin);

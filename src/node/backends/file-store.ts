@@ -1,6 +1,7 @@
 /** The store of exported files. It is opened on first use, so a node that exports nothing creates no directory and no connection. */
 import { join } from "node:path";
 import { FileObjectStore } from "../../io/storage/file/file-object-store.ts";
+import { formatFileUrl } from "../../io/storage/file/paths.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { DeleteOutcome, Digest, ListPage, ReplacingStore } from "../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../io/storage/s3/open.ts";
@@ -37,7 +38,7 @@ export class LazyFileStore implements FileStore {
     private readonly log: Logger,
   ) {
     this.description =
-      root.kind === "s3" ? formatS3Location(root.config) : root.kind === "file" ? `file://${root.directory}` : "mem://files";
+      root.kind === "s3" ? formatS3Location(root.config) : root.kind === "file" ? formatFileUrl(root.directory) : "mem://files";
   }
 
   createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {

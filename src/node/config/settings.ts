@@ -3,9 +3,10 @@
  * reads no other configuration. Values are validated once, when the settings are built.
  */
 
-import { dirname, isAbsolute, join, relative } from "node:path";
+import { dirname, join } from "node:path";
 import type { RegistryConfig } from "../../io/registry-connection.ts";
 import { formatPostgresLocation, type PostgresConfig } from "../../io/sql/postgres/config.ts";
+import { containsPath } from "../../io/storage/file/paths.ts";
 import type { S3Config } from "../../io/storage/s3/transport/config.ts";
 import type { TlsSettings } from "../../io/tls/sources.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
@@ -247,7 +248,7 @@ export function defaultWalId(storage: BucketUri): number {
 /** Throws `settings` if the directories overlap, because WAL files and objects could not be distinguished. */
 export function assertDirectoriesDisjoint(storage: StorageSettings, wal: WalSettings): void {
   if (storage.kind !== "file" || wal.kind !== "local") return;
-  if (!contains(storage.directory, wal.directory) && !contains(wal.directory, storage.directory)) return;
+  if (!containsPath(storage.directory, wal.directory) && !containsPath(wal.directory, storage.directory)) return;
   throw new PicoError(
     "settings",
     `--wal ${JSON.stringify(wal.directory)} and --storage ${JSON.stringify(storage.directory)} overlap; give each a directory of its own`,
@@ -324,11 +325,6 @@ export function authWarning(settings: Pick<Settings, "auth" | "tls" | "pico" | "
 
 export function isWildcardAddress(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
-}
-
-function contains(outer: string, inner: string): boolean {
-  const path = relative(outer, inner);
-  return path === "" || !(path === ".." || path.startsWith("../") || path.startsWith("..\\") || isAbsolute(path));
 }
 
 /** True for `--wal meta`, and for a `--wal` that repeats the address of `--meta-url`. */

@@ -34,6 +34,7 @@ import type { DeleteOutcome, Digest, ListPage, ObjectStore, StoredDigest } from 
 import { DurableDirectories, directoryOf, durableMkdir, removeIfEmpty } from "./durable-mkdir.ts";
 import { errnoOf, fileError, isPathMissing, unknownFileOutcome } from "./errors.ts";
 import { listFiles } from "./list.ts";
+import { formatFileUrl } from "./paths.ts";
 
 /** Timeout of a file store call. It must be long enough for the largest object. */
 export const FILE_CALL_TIMEOUT_MS = 60_000;
@@ -103,7 +104,7 @@ export class FileObjectStore implements ObjectStore {
     this.#keyRule = options.keyRule;
     this.#isReadOnly = options.isReadOnly ?? false;
     this.#directories = new DurableDirectories(this.#root);
-    this.description = `file://${this.#root}`;
+    this.description = formatFileUrl(this.#root);
   }
 
   /** Creates the root if it is missing and removes abandoned temporary files. Throws `storage_failed` or `storage_full`. */

@@ -9,6 +9,7 @@ import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.t
 import { ObjectWal } from "../../../engine/wal/stores/object.ts";
 import { listFiles } from "../../../io/storage/file/list.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import { formatFileUrl } from "../../../io/storage/file/paths.ts";
 import { type ListPage, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../../io/storage/s3/open.ts";
 import type { S3ObjectStore } from "../../../io/storage/s3/s3-object-store.ts";
@@ -120,7 +121,7 @@ async function openObjectsReadOnly({ storage }: Settings, openBucket: Opener): P
   if (storage.kind === "memory") return { description: "memory:", list: async () => ({ objects: [], next: null }), read: async () => null };
   const { directory } = storage;
   return {
-    description: `file://${directory}`,
+    description: formatFileUrl(directory),
     list: (prefix, { after, limit }) => listFiles(directory, prefix, after, limit),
     read: (key) => fs.readFile(join(directory, key)),
   };
