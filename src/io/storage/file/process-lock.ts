@@ -9,9 +9,18 @@
 import { Database, SQLiteError } from "bun:sqlite";
 import fs from "node:fs";
 import { PicoError } from "../../../lib/errors.ts";
-import { fileError } from "./errors.ts";
+import { errnoOf, fileError } from "./errors.ts";
 
 const HOLDER_SUFFIX = ".holder";
+/** Outlasts the brief shared lock of `findLockHolder` in another process. */
+const ACQUIRE_WAIT_MS = 100;
+
+/** The process that last acquired a lock. */
+export interface LockHolder {
+  readonly processId: number;
+  /** True if it still holds the lock. */
+  readonly isAlive: boolean;
+}
 
 /** Keeps held locks reachable. Garbage collection would otherwise close the database and drop the lock. */
 const heldLocks = new Set<ProcessLock>();
@@ -27,14 +36,14 @@ export class ProcessLock {
   }
 
   /**
-   * Takes the lock without waiting. Throws `locked`, with the holder's process id in the detail `holder` if it is known, or
+   * Takes the lock if it is free. Throws `locked`, with the holder's process id in the detail `holder` if it is known, or
    * `storage_failed` if the directory is missing or not writable.
    */
   static acquire(path: string): ProcessLock {
     let database: Database | null = null;
     try {
       database = new Database(path, { create: true, readwrite: true });
-      database.run("PRAGMA busy_timeout = 0");
+      database.run(`PRAGMA busy_timeout = ${ACQUIRE_WAIT_MS}`);
       database.run("BEGIN EXCLUSIVE");
       recordHolder(path);
       const lock = new ProcessLock(path, database);
@@ -56,7 +65,33 @@ export class ProcessLock {
   }
 }
 
-/** Records the process id, which is used only in error messages. The lock works without it, for example on a full disk. */
+/**
+ * Returns null if the lock was released cleanly or never acquired. Changes no file. It asks the lock itself, because a process id
+ * may have been reused, and means another process outside the holder's container.
+ */
+export function findLockHolder(path: string): LockHolder | null {
+  const processId = readHolder(path);
+  if (processId === null) return null;
+  try {
+    using database = new Database(path, { readonly: true });
+    database.run("PRAGMA schema_version");
+    return { processId, isAlive: false };
+  } catch (error) {
+    // A user who may not read the lock file has only the process id to go by.
+    return { processId, isAlive: isBusy(error) || (fs.existsSync(path) && isRunning(processId)) };
+  }
+}
+
+function isRunning(processId: number): boolean {
+  try {
+    process.kill(processId, 0);
+    return true;
+  } catch (error) {
+    return errnoOf(error) === "EPERM";
+  }
+}
+
+/** Records the process id, which is used only in messages. The lock works without it, for example on a full disk. */
 function recordHolder(path: string): void {
   try {
     fs.writeFileSync(path + HOLDER_SUFFIX, `${process.pid}\n`);

@@ -4,47 +4,16 @@ import { dirname, join } from "node:path";
 import type { Disk, DiskContent } from "../../../io/disk/disk.ts";
 import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
 import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
+import { findLockHolder, type LockHolder } from "../../../io/storage/file/process-lock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { disksOf } from "../../backends/disks.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
 import { checkSpace } from "./space.ts";
 
-/** The process that last acquired a directory's lock. */
-export interface LockHolder {
-  readonly processId: number;
-  /** True if it still holds the lock, so a node is running there. */
-  readonly isAlive: boolean;
-}
-
-/** Returns null if the lock was released cleanly or never acquired. */
-export async function findHolder(directory: string): Promise<LockHolder | null> {
-  const lockPath = join(directory, "~lock");
-  const text = await fs.readFile(`${lockPath}.holder`, "utf8").catch(() => "");
-  const processId = /^\d+$/.test(text.trim()) ? Number(text) : null;
-  if (processId === null) return null;
-  return { processId, isAlive: (await isLocked(lockPath, processId)) ?? isRunning(processId) };
-}
-
-/** Reads the kernel's lock table, which does not disturb the lock. Returns null if the table is unavailable. */
-async function isLocked(lockPath: string, processId: number): Promise<boolean | null> {
-  try {
-    const { ino } = await fs.stat(lockPath);
-    const locks = await fs.readFile("/proc/locks", "utf8");
-    // number: POSIX ADVISORY WRITE pid major:minor:inode start end
-    return locks.split("\n").some((line) => new RegExp(`\\s${processId} [0-9a-f]+:[0-9a-f]+:${ino}\\s`).test(line));
-  } catch {
-    return null;
-  }
-}
-
-function isRunning(processId: number): boolean {
-  try {
-    process.kill(processId, 0);
-    return true;
-  } catch (error) {
-    return errnoOf(error) === "EPERM";
-  }
+/** Returns null if the directory's lock was released cleanly or never acquired. */
+export function findHolder(directory: string): LockHolder | null {
+  return findLockHolder(join(directory, "~lock"));
 }
 
 export async function* checkDirectories(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {

@@ -1,6 +1,6 @@
 /**
  * Finds problems that could keep a node from starting or running well. It can run before or alongside the node and changes nothing:
- * it creates no files, takes no locks and sends the node only read-only requests. The exception is a bucket, where it creates and
+ * it creates no files, keeps no locks and sends the node only read-only requests. The exception is a bucket, where it creates and
  * deletes a small object, because nothing else shows whether writes work.
  *
  * - `directories.ts`: directories, file systems, and whether a node is running on them.
@@ -37,7 +37,7 @@ import { checkWal } from "./wal.ts";
 export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
   const before = readClocks(clock);
   const lockDirectory = lockDirectoryOf(settings);
-  const holder = lockDirectory === null ? null : await findHolder(lockDirectory);
+  const holder = lockDirectory === null ? null : findHolder(lockDirectory);
   yield* checkDirectories(settings, holder);
   yield* checkBuckets(settings, clock);
   const { findings, lastWriteMs, clusterIdentity, absence } = await checkDatabase(settings.metadata, clock);

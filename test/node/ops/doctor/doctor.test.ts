@@ -12,6 +12,7 @@ import { systemClock } from "../../../../src/lib/clock.ts";
 import { runChecks } from "../../../../src/node/ops/doctor/doctor.ts";
 import type { Finding } from "../../../../src/node/ops/doctor/finding.ts";
 import { checkClock, describeOpenFiles } from "../../../../src/node/ops/doctor/system.ts";
+import { startLockHolder } from "../../../io/storage/file/lock-holder.ts";
 
 const ANY_PORTS = { "--listen": "127.0.0.1:0", "--ds-listen": "127.0.0.1:0", "--admin-listen": "127.0.0.1:0" };
 
@@ -229,4 +230,20 @@ test("rates the open file limit by the number of connections that it allows", ()
   }
   expect(describeOpenFiles(limits("1024")).detail).toContain("768 connections");
   expect(describeOpenFiles(null).level).toBe("ok");
+});
+
+test("the lock decides whether a node runs, whatever process has the recorded id here", async () => {
+  using directory = temporaryDirectory();
+  const lockPath = join(directory.path, "wal/~lock");
+  const lockDetail = async () => (await findingsOf({ "--data-dir": directory.path })).get("lock")?.detail;
+  mkdirSync(dirname(lockPath));
+  const holder = await startLockHolder(lockPath);
+  try {
+    // A node in a container records the id 1.
+    writeFileSync(`${lockPath}.holder`, "1\n");
+    expect(await lockDetail()).toStartWith("a node runs on");
+  } finally {
+    await holder.kill();
+  }
+  expect(await lockDetail()).toStartWith("process 1 did not shut down cleanly");
 });
