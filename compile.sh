@@ -60,24 +60,35 @@ platform_bun() {
 }
 
 mkdir -p dist
-# Bytecode avoids parsing at startup. It is used only for this machine's build, the one that the tests run.
-build dist/pico --bytecode
+trap 'rm -f dist/bytecode-order' EXIT
+# Bytecode avoids parsing at startup. The metafile lists the bundled modules, for the notices of a release.
+bytecode=(--bytecode)
+build dist/pico "${bytecode[@]}" --metafile=dist/bundle.json
 # A second build puts the bytecode of a node's startup side by side, so that the pages of the rest stay on disk: 5 MiB less memory.
 if "$bun" scripts/record-startup.ts dist/pico dist/bytecode-order; then
-  build dist/pico --bytecode --bytecode-order=dist/bytecode-order
+  bytecode+=(--bytecode-order=dist/bytecode-order)
+  build dist/pico "${bytecode[@]}"
 else
   echo "compile.sh: a node did not start and stop here, so the bytecode of dist/pico is left unordered" >&2
 fi
-rm -f dist/bytecode-order
 [ "${1:-}" = "--all" ] || exit 0
 
+# Each platform has one Bun. That for x64 needs only SSE4.2, and uses AVX2 if the CPU has it.
 missing=()
 for platform in "${platforms[@]}"; do
-  if executable="$(platform_bun "$platform")"; then
-    build "dist/pico-$platform" --target="bun-$platform" --compile-executable-path="$executable"
-  else
+  if ! executable="$(platform_bun "$platform")"; then
     missing+=("$platform")
+    continue
   fi
+  if cmp -s "$executable" "$(command -v "$bun")"; then
+    cp dist/pico "dist/pico-$platform"
+    continue
+  fi
+  flags=(--target="bun-$platform" --compile-executable-path="$executable")
+  # Bytecode from another system is used only where the smoke test runs it before a release.
+  [[ $platform == darwin-* ]] || flags+=("${bytecode[@]}")
+  build "dist/pico-$platform" "${flags[@]}"
+  [ "$platform" != darwin-x64 ] || "$bun" scripts/release/remove-signature.ts "dist/pico-$platform"
 done
 ls -l dist
 if [ "${#missing[@]}" -gt 0 ]; then

@@ -55,7 +55,8 @@ function installBun() {
   mkdirSync(staging, { recursive: true });
   try {
     writeFileSync(join(staging, "package.json"), '{ "private": true }\n');
-    const npmArguments = ["install", "--prefix", staging, "--no-package-lock", "--no-save", "--ignore-scripts", "--no-audit", "--no-fund"];
+    // The prefix is relative, because the shell that npm needs on Windows would split a path with spaces.
+    const npmArguments = ["install", "--prefix", ".", "--no-package-lock", "--no-save", "--ignore-scripts", "--no-audit", "--no-fund"];
     // `npm pack --dry-run` passes its setting down to this npm through the environment.
     runNpm([...npmArguments, "--no-dry-run", `bun@${BUN_VERSION}`], staging);
     const bunPackage = join(staging, "node_modules", "bun");

@@ -69,6 +69,7 @@ const SEPARATE_DIRECTORIES = [
   "test/e2e/pico",
   "test/e2e/proxies",
   "test/e2e/quickstart",
+  "test/e2e/release",
   "test/e2e/sqs",
   "test/e2e/store-faults",
 ];
@@ -174,7 +175,8 @@ const processes: Stage = [
   // Two checks of each document, and its classes of scenarios.
   program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 4),
   program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 7, 3),
-  bunTests("executable", ["test/e2e/binary"], 1, 3),
+  bunTests("executable and its archive", ["test/e2e/binary", "test/e2e/release"], 1, 3),
+  program("smoke test", "test/e2e/smoke/run.ts", ["dist/pico"], 14, 3),
 ];
 
 /** These run in the background of `processes`, so each simulator step uses a single process. */

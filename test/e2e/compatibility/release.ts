@@ -16,7 +16,7 @@ export interface Release {
   readonly hasClusterBackup: boolean;
 }
 
-/** Oldest first. To add a release, add its row and run `record.ts`. */
+/** Oldest first. `npm run release:record` adds a row, and records it. */
 export const RELEASES = [
   { name: "a2dadda", commit: "a2dadda", adds: [], directoryBackupOmits: [], hasClusterBackup: false },
   {

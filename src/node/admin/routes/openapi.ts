@@ -1,6 +1,7 @@
 /** Serves the OpenAPI documents. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { version } from "../../../../package.json";
 import { exchangeOf } from "../http/api-request.ts";
 import { adminResponse } from "../http/responses.ts";
 import { requires } from "../http/route-permissions.ts";
@@ -13,7 +14,7 @@ const OpenApi = t.Object(
 );
 
 const RESPONSES = {
-  200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version: "0.4.0" }, paths: {} }),
+  200: response(OpenApi, "An OpenAPI document", { openapi: "3.1.0", info: { title: "PicoMQ", version }, paths: {} }),
 };
 
 /** Builds a document that names another listener. Its URL is null if it is off, or has not started yet. */

@@ -39,6 +39,8 @@ const FEATURES = {
 
 export type FeatureName = keyof typeof FEATURES;
 
+export const FEATURE_NAMES = Object.keys(FEATURES) as FeatureName[];
+
 /** No backup has exported files or the cluster's secret. */
 export const NEVER_BACKED_UP: readonly FeatureName[] = ["files", "signatures", "subjects", "sqsKeys"];
 

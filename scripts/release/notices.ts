@@ -1,0 +1,100 @@
+/** The notices of everything third-party in an executable. The list comes from the last build, and the texts from the installed packages. */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { version } from "../../package.json";
+import { PACKAGE_FILES, VENDORED_FILES } from "../../src/io/storage/file/embedded-assets.ts";
+import { ROOT } from "./platforms.ts";
+
+/** `compile.sh` writes it. */
+const METAFILE = join(ROOT, "dist/bundle.json");
+const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
+const NOTICE_FILE = /^(?:licen[cs]e|notice|copying)/i;
+/** Bun's own statement of what it links. */
+const BUN_STATEMENT = "bun-types/docs/project/license.mdx";
+/** Bun's packages lack the text of the LGPL, and Debian and Ubuntu have it here. */
+const SYSTEM_LICENCES = "/usr/share/common-licenses";
+/** A package with one of these may lack the text. The Unlicense has no conditions, and `LICENSE` has the text of the other. */
+const LICENCES_WITHOUT_NOTICE = ["Unlicense", "Apache-2.0"];
+const RULE = "=".repeat(100);
+
+interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly license?: string;
+}
+
+export function thirdPartyNotices(): string {
+  const introduction =
+    `PicoMQ ${version} is licensed under the Apache License 2.0, which is in the file LICENSE.\n` +
+    "Its executable also contains the software below.\n";
+  // A package may be installed in several places.
+  const packages = [...new Set(bundledPackages().map(packageSection))].sort();
+  const kafka = section(
+    "Apache Kafka (Apache-2.0), from which the definitions of its messages are derived",
+    VENDORED_FILES.map(({ source }) => readText(join(ROOT, source))),
+  );
+  return [introduction, ...runtimeSections(), kafka, ...packages].join("\n");
+}
+
+/** Returns the directories of the packages whose modules or static files are in the executable. */
+function bundledPackages(): string[] {
+  const { inputs } = JSON.parse(readText(METAFILE)) as { inputs: Record<string, unknown> };
+  const files = [...Object.keys(inputs), ...PACKAGE_FILES.map(({ source }) => `node_modules/${source}`)];
+  const directories = new Set(files.flatMap((file) => PACKAGE_DIRECTORY.exec(file) ?? []));
+  return [...directories].map((directory) => resolve(ROOT, directory));
+}
+
+function packageSection(directory: string): string {
+  const { name, version, license = "see below" } = readManifest(directory);
+  const ownFiles = readdirSync(directory).filter((file) => NOTICE_FILE.test(file));
+  // A package that is itself a bundle has the notices of its contents beside it.
+  const bundleFiles = PACKAGE_FILES.filter(({ source }) => source.startsWith(`${name}/`) && source.endsWith(".LICENSE.txt"));
+  const files = [...ownFiles.sort(), ...bundleFiles.map(({ source }) => source.slice(name.length + 1))];
+  if (files.length === 0 && !LICENCES_WITHOUT_NOTICE.includes(license)) {
+    throw new Error(`${name} ${version} is bundled but has no licence file; find out what its licence requires, and add that here`);
+  }
+  const texts = files.length === 0 ? ["The package has no licence file of its own."] : files.map((file) => readText(join(directory, file)));
+  return section(`${name} ${version} (${license})`, texts);
+}
+
+function runtimeSections(): string[] {
+  const described = readManifest(join(ROOT, "node_modules/bun-types")).version;
+  if (described !== Bun.version) throw new Error(`bun-types ${described} does not describe Bun ${Bun.version}; update @types/bun`);
+  const versions: Record<string, string | undefined> = process.versions;
+  const relinking = [
+    "The executable is the Bun runtime with PicoMQ's code added to it. Bun statically links JavaScriptCore and parts of WebCore",
+    "(LGPL 2), and TinyCC (LGPL 2.1). Both licences follow this section. The sources are:",
+    "",
+    `  Bun      https://github.com/oven-sh/bun      commit ${Bun.revision}`,
+    `  WebKit   https://github.com/oven-sh/WebKit   commit ${versions.webkit}`,
+    `  TinyCC   https://github.com/oven-sh/tinycc   commit ${versions.tinycc}`,
+    "",
+    "To use PicoMQ with changed versions of these libraries, build Bun as described below. The package",
+    `picomq-${version}.tgz of this release has PicoMQ's sources. Install it, and run its src/cli/main.ts with your Bun.`,
+    "In PicoMQ's repository, compile.sh makes an executable from the Bun on the PATH.",
+    "",
+    "Bun describes its licence and its contents as follows.",
+  ].join("\n");
+  const statement = readText(join(ROOT, "node_modules", BUN_STATEMENT))
+    .replace(/^---\n.*?\n---\n+/s, "")
+    .replace(/ +\|/g, " |")
+    .replace(/-{4,}/g, "---");
+  return [
+    section(`Bun ${Bun.version} (MIT), with the libraries that it links`, [relinking, statement]),
+    section("GNU Library General Public License 2, for JavaScriptCore and WebCore", [readText(join(SYSTEM_LICENCES, "LGPL-2"))]),
+    section("GNU Lesser General Public License 2.1, for TinyCC", [readText(join(SYSTEM_LICENCES, "LGPL-2.1"))]),
+  ];
+}
+
+function section(title: string, texts: readonly string[]): string {
+  return `${RULE}\n${title}\n${RULE}\n\n${texts.join("\n\n")}\n`;
+}
+
+function readManifest(directory: string): Manifest {
+  return JSON.parse(readText(join(directory, "package.json")));
+}
+
+function readText(path: string): string {
+  if (!existsSync(path)) throw new Error(`${path} is missing; the notices are made on Debian or Ubuntu, after ./compile.sh`);
+  return readFileSync(path, "utf8").replaceAll("\r\n", "\n").trimEnd();
+}
