@@ -15,7 +15,7 @@ const TRAFFIC_BYTES_MIN = 48 * MIB;
 /** A collection pauses the node for longer if it has many streams. This keeps the pauses to a quarter of a millisecond per MiB. */
 const TRAFFIC_BYTES_PER_PAUSE_MS = 4 * MIB;
 /** Known garbage is limited to this, or to a share of the live size if that is more, however long a busy machine makes the pauses. */
-const GARBAGE_BYTES_MIN = 96 * MIB;
+const GARBAGE_BYTES_MIN = 128 * MIB;
 const GARBAGE_SHARE_MAX = 1 / 2;
 /** After a longer pause, traffic starts no collection. Pauses grow with the heap, and must never approach the failover timeout. */
 const PAUSE_MS_MAX = 1000;

@@ -97,7 +97,7 @@ test.each([
 
 test.each([
   [1, 50, [48, 96, 144, 192, 240, 288]],
-  [100, 50, [48, 144, 240]],
+  [100, 50, [48, 176]],
   [100, 400, [48, 248]],
   [1001, 50, [48]],
 ])("known garbage starts collections that take %d ms, with %d MiB live, after %j MiB", (pauseMs, liveMebibytes, expected) => {
