@@ -3,6 +3,7 @@ import { promisify } from "node:util";
 import { zstdDecompress, zstdDecompressSync } from "node:zlib";
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
+import { zstdContentBytes } from "../../lib/zstd-frame.ts";
 import type { IndexEntry } from "./format.ts";
 import { COMPRESSED_BLOCK_BYTES_MAX } from "./limits.ts";
 
@@ -26,7 +27,11 @@ const CHUNK_BYTES_MIN = 64;
 /** Does all work on the calling thread. */
 export const inlineCodec: BlockCodec = {
   compress: async (block) => Bun.zstdCompressSync(block, COMPRESSION),
-  decompress: async (frame, bytesMax) => zstdDecompressSync(frame, limitTo(bytesMax)),
+  async decompress(frame, bytesMax) {
+    // Bun's own decompressor takes a third less time. It has no limit, but keeps to the size that a small frame declares.
+    const isBounded = bytesMax <= BLOCKING_BYTES_MAX && zstdContentBytes(frame) === bytesMax;
+    return isBounded ? Bun.zstdDecompressSync(frame) : zstdDecompressSync(frame, limitTo(bytesMax));
+  },
 };
 
 const decompressOnThread = promisify(zstdDecompress);
@@ -38,7 +43,7 @@ export const threadedCodec: BlockCodec = {
     bytesMax <= BLOCKING_BYTES_MAX ? inlineCodec.decompress(frame, bytesMax) : decompressOnThread(frame, limitTo(bytesMax)),
 };
 
-/** Bun's own decompressor has no limit. With one byte to spare, zlib needs no second buffer to find the end. */
+/** With one byte to spare, zlib needs no second buffer to find the end. */
 function limitTo(bytesMax: number) {
   return { maxOutputLength: bytesMax, chunkSize: Math.max(bytesMax + 1, CHUNK_BYTES_MIN) };
 }

@@ -243,7 +243,7 @@ function fillOneBuffer(blocks: readonly Uint8Array[]): boolean {
   return first.buffer.byteLength === blocks.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** Copies the bytes unless their buffer is theirs alone. That of a decompressed block has one byte to spare. */
+/** Copies the bytes unless their buffer is theirs alone. That of a decompressed block may have one byte to spare. */
 function ownBytes(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength <= bytes.byteLength + 1 ? bytes : new Uint8Array(bytes);
 }

@@ -10,6 +10,7 @@ import { verifyObject } from "../../../src/engine/scrub/verify-object.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { zstdContentBytes } from "../../../src/lib/zstd-frame.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { batchOf, readable } from "../records/record-fixtures.ts";
@@ -87,6 +88,18 @@ describe.each([
     "is one byte too long": (block) => Bun.zstdCompressSync(concatBytes([block, Uint8Array.of(0)])),
     "expands to far more than its index entry states": () => bomb,
   };
+  test("are never decompressed beyond the limit, whatever their first frame declares", async () => {
+    const bytesMax = 70_000;
+    const followed = concatBytes([Bun.zstdCompressSync(new Uint8Array(bytesMax)), bomb]);
+    const understated = new Uint8Array(Bun.zstdCompressSync(new Uint8Array(2 * bytesMax)));
+    new DataView(understated.buffer).setUint32(5, bytesMax, true);
+    expect(zstdContentBytes(understated)).toBe(bytesMax);
+    for (const frame of [followed, understated]) {
+      const output = await codec.decompress(frame, bytesMax).catch(() => new Uint8Array());
+      expect(output.length).toBeLessThanOrEqual(bytesMax);
+    }
+  });
+
   for (const [fault, frameOf] of Object.entries(faults)) {
     test.each([20 * KIB, 400 * KIB])(`are corrupt if one of %d bytes has the right checksum but ${fault}`, async (bodyBytes) => {
       const objects = await buildCompressedObjects([namedStream(1, 0, 1, bodyBytes)], {

@@ -6,13 +6,7 @@ import { type BackgroundDecompressor, type Compression, decompress } from "../..
 import { decompressLz4 } from "../../../engine/kafka-batch/lz4.ts";
 import { isPortableSnappy } from "../../../engine/kafka-batch/snappy.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-
-const ZSTD_MAGIC = 0xfd2fb528;
-const ZSTD_SINGLE_SEGMENT_FLAG = 0x20;
-const ZSTD_CHECKSUM_FLAG = 0x04;
-const ZSTD_DICTIONARY_MASK = 0x03;
-const ZSTD_BLOCK_HEADER_BYTES = 3;
-const ZSTD_RUN_BLOCK = 1;
+import { isOneZstdFrame } from "../../../lib/zstd-frame.ts";
 
 const PORTABILITY_CHECKS = { gzip: isOneGzipMember, snappy: isPortableSnappy, zstd: isOneZstdFrame };
 
@@ -44,19 +38,4 @@ export function* decompressSent(
 function isOneGzipMember(input: Uint8Array, output: Uint8Array): boolean {
   const trailer = new DataView(input.buffer, input.byteOffset + input.length - 8, 8);
   return trailer.getUint32(4, true) === output.length && trailer.getUint32(0, true) === Bun.hash.crc32(output);
-}
-
-/** Walks the blocks, because the decoder reports neither a frame that lacks its end nor bytes that follow it. */
-function isOneZstdFrame(input: Uint8Array): boolean {
-  const descriptor = input[4] ?? 0;
-  if (new DataView(input.buffer, input.byteOffset).getUint32(0, true) !== ZSTD_MAGIC || descriptor & ZSTD_DICTIONARY_MASK) return false;
-  const isSingleSegment = (descriptor & ZSTD_SINGLE_SEGMENT_FLAG) !== 0;
-  const contentSizeBytes = descriptor >> 6 === 0 ? Number(isSingleSegment) : 1 << (descriptor >> 6);
-  let at = 5 + Number(!isSingleSegment) + contentSizeBytes;
-  while (at + ZSTD_BLOCK_HEADER_BYTES <= input.length) {
-    const header = (input[at] ?? 0) | ((input[at + 1] ?? 0) << 8) | ((input[at + 2] ?? 0) << 16);
-    at += ZSTD_BLOCK_HEADER_BYTES + (((header >> 1) & 3) === ZSTD_RUN_BLOCK ? 1 : header >> 3);
-    if (header & 1) return at + (descriptor & ZSTD_CHECKSUM_FLAG ? 4 : 0) === input.length;
-  }
-  return false;
 }
