@@ -65,7 +65,7 @@ export async function createTopic({ id, port }: Pick<Broker, "id" | "port">, nam
 }
 
 /** Waits for the work that a server does after its turn, such as uploads and writeback, so that it does not slow down the next one. */
-export async function settle({ pid, directory }: Broker): Promise<void> {
+export async function settle({ pid, directory }: Pick<Broker, "pid" | "directory">): Promise<void> {
   for (let poll = 0; poll < IDLE_POLLS_MAX; poll++) {
     const before = cpuSecondsOf(pid);
     await Bun.sleep(IDLE_POLL_MS);
