@@ -69,7 +69,7 @@ function bindPort(listener: KafkaListener, { listen, isPortOptional }: KafkaList
 }
 
 function createContext(
-  { createsTopics, partitionsDefault = 1, rebalanceDelayMs = 0, sessionTimeoutMs = 45_000 }: KafkaListenerSettings,
+  { createsTopics, decompresses = true, partitionsDefault = 1, rebalanceDelayMs = 0, sessionTimeoutMs = 45_000 }: KafkaListenerSettings,
   deps: KafkaDeps,
 ): Omit<KafkaContext, "responses"> {
   const { settings, core, log, work, stopping, stats } = deps;
@@ -87,6 +87,7 @@ function createContext(
       clusterId: settings.clusterId,
       zone: settings.zone,
       createsTopics,
+      decompresses,
       partitionsDefault,
       rebalanceDelayMs,
       sessionTimeoutMs,

@@ -30,6 +30,8 @@ export interface KafkaSettings {
   readonly zone?: string | undefined;
   /** Whether Metadata creates a missing topic if the client asks for that. */
   readonly createsTopics: boolean;
+  /** Whether a consumer that may lack a codec gets such batches uncompressed. */
+  readonly decompresses: boolean;
   /** The partitions of a topic that is created without a number. */
   readonly partitionsDefault: number;
   /** How long a group that was empty waits for another member. */

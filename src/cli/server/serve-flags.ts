@@ -102,6 +102,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--kafka-advertise", "HOST:PORT", "address at which Kafka clients reach this node", "KAFKA-LISTEN"),
     defineFlag("--no-kafka", null, "disable the Kafka listener", null),
     defineFlag("--no-kafka-auto-create", null, "do not create a topic when a Kafka client first uses it", null),
+    defineFlag(
+      "--no-kafka-decompress",
+      null,
+      "send compressed batches also to kafkajs, aiokafka and kafka-python, which saves CPU; they then need their codec plugins",
+      null,
+    ),
     defineFlag("--kafka-partitions", "N", "partitions of a topic that a Kafka client creates without a number (num.partitions)", "1"),
     defineFlag("--kafka-rebalance-delay-ms", "MS", "how long a Kafka group that was empty waits for more members", "0"),
     defineFlag("--kafka-session-timeout-ms", "MS", "the session timeout of consumers with group.protocol=consumer", "45000"),

@@ -37,6 +37,7 @@ export function readKafkaSettings(
     isPortOptional: given === null && advertise === null,
     advertised: advertise === null ? defaultAdvertised(listen, settings, readInterfaces) : readAdvertised(advertise),
     createsTopics: !values.isOn("--no-kafka-auto-create"),
+    decompresses: !values.isOn("--no-kafka-decompress"),
     partitionsDefault: values.number("--kafka-partitions", 1, PARTITIONS_MAX) ?? undefined,
     sessionTimeoutMs: values.number("--kafka-session-timeout-ms", GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX) ?? undefined,
     rebalanceDelayMs: values.number("--kafka-rebalance-delay-ms", 0, REBALANCE_DELAY_MS_MAX) ?? undefined,

@@ -40,6 +40,8 @@ export interface KafkaListenerSettings {
   readonly advertised: ListenAddress | null;
   /** A missing topic is created if a client asks for that. @default true */
   readonly createsTopics: boolean;
+  /** A consumer that may lack a codec gets such batches uncompressed. @default true */
+  readonly decompresses?: boolean;
   /** The partitions of a topic that a client creates without a number. @default 1 */
   readonly partitionsDefault?: number | undefined;
   /** How long a group that was empty waits for another member. @default 0 */

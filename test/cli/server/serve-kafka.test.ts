@@ -19,7 +19,13 @@ test.each<[Environment, number]>([
   [{ PICO_ADMIN_LISTEN: "127.0.0.1:9091" }, 0],
   [{ PICO_LISTEN: "127.0.0.1:0" }, 0],
 ])("with %j the default port is %i, on loopback, and may be replaced", (environment, port) => {
-  expect(read(environment)).toEqual({ listen: { host: "127.0.0.1", port }, isPortOptional: true, advertised: null, createsTopics: true });
+  expect(read(environment)).toEqual({
+    listen: { host: "127.0.0.1", port },
+    isPortOptional: true,
+    advertised: null,
+    createsTopics: true,
+    decompresses: true,
+  });
 });
 
 test("a port that was given or advertised is kept", () => {
@@ -31,9 +37,10 @@ test("a port that was given or advertised is kept", () => {
   });
 });
 
-test("the listener and the creation of topics can be turned off", () => {
+test("the listener, the creation of topics and decompression can be turned off", () => {
   expect(read({ PICO_NO_KAFKA: "true" })).toBeNull();
   expect(read({ PICO_NO_KAFKA_AUTO_CREATE: "true" })?.createsTopics).toBe(false);
+  expect(read({ PICO_NO_KAFKA_DECOMPRESS: "true" })?.decompresses).toBe(false);
   expect(read({ PICO_KAFKA_PARTITIONS: "6" })?.partitionsDefault).toBe(6);
   expect(read({ PICO_KAFKA_SESSION_TIMEOUT_MS: "9000" })?.sessionTimeoutMs).toBe(9000);
   expect(read({ PICO_KAFKA_REBALANCE_DELAY_MS: "3000" })?.rebalanceDelayMs).toBe(3000);

@@ -46,7 +46,7 @@ test("the defaults apply without flags and variables", () => {
     pico: { listen: { host: "127.0.0.1", port: 4437 }, advertisedUrl: null },
     durableStreams: { listen: { host: "127.0.0.1", port: 4438 }, advertisedUrl: null },
     admin: { listen: { host: "127.0.0.1", port: 9090 } },
-    kafka: { listen: { host: "127.0.0.1", port: 9092 }, isPortOptional: true, advertised: null, createsTopics: true },
+    kafka: { listen: { host: "127.0.0.1", port: 9092 }, isPortOptional: true, advertised: null, createsTopics: true, decompresses: true },
     auth: { isRequired: false, bootstrapToken: null },
     streamOrigins: { allowedOrigins: [], allowedHosts: [] },
     adminOrigins: { allowedOrigins: [], allowedHosts: [] },

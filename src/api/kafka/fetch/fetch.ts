@@ -61,7 +61,7 @@ class Fetch {
     const { maxBytes } = request.body;
     this.#request = request.body;
     this.#call = { ...call, reserveResponse: (bytes) => (this.#isOver ? undefined : call.reserveResponse(bytes)) };
-    this.#consumer = consumerOf(request, call.clientSoftware);
+    this.#consumer = consumerOf(request, call.clientSoftware, context.settings);
     // With at most a second's worth of its token's limit, a consumer is throttled briefly.
     this.#bytesMax = Math.min(maxBytes, context.responses.shareBytes, call.grant?.account.lowest("readBytesPerSec") ?? maxBytes);
     this.#prefetcher = new Prefetcher(context, session, this.#bytesMax, (partition) => this.#isCold(partition));

@@ -85,7 +85,14 @@ export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 2
   const { log, lines } = noted();
   const bodies = new RequestBodies(FRAME_BYTES_MAX, { bytesInFlightMax: budgetBytes });
   const stats = new KafkaStats();
-  const settings = { clusterId: "test", createsTopics: true, partitionsDefault: 1, rebalanceDelayMs: 0, requestBytesMax: FRAME_BYTES_MAX };
+  const settings = {
+    clusterId: "test",
+    createsTopics: true,
+    decompresses: true,
+    partitionsDefault: 1,
+    rebalanceDelayMs: 0,
+    requestBytesMax: FRAME_BYTES_MAX,
+  };
   const context = { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} };
   const listener = new KafkaListener({ context, createHandlers: () => handlers, credentials, bodies, stats, bind, hasStarted: () => true });
   return { listener, clock, lines, bodies, stats };
