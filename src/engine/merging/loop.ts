@@ -26,6 +26,7 @@ import { planGathering, UNDEDICATED_LEVEL } from "./dedicated-objects.ts";
 import { MergeShare } from "./merge-share.ts";
 import { bytesOf, Merger, type MergerDeps, type MergeStats, MergeTooSlow, toUnusable, UnusableInputs } from "./merger.ts";
 import { type MergePlan, type PlanHints, planMerge } from "./plan.ts";
+import { RecentUploads } from "./recent-uploads.ts";
 import { fitToSpace, type MergeSettings } from "./settings.ts";
 
 /** One in this many rounds checks for dead bytes before it merges. */
@@ -50,6 +51,7 @@ export class MergeLoop {
   readonly #deps: MergeLoopDeps;
   readonly #merger: Merger;
   readonly #scan: DeadObjectScan;
+  readonly #recent: RecentUploads;
   readonly #loop: BackgroundLoop;
   readonly #stopping = new AbortController();
   readonly #unsubscribe: () => void;
@@ -79,6 +81,7 @@ export class MergeLoop {
     this.#deps = deps;
     this.#settings = settings;
     this.#inputBytesMax = settings.inputBytesMax;
+    this.#recent = new RecentUploads(clock, settings);
     this.#merger = new Merger({
       ...deps,
       isAllowed: () => this.#mayContinue(),
@@ -144,6 +147,9 @@ export class MergeLoop {
 
   #note(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     if (commands.some(({ type }, at) => PLANNING_COMMANDS.has(type) && outcomes[at]?.applied)) this.#isPlanDue = true;
+    for (const [at, command] of commands.entries()) {
+      if (command.type === "commit" && outcomes[at]?.applied) this.#recent.add(command.objects);
+    }
     if (this.#hasLease) this.#scan.note(commands, outcomes);
   }
 
@@ -164,6 +170,8 @@ export class MergeLoop {
       await sleep(clock, backoffMs(random, this.#failedRounds, settings.intervalMs, retryMsMax), this.#stopping.signal);
     }
     this.#settings = fitToSpace(settings, this.#deps.space);
+    // Uploads that wait for a wide merge are due once the flood is over.
+    if (this.#recent.expire()) this.#isPlanDue = true;
     const hadLease = this.#hasLease;
     this.#hasLease = this.#deps.isAllowed();
     if (!this.#mayContinue()) return;
@@ -217,6 +225,7 @@ export class MergeLoop {
     const hints: PlanHints = {
       isUnusable: (entry) => !this.#isUsable(entry) || bytesOf([entry]) > objectBytesMax,
       isDense: ({ objectId }) => this.#dense.has(objectId),
+      isRecent: ({ objectId }) => this.#recent.has(objectId),
     };
     const { view } = metadata;
     const share = new MergeShare(view, metadata.registration, this.#hasLease, settings.dedicatedBytesMin);

@@ -45,16 +45,18 @@ export class InconsistentInputs extends Error {
 
 /** The work charged per stream for pacing, in addition to its records. */
 const STREAM_BYTES = 64;
+/** Stands for the next stream of a scan that has none. */
+const ENDED = Number.POSITIVE_INFINITY;
 
 export async function mergeObjects(deps: MergeDeps): Promise<void> {
   const { scans, view, writer, pace, check, drain } = deps;
   const streamBytes = retainedBytesByStream(scans, view);
-  for (let streamId = lowestStream(scans); streamId !== null; streamId = lowestStream(scans)) {
+  for (const { streamId, holders } of streamsOf(scans)) {
     const kept = retainedRangeOf(view, streamId);
-    if (kept === null) await skipStream(scans, streamId);
+    if (kept === null) await skipStream(holders, streamId);
     else {
       const dedicated = deps.dedicatedWriterFor(streamBytes.get(streamId) ?? 0);
-      await mergeStream(dedicated === null ? deps : { ...deps, writer: dedicated }, streamId, kept);
+      await mergeStream({ scans: holders, writer: dedicated ?? writer, pace, check, drain }, streamId, kept);
       if (dedicated !== null) {
         dedicated.finish();
         await drain(dedicated);
@@ -83,13 +85,24 @@ function retainedBytesByStream(scans: readonly ObjectScan[], view: MergeDeps["vi
   return new Map(Array.from(streams, ([streamId, { bytes }]) => [streamId, bytes]));
 }
 
-function lowestStream(scans: readonly ObjectScan[]): number | null {
-  let lowest: number | null = null;
-  for (const { records, states } of scans) {
-    if (records.streamId !== null && (lowest === null || records.streamId < lowest)) lowest = records.streamId;
-    if (states.streamId !== null && (lowest === null || states.streamId < lowest)) lowest = states.streamId;
+/**
+ * Yields each stream with the scans that are on it. The caller moves those past the stream. A merge may have hundreds of inputs, of which
+ * few overlap, so a scan is looked at only from its first stream to its last.
+ */
+function* streamsOf(scans: readonly ObjectScan[]): Generator<{ readonly streamId: number; readonly holders: readonly ObjectScan[] }> {
+  const ahead = scans.filter((scan) => nextStreamOf(scan) !== ENDED).sort((left, right) => nextStreamOf(right) - nextStreamOf(left));
+  let begun: ObjectScan[] = [];
+  for (;;) {
+    let streamId = nextStreamOf(ahead.at(-1));
+    for (const scan of begun) streamId = Math.min(streamId, nextStreamOf(scan));
+    if (streamId === ENDED) return;
+    while (nextStreamOf(ahead.at(-1)) === streamId) begun = [...begun.filter((scan) => nextStreamOf(scan) !== ENDED), ...ahead.splice(-1)];
+    yield { streamId, holders: begun.filter((scan) => nextStreamOf(scan) === streamId) };
   }
-  return lowest;
+}
+
+function nextStreamOf(scan: ObjectScan | undefined): number {
+  return Math.min(scan?.records.streamId ?? ENDED, scan?.states.streamId ?? ENDED);
 }
 
 async function skipStream(scans: readonly ObjectScan[], streamId: number): Promise<void> {
@@ -99,7 +112,8 @@ async function skipStream(scans: readonly ObjectScan[], streamId: number): Promi
   }
 }
 
-async function mergeStream({ scans, writer, pace, check, drain }: MergeDeps, streamId: number, kept: OffsetRange): Promise<void> {
+async function mergeStream(deps: Omit<MergeDeps, "view" | "dedicatedWriterFor">, streamId: number, kept: OffsetRange): Promise<void> {
+  const { scans, writer, pace, check, drain } = deps;
   const sources = scans.filter(({ records }) => records.streamId === streamId);
   for (const { states } of scans) if (states.streamId === streamId && !states.isOpen) await states.open();
   const tail = newestTail(scans, streamId);

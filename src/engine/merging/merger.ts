@@ -28,8 +28,8 @@ import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
 import { DataObjectWriter } from "../objects/writer.ts";
 import { InconsistentInputs, mergeObjects } from "./merge.ts";
-import type { MergePlan } from "./plan.ts";
-import { fitToSpace, type MergeSettings } from "./settings.ts";
+import { depthOf, type MergePlan } from "./plan.ts";
+import { fitToSpace, type MergeSettings, windowBytesFor } from "./settings.ts";
 
 /** How many inputs have their index read concurrently. */
 const OPENING_SCANS_MAX = 8;
@@ -192,10 +192,11 @@ export class Merger {
   }
 
   async #openScans({ inputs, reason }: MergePlan, pace: TimeSlicer, check: () => void): Promise<ObjectScan[]> {
-    const { readBytes, windowBytesMax, smallBytes } = this.#deps.settings;
+    const { settings } = this.#deps;
     // Gathering needs all of its inputs, one after another, and together they are no larger than one object.
     const isGathering = reason === "small" && inputs[0]?.summary?.level === DEDICATED_LEVEL;
-    const windowBytes = isGathering ? smallBytes : Math.min(windowBytesMax, Math.floor(readBytes / inputs.length));
+    const depth = depthOf(inputs.flatMap(({ summary }) => summary ?? []));
+    const windowBytes = isGathering ? settings.smallBytes : windowBytesFor(settings, depth);
     return mapConcurrently(inputs, OPENING_SCANS_MAX, async (input) => {
       const scan = await ObjectScan.open(this.scanDeps(pace), input, windowBytes);
       check();

@@ -1,18 +1,17 @@
 /** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
-import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { BLOCK_BYTES_TARGET, DEDICATED_BYTES_MIN, INDEX_LEAF_BYTES } from "../objects/limits.ts";
 import type { GatherLimits } from "./dedicated-objects.ts";
 import type { MergeLimits } from "./plan.ts";
 
-/**
- * A merge starts when level 0 has this many objects, or this many objects of a deeper level cover one position. That bounds
- * how many objects per level a read must search.
- */
+/** A merge starts when this many objects of a level cover one position. That bounds how many objects per level a read must search. */
 export const MERGE_DEPTH_MAX = 8;
-/** Limits on the number and total size of the inputs of one merge. */
-export const MERGE_INPUTS_MAX = 64;
-export const MERGE_INPUT_BYTES_MAX = 1024 * MIB;
+/** Limits on the number and total size of the inputs of one merge. It can do the work of two levels. */
+export const MERGE_INPUTS_MAX = MERGE_DEPTH_MAX * MERGE_DEPTH_MAX;
+export const MERGE_INPUT_BYTES_MAX = MERGE_INPUTS_MAX * OBJECT_BYTES_TARGET;
+/** Eight full uploads in this time are about 3 MiB/s. Below that rate, a second rewrite costs a node little. */
+const MERGE_RECENT_MS = 2 * 60_000;
 /** How often a node checks for work. The check sends no requests to the store. */
 const MERGE_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
@@ -20,6 +19,8 @@ const MERGE_LEVEL_MAX = 20;
 /** The size of a merge's read windows, in total and per object. As much again is prefetched, and the object being written comes on top. */
 const MERGE_READ_BYTES = 16 * MIB;
 const MERGE_WINDOW_BYTES_MAX = 4 * MIB;
+/** With smaller windows, the requests of one wide merge would cost more than those of the two merges that it replaces. */
+const MERGE_WINDOW_BYTES_MIN = 768 * KIB;
 /** Objects with this share of dead bytes are rewritten, so live objects take at most 1.25 times the live bytes. */
 const MERGE_DEAD_SHARE_MIN = 0.2;
 const MERGE_CHECKS_PER_ROUND = 4;
@@ -29,15 +30,16 @@ const MERGE_CHECK_INTERVAL_MS_MIN = 30_000;
 const DEDICATED_OBJECTS_TARGET = 50_000;
 
 export interface MergeSettings extends MergeLimits, GatherLimits {
-  /** A stream with this many stored bytes in one upload or merge gets dedicated objects. */
-  readonly dedicatedBytesMin: number;
+  /** `depthMax` large uploads within this time are a flood. */
+  readonly recentMs: number;
   /** The interval between checks for work. */
   readonly intervalMs: number;
   /** Sizes for the output objects, passed to `DataObjectWriter`. */
   readonly blockBytesTarget: number;
   readonly leafBytes: number;
-  /** The size of the read windows, in total and per object. */
+  /** The size of the read windows, in total and per object. The minimum takes precedence over the total. */
   readonly readBytes: number;
+  readonly windowBytesMin: number;
   readonly windowBytesMax: number;
   /** Objects with this share of dead bytes are rewritten. A lower value wastes less space but rewrites more. */
   readonly deadShareMin: number;
@@ -78,6 +80,11 @@ export function fitToSpace(settings: MergeSettings, space: DiskSpace | undefined
   };
 }
 
+/** Returns the size of each read window of a merge in which `depth` inputs overlap, and so are read side by side. */
+export function windowBytesFor({ readBytes, windowBytesMin, windowBytesMax }: MergeSettings, depth: number): number {
+  return Math.min(windowBytesMax, Math.max(windowBytesMin, Math.floor(readBytes / depth)));
+}
+
 export const MERGE_SETTINGS: MergeSettings = {
   depthMax: MERGE_DEPTH_MAX,
   inputsMax: MERGE_INPUTS_MAX,
@@ -86,11 +93,13 @@ export const MERGE_SETTINGS: MergeSettings = {
   levelMax: MERGE_LEVEL_MAX,
   dedicatedBytesMin: DEDICATED_BYTES_MIN,
   dedicatedObjectsTarget: DEDICATED_OBJECTS_TARGET,
+  recentMs: MERGE_RECENT_MS,
   intervalMs: MERGE_INTERVAL_MS,
   objectBytesTarget: OBJECT_BYTES_TARGET,
   blockBytesTarget: BLOCK_BYTES_TARGET,
   leafBytes: INDEX_LEAF_BYTES,
   readBytes: MERGE_READ_BYTES,
+  windowBytesMin: MERGE_WINDOW_BYTES_MIN,
   windowBytesMax: MERGE_WINDOW_BYTES_MAX,
   deadShareMin: MERGE_DEAD_SHARE_MIN,
   checksPerRound: MERGE_CHECKS_PER_ROUND,

@@ -6,7 +6,7 @@ import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { comparePositions } from "../../../src/metadata/tables/object-index.ts";
 import { RandomRecords } from "../records/record-fixtures.ts";
 
-const LIMITS: MergeLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20 };
+const LIMITS: MergeLimits = { depthMax: 8, inputsMax: 64, inputBytesMax: 1000, smallBytes: 0, levelMax: 20, dedicatedBytesMin: 1000 };
 
 function entryOf(objectId: number, summary: Partial<ObjectSummary>, liveIndex = objectId): ObjectEntry {
   return {
@@ -63,8 +63,64 @@ describe("planning level 0", () => {
       return i === 1 ? { ...entry, state: "destroyed" } : entry;
     });
     expect(idsOf(planMerge(objects, LIMITS))).toEqual([3, 4, 5, 6, 7, 8, 9, 10]);
-    const known = { isUnusable: ({ objectId }: ObjectEntry) => objectId === 5, isDense: () => false };
+    const known = { isUnusable: ({ objectId }: ObjectEntry) => objectId === 5, isDense: () => false, isRecent: () => false };
     expect(planMerge(objects, LIMITS, known)).toBeNull();
+  });
+});
+
+describe("planning uploads by overlap", () => {
+  /** Uploads that each span streams 0 to 129 in 13 objects. */
+  function cutUploads(count: number): ObjectEntry[] {
+    return Array.from({ length: count * 13 }, (_, i) =>
+      entryOf(i + 1, { sizeBytes: 1, first: at((i % 13) * 10), last: at((i % 13) * 10 + 9) }, Math.floor(i / 13)),
+    );
+  }
+
+  test("the objects of one upload count once, even if they are small, and are merged together", () => {
+    for (const limits of [LIMITS, { ...LIMITS, smallBytes: 50 }]) {
+      expect(planMerge(cutUploads(1), limits)).toBeNull();
+      expect(planMerge(cutUploads(7), limits)).toBeNull();
+      expect(planMerge(cutUploads(8), limits)?.inputs).toEqual(cutUploads(8));
+    }
+  });
+
+  test("uploads that do not overlap are merged only if they are small", () => {
+    const disjoint = many(20, (i) => ({ first: at(i), last: at(i, 9) }));
+    expect(planMerge(disjoint, LIMITS)).toBeNull();
+    expect(planMerge(disjoint, { ...LIMITS, smallBytes: 50 })?.inputs).toEqual(disjoint);
+  });
+
+  test("a merge of overlapping uploads leaves the large ones beside them alone", () => {
+    const objects = many(28, (i) => (i < 20 ? { first: at(100 + i), last: at(100 + i, 9) } : {}));
+    expect(idsOf(planMerge(objects, LIMITS))).toEqual([21, 22, 23, 24, 25, 26, 27, 28]);
+  });
+});
+
+describe("planning a flood over many streams", () => {
+  const limits = { ...LIMITS, inputBytesMax: 1_000_000 };
+  const flood = { isUnusable: () => false, isDense: () => false, isRecent: () => true };
+  const uploads = (count: number, streamCount = 1000) => many(count, () => ({ sizeBytes: 10_000, streamCount }));
+
+  test("waits for 64 uploads, and merges them into level 2", () => {
+    expect(planMerge(uploads(63), limits, flood)).toBeNull();
+    expect(planMerge(uploads(70), limits, flood)).toEqual({ inputs: uploads(64), outputLevel: 2, reason: "level_0" });
+  });
+
+  test("merges eight at a time once fewer than eight are recent", () => {
+    const recentFrom = (firstId: number) => ({ ...flood, isRecent: ({ objectId }: ObjectEntry) => objectId >= firstId });
+    expect(planMerge(uploads(30), limits, recentFrom(23))).toBeNull();
+    expect(planMerge(uploads(30), limits, recentFrom(24))).toEqual({ inputs: uploads(8), outputLevel: 1, reason: "level_0" });
+  });
+
+  test("does not wait if an ordinary merge gives the streams dedicated objects, or if the streams are very many", () => {
+    expect(planMerge(uploads(8, 80), limits, flood)?.outputLevel).toBe(1);
+    expect(planMerge(uploads(8, 6000), limits, flood)?.outputLevel).toBe(1);
+  });
+
+  test("waits only for as many bytes as a merge may take, and not at all on a disk with little space", () => {
+    expect(planMerge(uploads(39), { ...limits, inputBytesMax: 400_000 }, flood)).toBeNull();
+    expect(planMerge(uploads(41), { ...limits, inputBytesMax: 400_000 }, flood)?.inputs).toEqual(uploads(40));
+    expect(planMerge(uploads(8), { ...limits, inputBytesMax: 100_000 }, flood)?.inputs).toEqual(uploads(8));
   });
 });
 
@@ -184,7 +240,7 @@ class PlanModel {
 }
 
 describe("planning over any layout", () => {
-  test("terminates with level 0 and every depth below the limit, and rewrites each byte about once per level", () => {
+  test("terminates with the small uploads and every depth below the limit, and rewrites each byte about once per level", () => {
     for (let seed = 1; seed <= 60; seed++) {
       const chance = new RandomRecords(seed);
       const limits = { ...LIMITS, depthMax: 2 + chance.below(7), inputBytesMax: 200 + chance.below(3000), smallBytes: chance.below(40) };
@@ -201,7 +257,9 @@ describe("planning over any layout", () => {
       }
       while (model.step()) plans += 1;
       for (const depth of model.depths()) expect(depth).toBeLessThan(limits.depthMax);
-      expect(model.objects.filter(({ summary }) => summary?.level === 0).length).toBeLessThan(limits.depthMax);
+      const uploaded = model.objects.flatMap(({ summary }) => (summary?.level === 0 ? [summary] : []));
+      expect(depthOf(uploaded)).toBeLessThan(limits.depthMax);
+      expect(uploaded.filter(({ sizeBytes }) => sizeBytes < limits.smallBytes).length).toBeLessThan(limits.depthMax);
       expect(model.written / model.uploaded).toBeLessThanOrEqual(model.levelCount() + 1);
       // Positions at the edges of runs count twice, so a level may fill with half as many objects of the previous level.
       if (limits.depthMax < 4) continue;

@@ -200,11 +200,13 @@ function drawMerging(prng: Prng, seed: string): MergeSettings {
     blockBytesTarget: size(100, objectBytesTarget / 8),
     leafBytes: 32 * prng.between(2, 64),
     readBytes: size(100, 100_000),
+    windowBytesMin: 50,
     windowBytesMax: size(50, 50_000),
     deadShareMin: prng.pick([0.01, 0.2, 0.5]),
     checksPerRound: prng.between(1, 5),
     recheckAfterMs: size(500, 60_000),
     checkIntervalMsMin: 500,
+    recentMs: Math.round(new Prng(`recent uploads ${seed}`).magnitude(500, 30_000)),
     ...drawDedication(new Prng(`dedicated objects ${seed}`)),
   };
 }
