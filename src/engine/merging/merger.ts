@@ -14,6 +14,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -95,6 +96,8 @@ export class MergeTooSlow extends Error {}
 export class Merger {
   readonly #deps: MergerDeps;
   readonly #storer: ObjectStorer;
+  /** The size of the read windows that were freed, and whose place no later read has taken yet. */
+  #freedBytes = 0;
   planCount = 0;
   bytesRead = 0;
   bytesDropped = 0;
@@ -154,7 +157,9 @@ export class Merger {
       idle: (wait) => pace.idle(wait),
       onRead: (bytes) => {
         this.bytesRead += bytes;
-        this.#deps.memory?.noteTraffic(bytes);
+        const reusedBytes = Math.min(bytes, this.#freedBytes);
+        this.#freedBytes -= reusedBytes;
+        this.#deps.memory?.noteTraffic(bytes - reusedBytes);
       },
     };
   }
@@ -168,16 +173,29 @@ export class Merger {
       this.#assertMayContinue(objects, signal);
       if (this.#isObsolete(plan)) throw new PicoError("unavailable", "an input of the merge is no longer live");
     };
-    const scans = await this.#openScans(plan, pace, check);
     const bytesExpected = bytesOf(plan.inputs);
     const compressor = await pace.idle(compressorFor(metadata, bytesExpected, codec));
     const options = { clusterId, allocate: this.#storer.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
     const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
-    // An older node would reject a command with outputs of two levels.
-    const dedicatedWriterFor = (bytes: number): DataObjectWriter | null =>
-      supports(metadata.view, "compression") && bytes >= settings.dedicatedBytesMin
-        ? new DataObjectWriter({ ...options, level: DEDICATED_LEVEL, bytesExpected: bytes + plan.inputs.length * blockBytesTarget })
-        : null;
+    let dedicated: DataObjectWriter | null = null;
+    const dedicatedWriterFor = (bytes: number): DataObjectWriter | null => {
+      // An older node would reject a command with outputs of two levels.
+      if (!supports(metadata.view, "compression") || bytes < settings.dedicatedBytesMin) return null;
+      dedicated = new DataObjectWriter({
+        ...options,
+        level: DEDICATED_LEVEL,
+        bytesExpected: bytes + plan.inputs.length * blockBytesTarget,
+      });
+      return dedicated;
+    };
+    // The next window then needs neither fresh pages nor a full garbage collection, which together cost more than merging it.
+    const releaseRecords = (window: Uint8Array) => {
+      if (shared.holdsBatches || dedicated?.holdsBatches) return;
+      const { length } = window;
+      freeBuffer(window);
+      this.#freedBytes += length - window.length;
+    };
+    const scans = await this.#openScans(plan, { ...this.scanDeps(pace), releaseRecords }, check);
     const drain = async (writer: DataObjectWriter) => {
       await pace.idle(writer.compress());
       for (let draft = writer.takeFinished(); draft !== null; draft = writer.takeFinished()) {
@@ -191,14 +209,14 @@ export class Merger {
     await objects.whenStored();
   }
 
-  async #openScans({ inputs, reason }: MergePlan, pace: TimeSlicer, check: () => void): Promise<ObjectScan[]> {
+  async #openScans({ inputs, reason }: MergePlan, scanDeps: ScanDeps, check: () => void): Promise<ObjectScan[]> {
     const { settings } = this.#deps;
     // Gathering needs all of its inputs, one after another, and together they are no larger than one object.
     const isGathering = reason === "small" && inputs[0]?.summary?.level === DEDICATED_LEVEL;
     const depth = depthOf(inputs.flatMap(({ summary }) => summary ?? []));
     const windowBytes = isGathering ? settings.smallBytes : windowBytesFor(settings, depth);
     return mapConcurrently(inputs, OPENING_SCANS_MAX, async (input) => {
-      const scan = await ObjectScan.open(this.scanDeps(pace), input, windowBytes);
+      const scan = await ObjectScan.open(scanDeps, input, windowBytes);
       check();
       if (isGathering) scan.records.prefetch();
       return scan;

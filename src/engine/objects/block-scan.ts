@@ -39,12 +39,16 @@ export class BlockScan {
   #block: OpenBlock | null = null;
   #window: Window<Uint8Array> | null = null;
   #prefetched: Window<Promise<Uint8Array>> | null = null;
+  /** The last window that was read, unless one of its blocks was decompressed. */
+  #releasable: Uint8Array | null = null;
 
   constructor(
     readonly object: ScanSource,
     private readonly entries: readonly IndexEntry[],
     private readonly lastStreamId: number,
     private readonly windowBytes: number,
+    /** Gets a window once the scan has moved on to the next. Only what the caller took from it may still refer to it. */
+    private readonly release?: (window: Uint8Array) => void,
   ) {}
 
   /** Stream id of the next part, or null at the end. */
@@ -146,6 +150,8 @@ export class BlockScan {
     const entry = this.entries[this.#at];
     assert(entry !== undefined, "a scan is not at its end");
     const stored = await this.#readStored(entry);
+    // Decompression leaves more garbage than the window, so a collection is needed anyway.
+    if (isCompressed(entry)) this.#releasable = null;
     const bytes = isCompressed(entry) ? await this.object.decompress(entry, stored) : stored;
     return this.object.checked(entry.position, entry.position + entry.length, (what) => {
       const parts = partsOf(bytes, what);
@@ -157,11 +163,14 @@ export class BlockScan {
   }
 
   async #readWindow(first: IndexEntry): Promise<Window<Uint8Array>> {
+    if (this.#releasable !== null) this.release?.(this.#releasable);
+    this.#releasable = null;
     const prefetched = this.#prefetched;
     this.#prefetched = null;
     const window = prefetched !== null && this.#at < prefetched.endAt ? prefetched : this.#fetchWindow(this.#at, first);
     const bytes = await this.object.deps.idle(window.bytes);
     this.prefetch(window.endAt);
+    if (bytes.length <= this.windowBytes && window.endAt < this.entries.length) this.#releasable = bytes;
     return { ...window, bytes };
   }
 

@@ -54,7 +54,7 @@ export class ObjectScan {
       });
     const recordEntries = [...all(head.recordLeaves)].flatMap(leaf);
     const stateEntries = [...all(head.stateLeaves)].flatMap(leaf);
-    const records = new RecordScan(new BlockScan(object, recordEntries, footer.last.streamId, windowBytes));
+    const records = new RecordScan(new BlockScan(object, recordEntries, footer.last.streamId, windowBytes, deps.releaseRecords));
     const states = new StateScan(new BlockScan(object, stateEntries, footer.last.streamId, windowBytes));
     return new ObjectScan(entry, footer, recordEntries, stateEntries, records, states);
   }

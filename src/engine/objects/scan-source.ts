@@ -20,6 +20,8 @@ export interface ScanDeps {
   readonly idle: <Result>(wait: Promise<Result>) => Promise<Result>;
   /** Called with the size of each read. */
   readonly onRead: (bytes: number) => void;
+  /** Gets buffers of record blocks that the scan no longer needs. Batches that it returned earlier may still refer to them. */
+  readonly releaseRecords?: (window: Uint8Array) => void;
 }
 
 /** The store does not have the object. */

@@ -234,6 +234,11 @@ export class DataObjectWriter {
     if (this.#object !== null) this.#finishObject(this.#object);
   }
 
+  /** False if every batch so far has been copied, so that its bytes may change even before `finishStream`. */
+  get holdsBatches(): boolean {
+    return this.#pending.length > 0;
+  }
+
   /** True if an object is complete, or if many blocks wait for `compress`. */
   get needsDrain(): boolean {
     return this.#finished.length > 0 || (this.#object?.records.waitingBytes ?? 0) > this.#objectBytesTarget * WAITING_SHARE_MAX;
