@@ -3,8 +3,8 @@
  *
  *   bun bench/kafka/merging.ts [--partitions 1000] [--gib 4.5] EXECUTABLE...
  *
- * The nodes take turns, and merging catches up after each. The first reads follow at once, so they meet the uploads that still wait
- * for a merge. A restart then ends that wait. Each node needs about three times its data in disk space.
+ * The nodes run at the same time, because one that waited for its turn would see no flood. Each must get at least 4 MiB/s, and disk space
+ * for three times its data. The first reads meet the uploads that still wait for a merge. A restart then ends that wait.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -28,9 +28,8 @@ const BATCH_RECORDS = 15;
 const RECORD_BYTES = KIB;
 const REQUEST_BATCHES = 64;
 const REQUESTS_IN_FLIGHT = 5;
-const TURN_BYTES = 512 * MIB;
 /** Longer than the interval at which a node looks for a merge. */
-const QUIET_MS = 1300;
+const QUIET_MS = 3000;
 
 /** A running node. */
 interface Run {
@@ -53,12 +52,11 @@ const { values, positionals } = parseArgs({
 });
 const partitionCount = Number(values.partitions);
 const roundBytes = partitionCount * BATCH_RECORDS * RECORD_BYTES;
-const turnCount = Math.ceil((Number(values.gib) * 1024 * MIB) / TURN_BYTES);
-const roundsPerTurn = Math.ceil(TURN_BYTES / roundBytes);
-if (positionals.length === 0 || !(turnCount > 0 && Number.isInteger(partitionCount) && partitionCount > 0)) {
+const roundCount = Math.ceil((Number(values.gib) * 1024 * MIB) / roundBytes);
+if (positionals.length === 0 || !(roundCount > 0 && Number.isInteger(partitionCount) && partitionCount > 0)) {
   throw new Error("usage: bun bench/kafka/merging.ts [--partitions 1000] [--gib 4.5] EXECUTABLE...");
 }
-const totalMib = (turnCount * roundsPerTurn * roundBytes) / MIB;
+const totalMib = (roundCount * roundBytes) / MIB;
 const batches = Array.from({ length: 101 }, () =>
   buildBatch(Array.from({ length: BATCH_RECORDS }, () => ({ key: null, headers: [], body: randomBytes(RECORD_BYTES) }))),
 );
@@ -77,13 +75,7 @@ async function main(): Promise<void> {
     subjects.push(subject);
     await createTopic({ id: "pico", port: subject.run.kafkaPort }, TOPIC, partitionCount);
   }
-  for (let turn = 1; turn <= turnCount; turn++) {
-    for (const subject of subjects) {
-      await fill(subject.run);
-      await awaitMerging(subject.run);
-      if (turn === turnCount) await measure(subject);
-    }
-  }
+  await Promise.all(subjects.map(measure));
   const labels = [...(subjects[0]?.figures.keys() ?? [])];
   const rows = labels.map((label) => [label, ...subjects.map(({ figures }) => figures.get(label) ?? "")]);
   console.log(renderTable([[`${totalMib.toFixed(0)} MiB in ${partitionCount} partitions`, ...positionals], ...rows]));
@@ -101,7 +93,7 @@ async function start(executable: string, directory: string): Promise<Run> {
 /** Writes to the partitions in turn, so that every upload has some of each. */
 async function fill({ kafkaPort }: Run): Promise<void> {
   using client = await RawKafkaClient.connect(kafkaPort);
-  const batchCount = roundsPerTurn * partitionCount;
+  const batchCount = roundCount * partitionCount;
   let sentCount = 0;
   const send = async () => {
     while (sentCount < batchCount) {
@@ -127,7 +119,12 @@ async function awaitMerging({ adminUrl }: Run): Promise<void> {
 }
 
 async function measure(subject: Subject): Promise<void> {
-  const note = (label: string, value: number, digits = 0) => subject.figures.set(label, value.toFixed(digits));
+  const note = (label: string, value: number, digits = 0) => {
+    subject.figures.set(label, value.toFixed(digits));
+    console.error(`${subject.executable}: ${label}: ${value.toFixed(digits)}`);
+  };
+  await fill(subject.run);
+  await awaitMerging(subject.run);
   const { server, adminUrl } = subject.run;
   const flood = await NodeMetrics.read(adminUrl);
   note("flood: CPU ms/MiB", (server.cpuSeconds() * 1000) / totalMib, 2);
@@ -157,7 +154,7 @@ async function countReads({ kafkaPort, adminUrl }: Run, count: number): Promise<
   const partitions = Array.from({ length: count }, (_, at) => ({ topic: TOPIC, partition: partitionCount - count + at }));
   const consumer = new RawConsumer(client, partitions);
   const before = await NodeMetrics.read(adminUrl);
-  while (consumer.offsetCount < turnCount * roundsPerTurn * BATCH_RECORDS * count) await consumer.poll({ maxWaitMs: 500 });
+  while (consumer.offsetCount < roundCount * BATCH_RECORDS * count) await consumer.poll({ maxWaitMs: 500 });
   const after = await NodeMetrics.read(adminUrl);
   const hasMerged = after.value("pico_compaction_read_bytes_total") > before.value("pico_compaction_read_bytes_total");
   if (hasMerged) console.log("a merge ran during a read, whose GETs include those of the merge");

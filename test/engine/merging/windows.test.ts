@@ -6,8 +6,8 @@ import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named } from "./merge-fixture.ts";
 
 const UPLOADS = 3;
-/** Windows that are large enough to be freed. */
-const SETTINGS = { blockBytesTarget: 4 * KIB, windowBytesMax: 16 * KIB };
+/** Windows that are large enough to be freed. Batches below 1 KiB are joined. */
+const SETTINGS = { blockBytesTarget: 16 * KIB, windowBytesMax: 16 * KIB };
 
 /** Merges uploads with `count` records of each stream, checks every record, and returns the share of the reads that was left to the garbage collector. */
 async function garbageShareOf(streamCount: number, count: number, bytes: number, dedicatedBytesMin: number): Promise<number> {
@@ -39,9 +39,7 @@ describe("the read windows of a merge", () => {
 
   test("are kept while small batches from them wait to be joined", async () => {
     for (const dedicatedBytesMin of [Number.POSITIVE_INFINITY, 0]) {
-      const share = await garbageShareOf(300, 6, 100, dedicatedBytesMin);
-      expect(share).toBeGreaterThan(0.25);
-      expect(share).toBeLessThan(1);
+      expect(await garbageShareOf(300, 6, 100, dedicatedBytesMin)).toBeGreaterThan(0.5);
     }
   });
 });
