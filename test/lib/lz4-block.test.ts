@@ -89,12 +89,13 @@ describe("the decoder agrees with the reference", () => {
 
 test("no byte that an earlier block left in the decoder's memory reaches a result", () => {
   const random = new SeededRandom(3);
-  /** Stands for every earlier block, wherever it was: the test fills all the memory that its blocks can reach. */
+  // To stand for any earlier block, the test fills all the memory that its own blocks can reach.
   const earlier = encodeBlock([{ literals: new Uint8Array(64 * KIB) }]);
   const memory = new Uint8Array(decodeLz4Block(earlier, 64 * KIB)?.borrowedBytes.buffer ?? new ArrayBuffer(0), 0, 32 * KIB);
   for (let round = 0; round < 4000; round++) {
     const history = counting(random.pick([0, 0, 30]));
-    const { block, length } = randomBlock(random, random.below(200), history.length);
+    // Some blocks count on more history than they get, so their matches start just before it.
+    const { block, length } = randomBlock(random, random.below(200), history.length + random.pick([0, 0, 0, 1, 20]));
     const sent = round % 4 === 0 ? block : damage(random, block);
     // Read as a token, a length or a distance, these take different paths.
     for (const stale of [0x00, 0x01, 0xa5, 0xff]) {
