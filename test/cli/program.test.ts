@@ -32,6 +32,7 @@ class FakeProcess implements ProgramProcess {
   readonly started: Settings[] = [];
   monotonicNowMs = 0;
   readonly timers: { readonly dueMs: number; readonly run: () => void; isCancelled: boolean }[] = [];
+  readonly #startRequest = Promise.withResolvers<void>();
   #listener: (signal: string) => void = () => {};
   readonly workingDirectory = "/home/me";
   readonly isErrorsTerminal = false;
@@ -47,8 +48,15 @@ class FakeProcess implements ProgramProcess {
     this.environment = environment;
     this.startNode = (settings, log, stopping) => {
       this.started.push(settings);
+      this.#startRequest.resolve();
       return start(settings, log, stopping);
     };
+  }
+
+  /** The program may load modules first, which takes any number of turns. */
+  async whenStartIsRequested(): Promise<void> {
+    await this.#startRequest.promise;
+    await turnOfTheLoop();
   }
 
   readonly clock = {
@@ -88,7 +96,7 @@ test("serve prints its addresses, and a signal stops it with exit code 0", async
   const reasons: string[] = [];
   const self = new FakeProcess(async () => nodeThat({ stop: async (reason) => void reasons.push(reason) }));
   const ended = runProgram(["serve"], self);
-  await turnOfTheLoop();
+  await self.whenStartIsRequested();
   expect(self.printed).toEqual([
     "serving on http://127.0.0.1:4437 (advertised http://127.0.0.1:4437)",
     "durable streams on http://127.0.0.1:4438 (advertised http://127.0.0.1:4438)",
@@ -124,7 +132,7 @@ test("advertised addresses are printed as given, and disabled listeners are omit
     nodeThat({ addresses: { pico: null, durableStreams: "127.0.0.1:4437", admin: null, kafka: null, kafkaAdvertised: null } }),
   );
   const ended = runProgram(["--protocol", "ds", "serve", "--http-address=https://ds.example.com", "--no-admin"], self);
-  await turnOfTheLoop();
+  await self.whenStartIsRequested();
   expect(self.printed).toEqual(["serving on http://127.0.0.1:4437 (advertised https://ds.example.com)"]);
   self.signal("SIGINT");
   expect(await ended).toBe(0);
@@ -133,7 +141,7 @@ test("advertised addresses are printed as given, and disabled listeners are omit
 test("duplicate signals within 100 ms are ignored, and a later one exits immediately", async () => {
   const self = new FakeProcess(async () => nodeThat({ stop: () => never }));
   void runProgram(["serve"], self);
-  await turnOfTheLoop();
+  await self.whenStartIsRequested();
   self.signal("SIGINT");
   self.monotonicNowMs = 100;
   self.signal("SIGINT");
@@ -147,7 +155,7 @@ test("a signal during startup sets the stop timeout, and stops the node once it 
   let finishStart = (_: RunningNode): void => {};
   const self = new FakeProcess(() => new Promise((resolve) => (finishStart = resolve)));
   const ended = runProgram(["serve", "--stop-timeout-sec", "7"], self);
-  await turnOfTheLoop();
+  await self.whenStartIsRequested();
   self.signal("SIGTERM");
   await turnOfTheLoop();
   expect(self.timers.map((timer) => timer.dueMs)).toEqual([7000]);
@@ -162,7 +170,7 @@ test("a signal during startup aborts it", async () => {
     (_settings, _log, stopping) => new Promise((_, reject) => stopping.addEventListener("abort", () => reject(new Error("cut short")))),
   );
   const ended = runProgram(["serve"], self);
-  await turnOfTheLoop();
+  await self.whenStartIsRequested();
   self.signal("SIGTERM");
   expect(await ended).toBe(0);
   expect(self.printed).toEqual(["shutting down"]);
@@ -183,7 +191,7 @@ test("a failure to start, run or stop exits with 1 and prints one line", async (
   }
   const stuck = new FakeProcess(async () => nodeThat({ stop: () => Promise.reject(failure) }));
   const ended = runProgram(["serve"], stuck);
-  await turnOfTheLoop();
+  await stuck.whenStartIsRequested();
   stuck.signal("SIGTERM");
   expect(await ended).toBe(1);
 });
