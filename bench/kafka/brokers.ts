@@ -10,7 +10,8 @@ import { ourServer } from "../lib/subjects.ts";
 import { JVM_FLAGS } from "./tools.ts";
 
 export const BROKER_IDS = ["pico", "kafka", "kafka-sync"] as const;
-export type BrokerId = (typeof BROKER_IDS)[number];
+/** "before" is another executable of PicoMQ, such as an earlier release. */
+export type BrokerId = (typeof BROKER_IDS)[number] | "before";
 
 /** The heap that `kafka-server-start.sh` sets. */
 const KAFKA_HEAP = ["-Xmx1G", "-Xms1G"];
@@ -32,17 +33,19 @@ export interface Broker extends AsyncDisposable {
   readonly startBytes: number;
 }
 
-export async function startBroker(id: BrokerId, root: string, fromSource: boolean): Promise<Broker> {
+/** `executable` replaces this checkout's PicoMQ. */
+export async function startBroker(id: BrokerId, root: string, fromSource: boolean, executable?: string): Promise<Broker> {
   const directory = join(root, id);
-  const server = id === "pico" ? await startPico(directory, fromSource) : await startKafka(directory, id === "kafka-sync");
+  const isKafka = id === "kafka" || id === "kafka-sync";
+  const server = isKafka ? await startKafka(directory, id === "kafka-sync") : await startPico(directory, fromSource, executable);
   return { ...server, id, directory, startSeconds: ageSecondsOf(server.pid), startBytes: memoryBytesOf(server.pid, "VmRSS") };
 }
 
 type Server = Pick<Broker, "description" | "port" | "pid" | typeof Symbol.asyncDispose>;
 
-async function startPico(directory: string, fromSource: boolean): Promise<Server> {
+async function startPico(directory: string, fromSource: boolean, executable: string | undefined): Promise<Server> {
   const port = await freePort();
-  const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, "../.."), fromSource, flags: [] });
+  const subject = ourServer({ id: "pico", checkout: join(import.meta.dir, "../.."), fromSource, executable, flags: [] });
   const { command, probe } = await subject.prepare(directory);
   const server = await ServerProcess.start({ command: [...command, "--kafka-listen", `127.0.0.1:${port}`], probe }, `${directory}.log`);
   return { description: subject.description, port, pid: server.pid, [Symbol.asyncDispose]: () => server.kill() };

@@ -2,6 +2,7 @@
  * Produces and consumes JSON with lz4, on PicoMQ and on Apache Kafka in turn, under Kafka's own performance tools.
  *
  *   bun bench/kafka/json.ts [--partitions 6,1000] [--records 2000000] [--rounds 3] [--servers pico,kafka] [--source]
+ *                           [--before EXECUTABLE]
  *
  * An extra round warms up the servers. Sizes are those of the JSON before compression, and CPU time includes uploads.
  */
@@ -24,6 +25,7 @@ const { values } = parseArgs({
     rounds: { type: "string", default: "3" },
     servers: { type: "string", default: "pico,kafka" },
     source: { type: "boolean", default: false },
+    before: { type: "string" },
   },
 });
 
@@ -38,6 +40,7 @@ await using running = new AsyncDisposableStack();
 const brokers: Broker[] = [];
 for (const id of BROKER_IDS)
   if (values.servers.split(",").includes(id)) brokers.push(running.use(await startBroker(id, root, values.source)));
+if (values.before !== undefined) brokers.push(running.use(await startBroker("before", root, false, values.before)));
 const rows = [["server", "partitions", "produce MiB/s", "server CPU ms/MiB", "consume MiB/s", "server CPU ms/MiB"]];
 for (const partitions of values.partitions.split(",")) {
   const topic = `json-${partitions}`;
