@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { LOG_BUFFER_FLUSH_MS, LOG_BUFFER_LENGTH_MAX, LogBuffer } from "../../../src/cli/framework/log-buffer.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
@@ -68,7 +68,22 @@ test("two outputs share one write at a time, in line order", async () => {
   expect(reader.text).toBe("a\nc\n");
 });
 
-test("writeLast flushes queued lines before an immediate exit, even with a write in flight", async () => {
+test("writeLast lets a write in flight finish before it starts the queued ones", () => {
+  // The writes run on other threads. Here they finish only while this thread is blocked, and the latest finishes first.
+  const inFlight: string[] = [];
+  let written = "";
+  using _wait = spyOn(Atomics, "wait").mockImplementation(() => {
+    written += inFlight.splice(0).reverse().join("");
+    return "timed-out";
+  });
+  const queue = new LogBuffer(new ManualClock(), () => {});
+  const log = queue.to({ write: (bytes) => new Promise(() => inFlight.push(utf8Decoder.decode(bytes))) });
+  for (const line of ["a\n", "b\n", "c\n"]) log.write(line);
+  queue.writeLast();
+  expect(written).toBe("a\nb\nc\n");
+});
+
+test("writeLast writes the queued lines of a process that exits immediately", async () => {
   const from = (path: string) => JSON.stringify(join(import.meta.dir, "../../../src", path));
   const script = `
     const { LogBuffer } = await import(${from("cli/framework/log-buffer.ts")});
@@ -76,12 +91,13 @@ test("writeLast flushes queued lines before an immediate exit, even with a write
     const { systemClock } = await import(${from("lib/clock.ts")});
     const queue = new LogBuffer(systemClock, () => {});
     const log = queue.to(standardOutput(1, systemClock));
+    // This write never ends, so the lines after it stay queued.
+    queue.to({ write: () => new Promise(() => {}) }).write("stalled");
     for (const line of ["a", "b", "c"]) log.write(line + "\\n");
     queue.writeLast();
     process.exit(1);`;
   const child = Bun.spawn([process.execPath, "-e", script], { stdio: ["ignore", "pipe", "inherit"] });
-  // On a slow machine, the write in flight can outlast its head start.
-  expect(await child.stdout.text()).toBeOneOf(["a\nb\nc\n", "b\nc\na\n"]);
+  expect(await child.stdout.text()).toBe("a\nb\nc\n");
   expect(await child.exited).toBe(1);
 });
 
