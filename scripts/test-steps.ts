@@ -81,6 +81,7 @@ const lint: Step = {
   command: ["node_modules/.bin/biome", "check", "--error-on-warnings", "."],
   minutesMax: 3,
 };
+const workflows: Step = { kind: "check", name: "GitHub workflows", command: ["scripts/check-workflows.sh"], minutesMax: 3 };
 const build: Step = { kind: "check", name: "build", command: ["./compile.sh"], minutesMax: 3 };
 
 /** Tests of whole nodes and real databases. They mostly wait, so they run concurrently with the unit tests. */
@@ -182,6 +183,7 @@ const processes: Stage = [
 /** These run in the background of `processes`, so each simulator step uses a single process. */
 const computations: Stage = [
   lint,
+  workflows,
   typeCheck,
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 120 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "120", "--jobs", "1"], 120, 20),

@@ -2,6 +2,7 @@ import { closeSync, openSync, rmSync, statSync, writeSync } from "node:fs";
 import { mkdtemp, rm, rmdir } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { allowSkip } from "./allow-skip.ts";
 
 export type FileSystem = "tmpfs" | "ext4";
 
@@ -17,16 +18,16 @@ export async function run(...command: string[]): Promise<string> {
   return (await child.exited) === 0 ? "" : stderr.trim() || "failed";
 }
 
-/** Mounts a file system of `sizeKib`. If that is not possible, returns the reason as a string. */
+/** Mounts a file system of `sizeKib`. If that is not possible, returns the reason as a string, or throws if `CI` is set. */
 export async function mountSmallDisk(sizeKib: number, fileSystem: FileSystem = "tmpfs"): Promise<SmallDisk | string> {
-  if (process.platform !== "linux") return `no ${fileSystem} on ${process.platform}`;
-  if (process.getuid?.() !== 0) return `mounting ${fileSystem} needs root`;
+  if (process.platform !== "linux") return allowSkip(`no ${fileSystem} on ${process.platform}`);
+  if (process.getuid?.() !== 0) return allowSkip(`mounting ${fileSystem} needs root`);
   const path = await mkdtemp(join(tmpdir(), "pico-disk-"));
   const stderr =
     fileSystem === "ext4" ? await mountExt4(sizeKib, path) : await run("mount", "-t", "tmpfs", "-o", `size=${sizeKib}k`, "tmpfs", path);
   if (stderr !== "") {
     await rmdir(path);
-    return `mount failed: ${stderr}`;
+    return allowSkip(`mount failed: ${stderr}`);
   }
   return {
     path,

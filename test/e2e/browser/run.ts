@@ -1,12 +1,13 @@
 /**
  * Runs the browser tests offline, in a network namespace that has only loopback. If that is not possible (no root or no
  * `unshare`), they run without it; every page's requests are checked either way. If Chromium is missing, the tests are skipped
- * with a message, or fail when `CI` is set.
+ * with a message. When `CI` is set, both are failures.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readJunitCounts } from "../../../scripts/test-report.ts";
+import { allowSkip } from "../../support/allow-skip.ts";
 import { CHROMIUM_PATH, closeWithoutChromium } from "../../support/chromium.ts";
 import { canIsolateNetwork, ISOLATE_NETWORK } from "../../support/network-namespace.ts";
 import { closeSuite } from "../../support/test-report.ts";
@@ -18,7 +19,7 @@ process.exit(await main());
 async function main(): Promise<number> {
   if (!existsSync(CHROMIUM_PATH)) return closeWithoutChromium();
   const isIsolated = canIsolateNetwork();
-  console.log(isIsolated ? "the network is cut off" : "the network could not be cut off; requests are still checked individually");
+  console.log(isIsolated ? "the network is cut off" : allowSkip("the network could not be cut off, which needs root and unshare"));
   const directory = mkdtempSync(join(tmpdir(), "pico-browser-"));
   const reportPath = join(directory, "report.xml");
   try {

@@ -22,7 +22,7 @@ const STREAMS = 6;
 const LAST_NODE = 3;
 const OLDER_VERSION = /cannot be used yet: node \d runs an older version; upgrade it first/;
 
-const isSkipped = !isReleaseThere() && process.env.CI === undefined;
+const isSkipped = !isReleaseThere();
 if (isSkipped) console.log(`skipped: rolling upgrade: ${RELEASE_MISSING}`);
 
 /** Restarts a node with another program, and waits until every stream takes appends again. */

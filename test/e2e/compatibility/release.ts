@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { allowSkip } from "../../support/allow-skip.ts";
 import { THIS_CHECKOUT } from "./checkout.ts";
 import type { FeatureName } from "./features/table.ts";
 
@@ -68,9 +69,12 @@ export interface ReleasedSources extends Disposable {
   readonly program: readonly string[];
 }
 
-/** The later releases descend from the first, so a history that has the first has them all. */
+/** The later releases descend from the first, so a history that has the first has them all. Throws instead of returning false if `CI` is set. */
 export function isReleaseThere(): boolean {
-  return Bun.which("git") !== null && Bun.spawnSync(["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`], { cwd: THIS_CHECKOUT }).success;
+  const command = ["git", "cat-file", "-e", `${FIRST_RELEASE}^{commit}`];
+  const isThere = Bun.which("git") !== null && Bun.spawnSync(command, { cwd: THIS_CHECKOUT }).success;
+  if (!isThere) allowSkip(RELEASE_MISSING);
+  return isThere;
 }
 
 /** Extracts the sources of a release from the git history. They run with this checkout's Bun and packages. */

@@ -14,7 +14,7 @@ import { configFromUrl, queryOnce } from "./test-database.ts";
 
 const CONNECTED = { is_connected: true };
 
-describe.skipIf(!isPostgresThere())("Postgres connection strings", () => {
+describe.skipIf(!isPostgresThere() && process.env.CI === undefined)("Postgres connection strings", () => {
   let server: PostgresServer;
   let directory = "";
   beforeAll(async () => {

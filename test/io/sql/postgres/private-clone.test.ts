@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { isPostgresThere, POSTGRES_HOME, startPostgres } from "../../../../scripts/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 
-test.skipIf(!isPostgresThere())(
+test.skipIf(!isPostgresThere() && process.env.CI === undefined)(
   "Postgres starts although its installation and TMPDIR are in a private directory",
   async () => {
     await using folder = await makeTemporaryFolder();

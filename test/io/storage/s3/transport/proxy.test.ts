@@ -106,7 +106,7 @@ test(
   TEST_MS,
 );
 
-test.skipIf(Bun.which("openssl") === null)(
+test.skipIf(Bun.which("openssl") === null && process.env.CI === undefined)(
   "HTTPS_PROXY tunnels every TLS connection to the store and to STS",
   async () => {
     const { folder, service, fake, proxy, run } = await setUp("web identity");

@@ -1,0 +1,115 @@
+# Builds a tag's archives and image, and starts each on its platform. It publishes nothing: the archives stay an artifact of the run.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Check that the tag names the package's version
+        if: github.ref_type == 'tag'
+        run: |
+          expected="v$(node --print 'require("./package.json").version')"
+          if [ "$GITHUB_REF_NAME" != "$expected" ]; then
+            echo "the tag is $GITHUB_REF_NAME, but package.json calls for $expected; correct one of them" >&2
+            exit 1
+          fi
+      - run: npm run release
+      - run: sha256sum --check SHA256SUMS
+        working-directory: dist/release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist/release
+          if-no-files-found: error
+
+  smoke:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { platform: linux-x64, runner: ubuntu-24.04 }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm }
+          - { platform: linux-x64-musl, runner: ubuntu-24.04 }
+          - { platform: linux-arm64-musl, runner: ubuntu-24.04-arm }
+          - { platform: darwin-x64, runner: macos-15-intel }
+          - { platform: darwin-arm64, runner: macos-15 }
+          - { platform: windows-x64, runner: windows-2025 }
+    name: smoke (${{ matrix.platform }})
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    env:
+      PLATFORM: ${{ matrix.platform }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: actions/download-artifact@v5
+        with:
+          name: release
+          path: dist/release
+      - name: Unpack the archive
+        run: |
+          mkdir dist/unpacked
+          if [ "$RUNNER_OS" = Windows ]; then
+            7z x -odist/unpacked dist/release/pico-*-"$PLATFORM".zip
+          else
+            tar -xzf dist/release/pico-*-"$PLATFORM".tar.gz -C dist/unpacked
+          fi
+          echo "EXECUTABLE=$(find dist/unpacked -type f \( -name pico -o -name pico.exe \))" >>"$GITHUB_ENV"
+      - name: Run the smoke test
+        if: ${{ !endsWith(matrix.platform, '-musl') }}
+        run: node scripts/bootstrap.mjs test/e2e/smoke/run.ts "$EXECUTABLE"
+      # GitHub's actions do not run in an Alpine container on arm64, so only this step does.
+      - name: Run the smoke test in Alpine
+        if: endsWith(matrix.platform, '-musl')
+        run: |
+          docker run --rm --init --volume "$PWD:/src" --workdir /src node:22-alpine \
+            node scripts/bootstrap.mjs test/e2e/smoke/run.ts "$EXECUTABLE"
+
+  image:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: docker build --tag picomq .
+      - name: Start the image, and wait for its health check
+        timeout-minutes: 3
+        run: |
+          docker run --detach --name pico picomq
+          while [ "$(docker inspect --format '{{.State.Health.Status}}' pico)" = starting ]; do sleep 1; done
+          test "$(docker inspect --format '{{.State.Health.Status}}' pico)" = healthy
+      - name: Stop it, and check its exit code
+        run: |
+          docker stop --time 50 pico
+          test "$(docker wait pico)" = 0
+      - if: failure()
+        run: docker logs pico

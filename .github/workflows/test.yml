@@ -1,0 +1,44 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # Debian 12 is the system on which the tests are developed. In a container, its servers do not start when they are installed.
+    container:
+      image: node:20-bookworm
+      # The tests mount file systems, create namespaces and listen on ::1. `--init` reaps the processes that they orphan.
+      options: --privileged --init --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
+      # Loop devices that are created after the container has started appear only in the host's /dev.
+      volumes:
+        - /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests take the releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Give the checkout to root, so that git trusts it
+        run: chown --recursive root:root .
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - name: Keep MinIO, which takes minutes to build
+        uses: actions/cache@v4
+        with:
+          path: .cache/minio
+          key: minio-${{ hashFiles('scripts/minio.ts') }}
+      - run: .ci/run
