@@ -7,6 +7,7 @@ import type { ProducerStamp, ProducerState } from "../../engine/records/tail-sta
 import { assert } from "../../lib/assert.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { sameRegistration } from "../../lib/identity/registration.ts";
 import { MIB } from "../../lib/limits.ts";
 import { OCTET_STREAM } from "../../lib/mime.ts";
 import { supports } from "../../metadata/commands/features.ts";
@@ -123,6 +124,12 @@ export class ClusterStreams {
 
   exists(name: string): boolean {
     return streamsOf(this.deps.metadata.view, name).length > 0;
+  }
+
+  isOwnedHere(entry: StreamEntry): boolean {
+    const { view, registration } = this.deps.metadata;
+    const owner = view.ownerOf(entry)?.owner;
+    return owner !== undefined && sameRegistration(owner.name, registration);
   }
 
   /** Returns 1 for a plain stream, which becomes partition 0 if it grows. Also returns 1 if the name is free, or its topic is elastic. */

@@ -55,9 +55,9 @@ import { repairAfterRestore } from "./restore-repair.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
-import { durableFloors, type TrimmerDeps, trimSettled } from "./trimmer.ts";
+import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
-/** The interval between trims of the source. */
+/** The interval between trims of the source, and the other periodic work. */
 const UPKEEP_MS = 10_000;
 /** While receives wait, due blocks and failed background work are tried again after this long. */
 const RETRY_MS = 1000;
@@ -302,7 +302,14 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       this.#intake.watch(() => this.#fillForWaiters());
       dueInMs = Math.min(dueInMs, isBlockDue ? RETRY_MS : state.blocks.nextDueAtMs - nowMs);
     }
+    const nextUpkeepAtMs = this.deps.clock.monotonicMs() + UPKEEP_MS;
+    if (nextUpkeepAtMs < this.#upkeepAtMs && this.#needsUpkeep) this.#upkeepAtMs = nextUpkeepAtMs;
     this.#wakeWithin(dueInMs);
+  }
+
+  /** Delayed messages and schedules count although they have the timer, because only a tick notices a step of the cluster's clock. */
+  get #needsUpkeep(): boolean {
+    return !this.state.isEmpty || !this.scheduler.isUnused || mayNeedTrim(this.#context);
   }
 
   #wakeWithin(dueInMs: number): void {
@@ -332,8 +339,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const nowMs = this.deps.clock.monotonicMs();
     this.#timerAtMs = Number.POSITIVE_INFINITY;
     if (nowMs >= this.#upkeepAtMs - POLL_TICK_MS) {
-      this.#upkeepAtMs = nowMs + UPKEEP_MS;
       this.#keepUp(nowMs);
+      // An idle queue wakes only to see whether it may leave memory. `react` brings this forward whenever there is more to do.
+      this.#upkeepAtMs = this.idleAtMs + 2 * POLL_TICK_MS;
     }
     this.react();
   }

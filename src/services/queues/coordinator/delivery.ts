@@ -79,9 +79,7 @@ export class Delivery {
     const suspect = state.entries.reserveSuspect(request);
     let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
     while (leased.size === 0 && !isSearchOver()) {
-      // If others wait, the source is being watched for them, and they come first.
-      const mayWait = untilMs - clock.monotonicMs() >= 1;
-      if (state.entries.isShort(request.max) && !(mayWait && this.deps.receivers.size > 0)) {
+      if (state.entries.isShort(request.max) && !this.#mayRelyOnWatch(untilMs - clock.monotonicMs())) {
         await this.deps.intake.fill(() => state.entries.availableTo(request) > 0 || this.deps.limiter.isReached || isSearchOver());
       }
       if (isOver()) break;
@@ -109,6 +107,14 @@ export class Delivery {
     }
     await this.context.store();
     return { messages: [], stale };
+  }
+
+  /** Whether a receive that has `waitMs` left may wait without reading the source first. */
+  #mayRelyOnWatch(waitMs: number): boolean {
+    // If others wait, the source is being watched for them, and they come first.
+    if (this.deps.receivers.size > 0) return waitMs >= 1;
+    // A shorter wait could end before the watch has reported a message whose send was acknowledged earlier.
+    return waitMs >= SEARCH_MS_MAX && this.deps.intake.isQuiet;
   }
 
   /** Reads the records of the reserved entries, and leases as many as fit in a response. The others are put back. */

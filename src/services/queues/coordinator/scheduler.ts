@@ -175,6 +175,12 @@ export class Scheduler {
     if (!hasChanged) await this.#mark(needsMark);
   }
 
+  /** Whether the queue has neither a schedule nor the view's mark. */
+  get isUnused(): boolean {
+    const { view, queueId } = this.context;
+    return !this.#hasAny && !hasSchedules(view.streamById(queueId));
+  }
+
   get #hasAny(): boolean {
     return this.context.state.schedules.byName.size > 0;
   }

@@ -19,12 +19,17 @@ export async function durableFloors({ state, store }: QueueContext): Promise<Flo
   return floors;
 }
 
+/** Whether the queue trims, and has taken records that are still stored. */
+export function mayNeedTrim({ state, view }: QueueContext): boolean {
+  if (!state.config.settings.trim) return false;
+  return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
+}
+
 /** Keeps what other queues of the same source still need. While the database is down, this fails or waits, and nothing else does. */
 export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
-  const { source, deadLetters, trim } = state.config.settings;
-  const hasTaken = state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
-  if (!trim || !hasTaken) return;
+  const { source, deadLetters } = state.config.settings;
+  if (!mayNeedTrim(context)) return;
   const own = new Map(await durableFloors(context));
   for (const name of [source, deadLetters]) {
     const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);

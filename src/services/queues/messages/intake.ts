@@ -29,6 +29,9 @@ const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
 const ROUND_WAIT_MS = 1000;
 const WATCH_MS = 20_000;
+const LONG_WATCH_MS = 120_000;
+/** A watch that has not ended this long after its timeout has probably lost its response, and is replaced. */
+const WATCH_OVERDUE_MS = 1000;
 /** The pause before a stream is watched or a block is read again, if that brought nothing. */
 const RETRY_MS = 250;
 /** A message that is due this soon gets an entry, so that a block is not read once for each of its messages. */
@@ -53,6 +56,8 @@ interface Progress {
   isBeingRead: boolean;
   isWatched: boolean;
   isEnd: boolean;
+  /** The last read found nothing, and every watch since then has run until its timeout. */
+  isQuiet: boolean;
   /** The trim point that has been applied to the state. */
   startOffset: number;
   /** No record that has not been taken is older than this. */
@@ -96,6 +101,14 @@ export class Intake {
     return horizons.reduce<number>((lowest, horizonMs) => Math.min(lowest, horizonMs ?? lowest), this.context.nowMs());
   }
 
+  /**
+   * Whether a watch can take the place of a read. It ends at once if its stream has grown, so it misses nothing. But only reads move
+   * `horizonMs`, without which ids and names would never be forgotten.
+   */
+  get isQuiet(): boolean {
+    return this.context.state.isEmpty && this.#readableParts().every(({ streamId }) => this.#progressOf(streamId).isQuiet);
+  }
+
   get hasDueBlocks(): boolean {
     const { state, nowMs } = this.context;
     return state.blocks.nextDueAtMs <= nowMs() && state.entries.size < QUEUE_ENTRIES_MAX;
@@ -136,13 +149,13 @@ export class Intake {
   }
 
   async #watchGroup(parts: readonly ReadPart[], onData: () => Promise<void>): Promise<void> {
-    const { clock, cluster, state, ended, react } = this.context;
+    const { clock, state, ended, react } = this.context;
     const watched = parts.map(({ streamId }) => this.#progressOf(streamId));
     const startedMs = clock.monotonicMs();
     for (const progress of watched) progress.isWatched = true;
     try {
-      await cluster.wait(parts, WATCH_MS);
-      await onData();
+      if (await this.#waitForNews(parts)) for (const progress of watched) progress.isQuiet = false;
+      if (!this.isQuiet) await onData();
       const pauseMs = startedMs + RETRY_MS - clock.monotonicMs();
       const hasMoved = parts.some(({ streamId, from }) => state.cursors.get(streamId)?.position !== from);
       if (!hasMoved && pauseMs > 0) await sleep(clock, pauseMs, ended);
@@ -150,6 +163,27 @@ export class Intake {
       for (const progress of watched) progress.isWatched = false;
     }
     react();
+  }
+
+  /**
+   * Returns false if the wait has run until its timeout. The owner does not say why it has ended, so this goes by the time. If a record
+   * has come at the last moment, the next watch reports it at once.
+   */
+  async #waitForNews(parts: readonly ReadPart[]): Promise<boolean> {
+    const { clock, cluster, inBackground } = this.context;
+    const startedMs = clock.monotonicMs();
+    const timeoutMs = this.#mayWatchLong(parts) ? LONG_WATCH_MS : WATCH_MS;
+    const waited = cluster.wait(parts, timeoutMs);
+    inBackground(waited);
+    const hasEnded = await settlesWithin(clock, waited, timeoutMs + WATCH_OVERDUE_MS);
+    return !hasEnded || clock.monotonicMs() - startedMs < timeoutMs - RETRY_MS;
+  }
+
+  /** Another node's response may get lost. And a watch, which outlasts the last receive, keeps a stream with a TTL from expiring. */
+  #mayWatchLong(parts: readonly ReadPart[]): boolean {
+    const { state, view, cluster } = this.context;
+    const entries = parts.map(({ streamId }) => view.streamById(streamId));
+    return state.isEmpty && entries.every((entry) => entry !== null && entry.settings.ttlSeconds === null && cluster.isOwnedHere(entry));
   }
 
   /** Call it after a cursor has been moved from outside. */
@@ -203,7 +237,7 @@ export class Intake {
   #progressOf(streamId: number): Progress {
     let progress = this.#progress.get(streamId);
     if (progress === undefined) {
-      progress = { isBeingRead: false, isWatched: false, isEnd: false, startOffset: 0, horizonMs: 0, failure: null };
+      progress = { isBeingRead: false, isWatched: false, isEnd: false, isQuiet: false, startOffset: 0, horizonMs: 0, failure: null };
       this.#progress.set(streamId, progress);
     }
     return progress;
@@ -273,6 +307,7 @@ export class Intake {
       const page = pages[at];
       const progress = read[at];
       if (page === undefined || progress === undefined) continue;
+      progress.isQuiet = !(page instanceof PicoError) && page.isUpToDate && page.next === from;
       // A purge or a trim has overtaken the read.
       if (state.cursors.get(streamId)?.position !== from) hasMore = true;
       else if (page instanceof PicoError) progress.failure = page;

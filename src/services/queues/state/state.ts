@@ -77,6 +77,11 @@ export class QueueState {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
   }
 
+  /** Whether the queue holds no message, and no id or name that it must forget in time. The source may still have a backlog. */
+  get isEmpty(): boolean {
+    return this.entries.size === 0 && this.blocks.size === 0 && this.ids.size === 0 && !this.uniques.hasDelivered;
+  }
+
   get config(): QueueConfig {
     assert(this.#config !== null, "the first record of a queue has its settings");
     return this.#config;

@@ -27,6 +27,11 @@ export class UniqueNames {
     return this.#changed.size;
   }
 
+  /** Whether `forgetBefore` has anything left to forget. */
+  get hasDelivered(): boolean {
+    return this.#delivered.size > 0;
+  }
+
   /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the holder, and the result is null. */
   admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueHolder | null {
     const digest = digestOf(name);
