@@ -2,6 +2,7 @@
 
 import requests
 import schemathesis
+from schemathesis.core.failures import MalformedJson
 from schemathesis.openapi.checks import MissingContentType
 
 
@@ -9,7 +10,7 @@ from schemathesis.openapi.checks import MissingContentType
 def filter_failure(context, failure, case, response):
     """The 404 of a read has an error document, except that with `live=sse` it has no body."""
     is_bodyless = case.operation.label == "GET /pico/{name}" and response.status_code == 404 and "live=sse" in response.request.url
-    return not (is_bodyless and isinstance(failure, MissingContentType))
+    return not (is_bodyless and not response.content and isinstance(failure, (MissingContentType, MalformedJson)))
 
 
 @schemathesis.hook
