@@ -58,6 +58,7 @@ const FEATURES = {
   version11: { version: 11, label: "the features of command version 11" },
   searchOmissions: { version: 11, label: "the reasons for what a search has skipped" },
   joinedConditions: { version: 11, label: 'conditions that are joined by "and"' },
+  thirdFileLayout: { version: 11, label: "the third layout of Parquet files" },
   fullBackfill: { version: 11, label: "a backfill that takes every value from the body again" },
   typePaths: { version: 11, label: "@type for the records of a schema" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },

@@ -9,7 +9,8 @@
  * memory until it is written, because the plan needs its end and the store its hash.
  *
  * The plan's size tells its file from a foreign one with the same key. But the same records give other bytes in another version of
- * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write.
+ * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write. No node
+ * replaces a file, so of two that write the same plan, the first decides its bytes.
  */
 
 import type { Engine } from "../../engine/engine.ts";
@@ -20,7 +21,7 @@ import { MIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
-import { hasFeature } from "../../metadata/commands/features.ts";
+import { hasFeature, supports } from "../../metadata/commands/features.ts";
 import type { ExportFormat, FileCommand, FilePlan } from "../../metadata/commands/file-commands.ts";
 import type { Misfits, TableCommand } from "../../metadata/commands/table-commands.ts";
 import { sourceName } from "../../metadata/live-entry.ts";
@@ -107,7 +108,7 @@ export class FileWriter {
     const bytesMax = isTyped ? Math.min(this.fileBytes, TYPED_FILE_BYTES) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
-      const plan = { to: file.to, key, format, sizeBytes: format === "iceberg" ? FILE_SIZE_UNKNOWN : await this.#sizeToPlan(key, file) };
+      const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, format, file) };
       await this.propose({ type: "plan_file", streamId, from, plan });
       await this.#create(plan, file);
     });
@@ -130,10 +131,14 @@ export class FileWriter {
     return dataFileKey(table.directory.key, firstTimestampMs, `${entry.streamId}-${from}${backfillMark(table.backfill)}`, random);
   }
 
-  /** An older node that takes the plan over writes another size, and would then reject its own file unless the size is left open. */
-  async #sizeToPlan(key: string, { sizeBytes }: EncodedFile): Promise<number> {
+  /**
+   * An older node that takes the plan over writes another size, and this version would reject that file unless the size is left open. Such
+   * a node may also start after the plan was made, until the log keeps it out.
+   */
+  async #sizeToPlan(key: string, format: ExportFormat, { sizeBytes }: EncodedFile): Promise<number> {
     const { metadata, store } = this.deps;
-    const mayDiffer = !hasFeature(metadata.view, "secondFileLayout");
+    if (format === "iceberg") return FILE_SIZE_UNKNOWN;
+    const mayDiffer = format === "parquet" ? !supports(metadata.view, "thirdFileLayout") : !hasFeature(metadata.view, "secondFileLayout");
     return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
   }
 

@@ -13,6 +13,8 @@ import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { FakeRegistry } from "../schemas/fake-registry.ts";
 
+type Body = object | string | Uint8Array;
+
 await loadParquet();
 const STREAM = { contentType: "application/octet-stream", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
 const { signal } = new AbortController();
@@ -80,15 +82,17 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
     registry,
     sql: deps.sql,
     core: await startMemoryCore(clock, deps),
-    async append(...bodies: readonly (object | string | Uint8Array)[]): Promise<void> {
+    createStream: (name: string) => settled(stage.core.streams.create({ ...STREAM, name })),
+    append: (...bodies: readonly Body[]): Promise<void> => stage.appendTo("/s", ...bodies),
+    async appendTo(name: string, ...bodies: readonly Body[]): Promise<void> {
       const records = bodies.map((body) => ({
         key: null,
         headers: [{ name: "h", value: Uint8Array.of(0xff) }],
         body: body instanceof Uint8Array ? body : Buffer.from(typeof body === "string" ? body : JSON.stringify(body)),
       }));
-      const request = { name: "/s", records, producer: null, mimeType: null };
+      const request = { name, records, producer: null, mimeType: null };
       const { topics, streams } = stage.core;
-      if (topics.find("/s") === null) await settled(streams.append({ ...request, close: false, matchTail: null, streamSeq: null }));
+      if (topics.find(name) === null) await settled(streams.append({ ...request, close: false, matchTail: null, streamSeq: null }));
       else await settled(topics.append({ ...request, partitionCount: null, listener: "pico", mayRedirect: false }));
     },
     /** Advances the clock until the promise has settled. */
@@ -127,7 +131,7 @@ export async function startTableStage({ root = "fake:", snapshotsMax = 100, form
     },
     [Symbol.dispose]: () => stage.core.abandon(),
   };
-  await settled(stage.core.streams.create({ ...STREAM, name: "/s" }));
+  await stage.createStream("/s");
   if (format) await stage.configure({ format });
   return stage;
 }

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { ColumnExtractor } from "../../../src/services/export/formats/column-extractor.ts";
 import { type ColumnValue, converterOf } from "../../../src/services/values/column-values.ts";
 import { plainRecord } from "../../engine/records/record-fixtures.ts";
+import { extractColumns } from "../../support/extracted-columns.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { matching } from "./filter-results.ts";
 import { PATH, TYPES, type TypedCondition, typedCases } from "./typed-cases.ts";
@@ -21,7 +22,7 @@ test.each([...TYPES])(
     for (let seed = 1; seed <= SEED_COUNT; seed++) {
       const { bodies, conditions } = typedCases(type, new SeededRandom(seed));
       const extractor = new ColumnExtractor([{ id: 1, name: "field", path: PATH, type }]);
-      const [column = []] = extractor.extract(bodies.map(plainRecord));
+      const [column = []] = extractColumns(extractor, bodies.map(plainRecord));
       expect(extractor.misfits).toEqual([]);
       for (const { term, operator, literal } of conditions) {
         const wanted = converterOf(type)(JSON.stringify(literal));

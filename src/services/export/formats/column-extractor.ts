@@ -13,13 +13,16 @@ export interface FileColumn extends TypedColumn {
   readonly id: number;
 }
 
+export type ExtractedRecord = Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes">;
+
 interface Slot {
   readonly column: FileColumn;
+  /** Among the columns. */
+  readonly position: number;
   readonly field: FieldRange;
   /** The fields on the way to it, such as `user` for `user.id`. */
   readonly parents: readonly FieldRange[];
   readonly convert: Converter;
-  values: (ColumnValue | null)[];
   misfitCount: number;
 }
 
@@ -29,16 +32,18 @@ export class ColumnExtractor {
   /** Those of them whose paths end in `@type`, and the others. */
   readonly #typeSlots: readonly Slot[];
   readonly #fieldSlots: readonly Slot[];
+  readonly #values: (ColumnValue | null)[];
 
   constructor(columns: readonly FileColumn[]) {
-    this.#slots = columns.map((column) => ({
+    this.#slots = columns.map((column, position) => ({
       column,
+      position,
       field: this.#finder.add(column.path),
       parents: Array.from(column.path.matchAll(/\./g), ({ index }) => this.#finder.add(column.path.slice(0, index))),
       convert: converterOf(column.type),
-      values: [],
       misfitCount: 0,
     }));
+    this.#values = columns.map(() => null);
     this.#typeSlots = this.#slots.filter(({ column }) => isTypePath(column.path));
     this.#fieldSlots = this.#slots.filter(({ column }) => !isTypePath(column.path));
   }
@@ -48,32 +53,30 @@ export class ColumnExtractor {
     return this.#slots.flatMap(({ column, misfitCount: count }) => (count === 0 ? [] : [{ columnId: column.id, count }]));
   }
 
-  /** Returns the values of each column. */
-  extract(records: readonly Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes">[]): (ColumnValue | null)[][] {
-    if (this.#slots.length === 0) return [];
-    for (const slot of this.#slots) slot.values = [];
-    for (const { body, payload, decodedBody, bodyWithTypes } of records) {
-      const hasBody = body !== null && payload === undefined;
-      if (decodedBody === undefined) this.#addValues(this.#slots, hasBody, body);
-      else {
-        this.#addValues(this.#fieldSlots, hasBody, decodedBody);
-        if (this.#typeSlots.length === 0) continue;
-        // A row that keeps its JSON without its schema loses the names of its types. Its old values may be those of another path.
-        if (bodyWithTypes === undefined) this.#addValues(this.#typeSlots, hasBody, decodedBody, losesType);
-        else this.#addValues(this.#typeSlots, hasBody, bodyWithTypes);
-      }
+  /** Returns the record's value for each column. The next call overwrites them. */
+  valuesOf({ body, payload, decodedBody, bodyWithTypes }: ExtractedRecord): readonly (ColumnValue | null)[] {
+    if (this.#slots.length === 0) return this.#values;
+    const hasBody = body !== null && payload === undefined;
+    if (decodedBody === undefined) {
+      this.#takeValues(this.#slots, hasBody, body);
+      return this.#values;
     }
-    return this.#slots.map(({ values }) => values);
+    this.#takeValues(this.#fieldSlots, hasBody, decodedBody);
+    if (this.#typeSlots.length === 0) return this.#values;
+    // A row that keeps its JSON without its schema loses the names of its types. Its old values may be those of another path.
+    if (bodyWithTypes === undefined) this.#takeValues(this.#typeSlots, hasBody, decodedBody, losesType);
+    else this.#takeValues(this.#typeSlots, hasBody, bodyWithTypes);
+    return this.#values;
   }
 
   /** `json` is null if the body cannot be decoded. */
-  #addValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null, isLoss = losesValue): void {
+  #takeValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null, isLoss = losesValue): void {
     const text = hasBody && json !== null ? this.#findFields(json) : null;
     for (const slot of slots) {
       const isPresent = text !== null && hasValue(text, slot.field);
       const value = isPresent ? valueIn(text, slot) : null;
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;
-      slot.values.push(value);
+      this.#values[slot.position] = value;
     }
   }
 

@@ -25,7 +25,6 @@ export interface EncoderOptions {
 export interface FileEncoder {
   /** An estimate of the memory held for records that are not encoded yet. It stays below a few MiB plus one record. */
   readonly bufferedBytes: number;
-  /** The encoder may retain the record's bytes until it next returns output, so they must not change. */
   add(record: FileRecord): Uint8Array;
   /** The values that did not fit the typed columns. It is complete after `finish`. */
   readonly misfits?: readonly Misfits[];

@@ -6,7 +6,7 @@ type Parquet = typeof import("./parquet-encoder.ts") & typeof import("./parquet-
 
 let parquet: Promise<Parquet> | null = null;
 
-/** Loads the Parquet libraries on first use, so that a process that writes no files does not pay for them. */
+/** Loads the Parquet code on first use, so that a process that writes no files does not pay for it. */
 export function loadParquet(): Promise<Parquet> {
   parquet ??= Promise.all([import("./parquet-encoder.ts"), import("./parquet-input.ts")]).then(([output, input]) => ({
     ...output,

@@ -6,6 +6,7 @@ import { ColumnExtractor } from "../../../../src/services/export/formats/column-
 import { converterOf } from "../../../../src/services/values/column-values.ts";
 import { jsonOf } from "../../../../src/services/values/json-body.ts";
 import { visitFields } from "../../../../src/services/values/json-fields.ts";
+import { extractColumns } from "../../../support/extracted-columns.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const BODY_COUNT = 10_000;
@@ -48,7 +49,7 @@ function expectedOf(body: Uint8Array): unknown[] {
 function check(text: string): void {
   const body = Buffer.from(text);
   const extractor = new ColumnExtractor(COLUMNS);
-  const values = extractor.extract([{ body }]).flat();
+  const values = extractColumns(extractor, [{ body }]).flat();
   expect([text, values, extractor.misfits.map(({ columnId }) => columnId)]).toEqual<unknown>([text, ...expectedOf(body)]);
 }
 

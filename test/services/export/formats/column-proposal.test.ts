@@ -4,6 +4,7 @@ import { ColumnExtractor } from "../../../../src/services/export/formats/column-
 import { formatColumns, readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { proposeColumns } from "../../../../src/services/export/formats/column-proposal.ts";
 import { reviewColumns } from "../../../../src/services/export/formats/column-review.ts";
+import { extractColumns } from "../../../support/extracted-columns.ts";
 
 const bodiesOf = (values: readonly string[]) => values.map((value) => Buffer.from(`{"a":{"ts":${value}}}`));
 const columnsOf = (types: readonly string[]) => types.flatMap((type) => readColumns(`a.ts:${type}`));
@@ -24,14 +25,24 @@ test.each([
   expect(formatColumns(columns)).toBe(`a.ts:${type}`);
   expect(proposeColumns(bodies, [], columnsOf([type])).columns).toEqual(columns);
   const extractor = new ColumnExtractor(columns.map((column) => ({ ...column, id: 101 })));
-  expect(extractor.extract(bodies.map((body) => ({ body }))).flat()).toEqual([expect.anything(), null, null]);
+  expect(
+    extractColumns(
+      extractor,
+      bodies.map((body) => ({ body })),
+    ).flat(),
+  ).toEqual([expect.anything(), null, null]);
   expect(extractor.misfits).toEqual([]);
 });
 
 test("a field with only blanks is a string, which keeps them", () => {
   const bodies = bodiesOf(['""', '" "']);
   const extractor = new ColumnExtractor(proposeColumns(bodies, []).columns.map((column) => ({ ...column, id: 101 })));
-  expect(extractor.extract(bodies.map((body) => ({ body })))).toEqual([["", " "]]);
+  expect(
+    extractColumns(
+      extractor,
+      bodies.map((body) => ({ body })),
+    ),
+  ).toEqual([["", " "]]);
 });
 
 test.each([

@@ -7,6 +7,7 @@ import { proposeColumns } from "../../../../src/services/export/formats/column-p
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { readRecords, readStatistics } from "../../../../src/services/export/formats/parquet-input.ts";
 import { converterOf } from "../../../../src/services/values/column-values.ts";
+import { extractColumns } from "../../../support/extracted-columns.ts";
 
 const NOON = BigInt(Date.UTC(2030, 0, 31, 12)) * 1000n;
 const SECONDS = NOON / 1_000_000n;
@@ -84,7 +85,7 @@ test("fields are found by their paths, whatever surrounds them", () => {
     "[1]",
     '{"a":',
   ];
-  const values = extractor.extract([...bodies.map((body) => ({ body: Buffer.from(body) })), { body: null }]);
+  const values = extractColumns(extractor, [...bodies.map((body) => ({ body: Buffer.from(body) })), { body: null }]);
   expect(values[0]).toEqual([1n, 2n, 3n, null, null, null, null, null]);
   expect(values[1]).toEqual(['{"c":{"b":0},"b":1}', '{ "b" : 2 }', null, null, '{"b":[]}', null, null, null]);
   expect(extractor.misfits.map(({ count }) => count)).toEqual([3, 2, 3]);
@@ -93,7 +94,7 @@ test("fields are found by their paths, whatever surrounds them", () => {
 test("a path that ends early at another value than an object or null is a misfit", () => {
   const misfitsOf = (body: string): number => {
     const extractor = new ColumnExtractor(withIds("order.user.id:long"));
-    extractor.extract([{ body: Buffer.from(body) }]);
+    extractColumns(extractor, [{ body: Buffer.from(body) }]);
     return extractor.misfits.length;
   };
   const misfits = ['{"order":{"user":10}}', '{"order":{"user":[{"id":8}]}}', '{"order.user":"Ada"}', '{"order":false}'];
@@ -104,7 +105,12 @@ test("a path that ends early at another value than an object or null is a misfit
 test("a bare NaN, as Python writes it, spoils only its own column", () => {
   const bodies = ['{"x":NaN,"s":"\\" NaN"}', '{"x":1,"s":"a"}'].map((body) => Buffer.from(body));
   const extractor = new ColumnExtractor(withIds(formatColumns(proposeColumns(bodies, []).columns)));
-  expect(extractor.extract(bodies.map((body) => ({ body })))).toEqual([
+  expect(
+    extractColumns(
+      extractor,
+      bodies.map((body) => ({ body })),
+    ),
+  ).toEqual([
     [null, 1],
     ['" NaN', "a"],
   ]);
@@ -114,7 +120,7 @@ test("a bare NaN, as Python writes it, spoils only its own column", () => {
 test("half of a surrogate pair, as in a text that JavaScript has cut, spoils only its own columns", () => {
   const extractor = new ColumnExtractor(withIds("n:long,cut:string,raw=cut:json,whole:string"));
   const body = Buffer.from('{"n":1,"cut":"a\\ud83d","whole":"\\ud83d\\ude00"}');
-  expect(extractor.extract([{ body }]).flat()).toEqual([1n, null, null, "\u{1f600}"]);
+  expect(extractColumns(extractor, [{ body }]).flat()).toEqual([1n, null, null, "\u{1f600}"]);
   expect(extractor.misfits.map(({ columnId }) => columnId)).toEqual([102, 103]);
 });
 

@@ -1,0 +1,129 @@
+/** Nodes of 0.4.0 write other bytes for the same Parquet file. Each record must still be in one file, whichever version writes it. */
+import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { concatBytes } from "../../../src/lib/bytes.ts";
+import { FILE_SIZE_UNKNOWN } from "../../../src/metadata/apply/files.ts";
+import type { FilePlan } from "../../../src/metadata/commands/file-commands.ts";
+import { ParquetEncoder } from "../../../src/services/export/formats/parquet-encoder.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { readParquetColumns } from "../../support/parquet-columns.ts";
+import { startTableStage } from "./table-stage.ts";
+
+type Stage = Awaited<ReturnType<typeof startTableStage>>;
+
+setDefaultTimeout(60_000);
+const SEQ = 2;
+/** 0.4.0 wrote this for a table's first two records. */
+const OLDER_FILE = new Uint8Array(readFileSync(join(import.meta.dir, "golden/second-layout.parquet")));
+const DATA_FILES = /\.parquet$/;
+
+async function startWithRecords(format: "parquet" | "iceberg"): Promise<Stage> {
+  const stage = await startTableStage({ format });
+  await stage.append("a", "b");
+  return stage;
+}
+
+/** Leaves a plan without its file, as a crash would. */
+async function planFile(stage: Stage): Promise<FilePlan> {
+  stage.store.fault = { keys: DATA_FILES, when: "before" };
+  await expect(stage.flush()).rejects.toThrow("access denied");
+  const plan = stage.core.metadata.view.streamByName("/s")?.files?.plan;
+  if (!plan) throw new Error("/s has no plan");
+  return plan;
+}
+
+/** Records the plan that a node of 0.4.0 would. */
+async function planOlderFile({ core: { metadata } }: Stage): Promise<FilePlan> {
+  const plan = { to: 2, key: "s/older.parquet", format: "parquet", sizeBytes: OLDER_FILE.length } as const;
+  await settled(metadata.propose({ type: "plan_file", streamId: metadata.view.streamByName("/s")?.streamId ?? 0, from: 0, plan }).outcome);
+  return plan;
+}
+
+/** The older node's write arrives after this node has found no file, and just before its own. */
+function writeOlderFileFirst({ store }: Stage): void {
+  const create = store.createStreamed.bind(store);
+  spyOn(store, "createStreamed").mockImplementationOnce(async (key, ...rest) => {
+    await store.create(key, OLDER_FILE);
+    return create(key, ...rest);
+  });
+}
+
+async function expectOneFile(stage: Stage, { key }: FilePlan): Promise<Uint8Array> {
+  await stage.flush();
+  expect(await stage.status()).toMatchObject({ error: null, lagRecords: 0, fileCount: 1 });
+  const file = (await stage.store.read(key)) ?? new Uint8Array();
+  expect([stage.store.count(DATA_FILES), (await readParquetColumns(file)).get(SEQ)]).toEqual([1, [0n, 1n]]);
+  return file;
+}
+
+test("a file is accepted from an older node that started only after the plan was made", async () => {
+  using stage = await startWithRecords("parquet");
+  const plan = await planFile(stage);
+  await stage.restart(async () => {
+    stage.store.fault = null;
+    await stage.store.create(plan.key, OLDER_FILE);
+  });
+  expect(await expectOneFile(stage, plan)).toEqual(OLDER_FILE);
+});
+
+test("a plan has the size again once no older node can start", async () => {
+  using stage = await startWithRecords("parquet");
+  await settled(stage.core.metadata.propose({ type: "enable_version_11" }).outcome);
+  const plan = await planFile(stage);
+  stage.store.fault = null;
+  expect(await expectOneFile(stage, plan)).toHaveLength(plan.sizeBytes);
+});
+
+test("while the size is left open, a foreign file that already has the key is still rejected", async () => {
+  using stage = await startWithRecords("parquet");
+  const size = stage.store.size;
+  spyOn(stage.store, "size").mockImplementationOnce(async (key) => {
+    await stage.store.create(key, Buffer.from("other"));
+    return size(key);
+  });
+  await expect(stage.flush()).rejects.toThrow("exists with 5 bytes");
+});
+
+test("an older node's plan is finished with this version's file, also after a lost response and a restart", async () => {
+  using stage = await startWithRecords("parquet");
+  stage.store.fault = { keys: DATA_FILES, when: "after" };
+  const plan = await planOlderFile(stage);
+  const lost = spyOn(stage.store, "createStreamed");
+  while (lost.mock.calls.length === 0) await stage.clock.advance(100);
+  await stage.restart();
+  expect(await expectOneFile(stage, plan)).not.toHaveLength(plan.sizeBytes);
+});
+
+test("the late write of a fenced older node is accepted if it comes first", async () => {
+  using stage = await startWithRecords("parquet");
+  writeOlderFileFirst(stage);
+  expect(await expectOneFile(stage, await planOlderFile(stage))).toEqual(OLDER_FILE);
+});
+
+test("a table's manifest describes the file that was written first, and a merge takes files of both versions", async () => {
+  using stage = await startWithRecords("iceberg");
+  expect((await planFile(stage)).sizeBytes).toBe(FILE_SIZE_UNKNOWN);
+  stage.store.fault = null;
+  writeOlderFileFirst(stage);
+  await stage.flush();
+  const { directory, pointer } = stage.table();
+  const manifests = await directory.readManifests((await directory.readVersion(pointer.version)).snapshots.at(-1));
+  const entries = await Promise.all(manifests.map((manifest) => directory.readEntries(manifest)));
+  expect(entries.flat()).toMatchObject([{ file: { sizeBytes: OLDER_FILE.length, recordCount: 2 } }]);
+  await stage.append("c");
+  await stage.flush();
+  await stage.clock.advance(150_000);
+  expect(await stage.files(SEQ)).toEqual([[0n, 1n, 2n]]);
+});
+
+test("the bytes of a file are pinned, because other bytes need a new layout and its feature", () => {
+  const columns = [{ id: 101, name: "n", path: "n", type: "double" }] as const;
+  const encoder = new ParquetEncoder({ contentType: "application/json", segment: 1, columns });
+  const headers = [{ name: "h", value: Buffer.from("v") }];
+  const chunks = Array.from({ length: 20 }, (_, offset) =>
+    encoder.add({ offset, timestampMs: offset, key: Buffer.from("k"), headers, body: Buffer.from(`{"n":${offset}}`) }),
+  );
+  const pinned = readFileSync(join(import.meta.dir, "golden/third-layout.parquet"));
+  expect(concatBytes([...chunks, encoder.finish()]).toHex()).toBe(pinned.toHex());
+});
