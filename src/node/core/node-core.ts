@@ -20,7 +20,6 @@ import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
-import { Semaphore } from "../../lib/async/semaphore.ts";
 import { sharedAbortController } from "../../lib/async/shared-abort.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
@@ -35,6 +34,7 @@ import { MetadataLog } from "../../metadata/metadata-log.ts";
 import type { Mirror } from "../../metadata/mirror/mirror.ts";
 import { Tokens } from "../../services/auth/tokens.ts";
 import { ClusterStreams } from "../../services/cluster/cluster-streams.ts";
+import { EncodingPriority } from "../../services/export/encoding-priority.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
@@ -312,7 +312,7 @@ export class NodeCore {
     const nameOf = (scopeId: number): string | null =>
       (metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId))?.name ?? null;
     this.schemas = new Schemas({ ...shared, nameOf, schemaRegistry: context.schemaRegistry });
-    const writing = { ...shared, schemas: this.schemas, store, openBuilder, largeFile: new Semaphore(1), isOwn, onFatal };
+    const writing = { ...shared, schemas: this.schemas, store, openBuilder, priority: new EncodingPriority(clock), isOwn, onFatal };
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
     this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);

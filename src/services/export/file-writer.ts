@@ -15,7 +15,7 @@
 
 import type { Engine } from "../../engine/engine.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
-import type { Semaphore } from "../../lib/async/semaphore.ts";
+import { Semaphore } from "../../lib/async/semaphore.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
@@ -32,6 +32,7 @@ import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import { backfillMark, type StoredColumn } from "../../metadata/state/table-export.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
+import type { EncodingPriority } from "./encoding-priority.ts";
 import type { FileStore } from "./file-service.ts";
 import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
@@ -59,8 +60,7 @@ export interface FileWriterDeps {
   readonly store: FileStore;
   readonly schemas: Pick<Schemas, "lookUpFor">;
   readonly openBuilder: OpenFileBuilder;
-  /** Held by the node's one large file in memory, which may also be that of a table's merge. */
-  readonly largeFile: Semaphore;
+  readonly priority: EncodingPriority;
   /** A file ends at this size, of its records or of itself. @default FILE_BYTES_TARGET */
   readonly fileBytes?: number | undefined;
   /** Aborts when the node stops. */
@@ -94,6 +94,8 @@ export class FileWriter {
   /** Since the node started. */
   readonly counts = { files: 0, bytes: 0, misfits: 0 };
   readonly fileBytes: number;
+  /** Held by the one large new file in memory. A table's merge does not take it, because new rows would wait for the whole merge. */
+  readonly #largeFile = new Semaphore(1);
 
   constructor(private readonly deps: FileWriterDeps) {
     this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
@@ -196,7 +198,7 @@ export class FileWriter {
     { recordBytesMax, ...limits }: Pick<FileOptions, "format" | "endMs" | "bytesMax"> & { readonly recordBytesMax: number },
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
-    const { clusterId, engine, schemas, openBuilder, largeFile, stopping } = this.deps;
+    const { clusterId, engine, schemas, openBuilder, priority, stopping } = this.deps;
     const segment = entry.segment?.segmentId ?? 0;
     // Like the columns, these must be at least as new as the key of the file.
     const framedParts = framedPartsOf((tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? entry).settings);
@@ -211,10 +213,10 @@ export class FileWriter {
     const builder = await openBuilder(options, schemas.lookUpFor(scopeIdOf(entry)));
     const chunks: Uint8Array[] = [];
     let isLarge = false;
-    try {
+    const encodePages = async (): Promise<EncodedFile> => {
       let to = from;
       for (let recordBytes = 0; to < end && recordBytes < recordBytesMax; ) {
-        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await largeFile.acquire(stopping);
+        if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
         if (stopping.aborted) throw new Superseded();
         const bytesMax = Math.min(PAGE_BYTES, recordBytesMax - recordBytes);
         const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
@@ -226,11 +228,15 @@ export class FileWriter {
       }
       const { chunks: rest, sha256, misfits } = await builder.finish();
       chunks.push(...rest);
-      await use({ to, misfits, chunks, sizeBytes: sizeOf(chunks), sha256 });
-      return { to, misfits };
+      return { to, misfits, chunks, sizeBytes: sizeOf(chunks), sha256 };
+    };
+    try {
+      const file = await priority.encodeNewRows(encodePages);
+      await use(file);
+      return { to: file.to, misfits: file.misfits };
     } finally {
       builder.close();
-      if (isLarge) largeFile.release();
+      if (isLarge) this.#largeFile.release();
     }
   }
 }

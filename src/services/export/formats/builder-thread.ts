@@ -3,7 +3,7 @@
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { LookUpSchemas, RecordPart, SchemaId, SchemaSources } from "../../schemas/schema.ts";
-import type { AddedPage, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
+import type { AddedPage, AddedRows, BatchPage, FileEnd, FileOptions, OpenFileBuilder } from "./file-builder.ts";
 
 const IDLE_MS = 10_000;
 
@@ -13,6 +13,7 @@ export interface BuilderRequest {
     | { readonly method: "open"; readonly options: FileOptions }
     | { readonly method: "add"; readonly page: BatchPage }
     | { readonly method: "addFile"; readonly file: Uint8Array }
+    | { readonly method: "addMoreRows" }
     | { readonly method: "finish" };
 }
 
@@ -59,10 +60,9 @@ export class BuilderThread {
       add: (page) => this.#call({ fileId, call: { method: "add", page } }, [page.bytes.buffer]) as Promise<AddedPage>,
       addFile: (bytes) => {
         const file = bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
-        return this.#call({ fileId, call: { method: "addFile", file } }, [file.buffer as ArrayBuffer]) as Promise<
-          Pick<AddedPage, "chunks">
-        >;
+        return this.#call({ fileId, call: { method: "addFile", file } }, [file.buffer as ArrayBuffer]) as Promise<AddedRows>;
       },
+      addMoreRows: () => this.#call({ fileId, call: { method: "addMoreRows" } }) as Promise<AddedRows>,
       finish: () => this.#call({ fileId, call: { method: "finish" } }) as Promise<FileEnd>,
       close,
     };

@@ -41,6 +41,12 @@ export interface AddedPage {
   readonly isFull: boolean;
 }
 
+export interface AddedRows {
+  readonly chunks: readonly Uint8Array[];
+  /** The file that is being added may have more rows. */
+  readonly hasMore: boolean;
+}
+
 export interface FileEnd {
   readonly chunks: readonly Uint8Array[];
   /** Of the whole file, in hexadecimal. */
@@ -51,8 +57,10 @@ export interface FileEnd {
 /** The file is the concatenation of all chunks. Calls must not overlap, and the caller gives up the bytes that it adds. */
 export interface FileBuilder {
   add(page: BatchPage): Promise<AddedPage>;
-  /** Adds the rows of one of a table's files, instead of pages. */
-  addFile(file: Uint8Array): Promise<Pick<AddedPage, "chunks">>;
+  /** Adds the rows of one of a table's files, instead of pages. It stops once it has output, so that other files need not wait. */
+  addFile(file: Uint8Array): Promise<AddedRows>;
+  /** Continues with that file, in the same way. */
+  addMoreRows(): Promise<AddedRows>;
   finish(): Promise<FileEnd>;
   /** Releases the builder, whether or not it has finished. */
   close(): void;
@@ -61,22 +69,23 @@ export interface FileBuilder {
 /** If `lookUp` rejects, so does the builder's call that needed it. */
 export type OpenFileBuilder = (options: FileOptions, lookUp: LookUpSchemas) => Promise<FileBuilder>;
 
-/** Builds the file on the calling thread. While it adds a large file, it awaits `pause` after each row group that it writes. */
-export async function openLocalBuilder(options: FileOptions, lookUp: LookUpSchemas, pause?: () => Promise<void>): Promise<FileBuilder> {
+/** Builds the file on the calling thread. */
+export async function openLocalBuilder(options: FileOptions, lookUp: LookUpSchemas): Promise<FileBuilder> {
   const decoder = options.framedParts.length === 0 ? null : new RecordDecoder(options.framedParts, lookUp);
-  return new LocalBuilder((await loadEncoder(options.format))(options), options, decoder, pause);
+  return new LocalBuilder((await loadEncoder(options.format))(options), options, decoder);
 }
 
 class LocalBuilder implements FileBuilder {
   readonly #hasher = new Bun.CryptoHasher("sha256");
   readonly #needsTypes: boolean;
   #sizeBytes = 0;
+  /** The rest of the file that is being added. */
+  #rowGroups: AsyncIterator<FileRecord[]> | null = null;
 
   constructor(
     private readonly encoder: FileEncoder,
     private readonly options: FileOptions,
     private readonly decoder: RecordDecoder | null,
-    private readonly pause: (() => Promise<void>) | undefined,
   ) {
     this.#needsTypes = options.columns?.some(({ path }) => isTypePath(path)) ?? false;
   }
@@ -93,15 +102,21 @@ class LocalBuilder implements FileBuilder {
     return { chunks, next: page.to, isFull: false };
   }
 
-  async addFile(file: Uint8Array): Promise<Pick<AddedPage, "chunks">> {
+  async addFile(file: Uint8Array): Promise<AddedRows> {
+    this.#rowGroups = (await loadParquet()).readRecords(file);
+    return this.addMoreRows();
+  }
+
+  async addMoreRows(): Promise<AddedRows> {
+    assert(this.#rowGroups !== null, "a file is being added");
     const chunks: Uint8Array[] = [];
-    for await (const records of (await loadParquet()).readRecords(file)) {
-      const chunkCount = chunks.length;
+    while (chunks.length === 0) {
+      const { done, value: records } = await this.#rowGroups.next();
+      if (done) return { chunks, hasMore: false };
       await this.decoder?.load(records);
       for (const record of records) this.#collect(this.encoder.add(this.#decode(record)), chunks);
-      if (chunks.length > chunkCount) await this.pause?.();
     }
-    return { chunks };
+    return { chunks, hasMore: true };
   }
 
   /**

@@ -1,11 +1,10 @@
 /** The thread that builds files for `BuilderThread`. In a compiled executable this is a separate entry point. */
-import { sleep, systemClock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { systemHeap } from "../../../lib/memory-governor.ts";
 import type { SchemaSources } from "../../schemas/schema.ts";
 import type { BuilderRequest, BuilderResponse, SchemasReply, SchemasRequest } from "./builder-thread.ts";
-import { type AddedPage, type FileBuilder, type FileEnd, openLocalBuilder } from "./file-builder.ts";
+import { type AddedPage, type AddedRows, type FileBuilder, type FileEnd, openLocalBuilder } from "./file-builder.ts";
 
 declare const self: Worker;
 
@@ -22,21 +21,19 @@ function lookUp(request: SchemasRequest): Promise<SchemaSources> {
   return new Promise((resolve) => schemaWaiters.set(request.fileId, resolve));
 }
 
-/** Reading a file back would leave hundreds of MiB of garbage, and keep the other files waiting. */
-function pause(): Promise<void> {
-  systemHeap.collect(true);
-  return sleep(systemClock, 1);
-}
-
-async function run({ fileId, call }: BuilderRequest): Promise<Pick<AddedPage, "chunks"> | FileEnd | null> {
+async function run({ fileId, call }: BuilderRequest): Promise<AddedPage | AddedRows | FileEnd | null> {
   if (call.method === "open") {
-    builders.set(fileId, await openLocalBuilder(call.options, (schemaIds, part) => lookUp({ fileId, schemaIds, part }), pause));
+    builders.set(fileId, await openLocalBuilder(call.options, (schemaIds, part) => lookUp({ fileId, schemaIds, part })));
     return null;
   }
   const builder = builders.get(fileId);
   if (builder === undefined) throw new Error("the file is not open");
-  if (call.method === "addFile") return builder.addFile(call.file);
-  return call.method === "add" ? builder.add(call.page) : builder.finish();
+  if (call.method === "add") return builder.add(call.page);
+  if (call.method === "finish") return builder.finish();
+  const added = await (call.method === "addFile" ? builder.addFile(call.file) : builder.addMoreRows());
+  // Reading a large file back would leave hundreds of MiB of garbage.
+  if (added.chunks.length > 0) systemHeap.collect(true);
+  return added;
 }
 
 self.onmessage = async ({ data }: MessageEvent<BuilderRequest | SchemasReply | { readonly closedId: number }>): Promise<void> => {

@@ -1,13 +1,13 @@
 /** Rewrites files of one day as one, with the same rows, which merges the small files of a finished day. A commit then swaps them. */
 
-import type { Semaphore } from "../../../lib/async/semaphore.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { FilledRows, Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type Backfill, backfillMark } from "../../../metadata/state/table-export.ts";
 import type { LookUpSchemas } from "../../schemas/schema.ts";
+import type { EncodingPriority } from "../encoding-priority.ts";
 import type { FileColumn } from "../formats/column-extractor.ts";
-import { createFile, type FileOptions, type OpenFileBuilder } from "../formats/file-builder.ts";
+import { type AddedRows, createFile, type FileOptions, type OpenFileBuilder } from "../formats/file-builder.ts";
 import { DAY_MS } from "../formats/paths.ts";
 import type { DataFile } from "./manifest.ts";
 import type { ManifestFile } from "./manifest-list.ts";
@@ -22,8 +22,7 @@ const UNLIMITED = { endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_I
 export interface MergeDeps {
   readonly random: Random;
   readonly openBuilder: OpenFileBuilder;
-  /** Shared with the export, so that the node holds one large file in memory at a time. */
-  readonly largeFile: Semaphore;
+  readonly priority: EncodingPriority;
   readonly stopping: AbortSignal;
 }
 
@@ -87,21 +86,7 @@ interface RewrittenFile {
 }
 
 export async function rewriteFiles(
-  deps: MergeDeps,
-  directory: TableDirectory,
-  inputs: readonly InputFile[],
-  options: RewriteOptions,
-): Promise<RewrittenFile> {
-  const isLarge = bytesOf(inputs) > SMALL_FILE_BYTES && (await deps.largeFile.acquire(deps.stopping));
-  try {
-    return await writeMergedFile(deps, directory, inputs, options);
-  } finally {
-    if (isLarge) deps.largeFile.release();
-  }
-}
-
-async function writeMergedFile(
-  { random, openBuilder, stopping }: MergeDeps,
+  { random, openBuilder, priority, stopping }: MergeDeps,
   directory: TableDirectory,
   inputs: readonly InputFile[],
   { backfill, lookUp, ...options }: RewriteOptions,
@@ -113,14 +98,23 @@ async function writeMergedFile(
   );
   try {
     const chunks: Uint8Array[] = [];
+    /** Small files share a step, which ends once they have filled a row group. */
+    const addRows = async (add: () => Promise<AddedRows>): Promise<boolean> => {
+      if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping");
+      const added = await add();
+      chunks.push(...added.chunks);
+      if (added.chunks.length > 0) await priority.giveWay();
+      return added.hasMore;
+    };
+    await priority.giveWay();
     for (let at = 0; at < inputs.length; ) {
       const next = inputs.slice(at, at + CONCURRENT_READS);
       while (next.length > 1 && bytesOf(next) > SMALL_FILE_BYTES) next.pop();
       at += next.length;
       const files = await Promise.all(next.map(({ url }) => directory.read(url)));
       for (const file of files) {
-        if (stopping.aborted) throw new PicoError("unavailable", "the node is stopping");
-        chunks.push(...(await builder.addFile(file)).chunks);
+        let hasMore = await addRows(() => builder.addFile(file));
+        while (hasMore) hasMore = await addRows(() => builder.addMoreRows());
       }
     }
     const { chunks: rest, sha256, misfits } = await builder.finish();

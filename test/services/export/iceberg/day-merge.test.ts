@@ -1,12 +1,13 @@
 /** The memory that a merge holds. `table-committer.test.ts` and `upkeep.test.ts` check its results. */
 import { expect, spyOn, test } from "bun:test";
-import { Semaphore } from "../../../../src/lib/async/semaphore.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { EncodingPriority } from "../../../../src/services/export/encoding-priority.ts";
 import { type OpenFileBuilder, openLocalBuilder } from "../../../../src/services/export/formats/file-builder.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { mergeFiles } from "../../../../src/services/export/iceberg/day-merge.ts";
 import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
 import { dataFileKey } from "../../../../src/services/export/iceberg/table-paths.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { TestFileStore } from "../table-stage.ts";
 
@@ -37,6 +38,7 @@ async function prepare(sizesMib: readonly number[]) {
         readCounts.push(reads.mock.calls.length);
         return builder.addFile(file);
       },
+      addMoreRows: () => builder.addMoreRows(),
       async finish() {
         const end = await builder.finish();
         chunks.push(...end.chunks);
@@ -45,10 +47,10 @@ async function prepare(sizesMib: readonly number[]) {
       close: () => builder.close(),
     };
   };
-  const largeFile = new Semaphore(1);
+  const priority = new EncodingPriority(new ManualClock());
   const merge = () =>
-    mergeFiles({ random, openBuilder, largeFile, stopping: signal }, directory, { day: 0, inputs, completedAtMs: null }, OPTIONS);
-  return { merge, largeFile, reads, readCounts, chunks };
+    mergeFiles({ random, openBuilder, priority, stopping: signal }, directory, { day: 0, inputs, completedAtMs: null }, OPTIONS);
+  return { merge, readCounts, chunks };
 }
 
 test("a merge reads 8 MiB at a time, and frees its output once that is written", async () => {
@@ -56,22 +58,4 @@ test("a merge reads 8 MiB at a time, and frees its output once that is written",
   expect((await merge()).outputs[0]).toMatchObject({ recordCount: 6 });
   expect(readCounts).toEqual([1, 2, 5, 5, 5, 6]);
   expect(chunks.map(({ length }) => length)).toEqual([0]);
-});
-
-test("a large merge waits for the node's other large file, and a small one does not", async () => {
-  const [large, small] = [await prepare([5, 5]), await prepare([1, 1])];
-  for (const { largeFile } of [large, small]) await largeFile.acquire(signal);
-  const merging = large.merge();
-  await small.merge();
-  expect(large.reads).not.toHaveBeenCalled();
-  large.largeFile.release();
-  expect((await merging).outputs[0]).toMatchObject({ recordCount: 2 });
-  expect(await large.largeFile.acquire(signal)).toBe(true);
-});
-
-test("a large merge that fails lets the next large file start", async () => {
-  const { merge, largeFile, reads } = await prepare([5, 5]);
-  reads.mockRejectedValueOnce(new Error("access denied"));
-  await expect(merge()).rejects.toThrow("access denied");
-  expect(await largeFile.acquire(signal)).toBe(true);
 });
