@@ -154,7 +154,7 @@ const processes: Stage = [
   program("chaos: the outbox, one failover", "test/e2e/cluster/outbox/chaos.ts", ["--seconds", "1"], 7, 5),
   bunTests("the outbox guide in pg, Drizzle and psycopg", ["test/e2e/interop/outbox"], 7, 5),
   bunTests("topics on real processes", [TOPIC_PROCESSES], 13, 5),
-  bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 17, 8),
+  bunTests("files in DuckDB and pyarrow", ["test/e2e/interop/files"], 26, 8),
   { ...bunTests("tables in PyIceberg", ["test/e2e/interop/tables"], 5, 8), ignore: ["test/e2e/interop/tables/chaos.test.ts"] },
   // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("5 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "5", "--postgres-wal"], 6, 6),
