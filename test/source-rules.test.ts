@@ -71,6 +71,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/schemas",
   "services/cluster",
   "services/search",
+  "services/export/parquet",
   "services/export/formats",
   "services/export/iceberg",
   "services/export",

@@ -5,12 +5,13 @@ import { assert } from "../../../lib/assert.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
+import type { ColumnBuffer } from "../parquet/column-buffer.ts";
+import type { Leaf } from "../parquet/leaves.ts";
+import { type ColumnOptions, RowGroupWriter } from "../parquet/row-group-writer.ts";
 import { ColumnExtractor, type FileColumn } from "./column-extractor.ts";
 import { COLUMNS, type Column, type FileRecord, fitsValueType, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
-import type { ColumnBuffer } from "./parquet/column-buffer.ts";
-import { type ColumnOptions, RowGroupWriter } from "./parquet/row-group-writer.ts";
-import { type Leaf, schemaOf } from "./parquet/schema.ts";
+import { schemaOf } from "./parquet-schema.ts";
 
 /** A row group is compressed in one synchronous call, and a merge reads it back whole. So its size bounds both memory and the pause. */
 const ROW_GROUP_BYTES = 4 * MIB;

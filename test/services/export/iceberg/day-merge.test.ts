@@ -1,7 +1,7 @@
 /** The memory that a merge holds. `table-committer.test.ts` and `upkeep.test.ts` check its results. */
 import { expect, spyOn, test } from "bun:test";
 import { MIB } from "../../../../src/lib/limits.ts";
-import { EncodingPriority } from "../../../../src/services/export/encoding-priority.ts";
+import { EncodingPriority } from "../../../../src/services/export/formats/encoding-priority.ts";
 import { type OpenFileBuilder, openLocalBuilder } from "../../../../src/services/export/formats/file-builder.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";
 import { mergeFiles } from "../../../../src/services/export/iceberg/day-merge.ts";

@@ -8,7 +8,7 @@
  *
  * A delta encoding would be smaller, but fastparquet misreads it, and some readers of Spark lack it.
  */
-import { ByteWriter } from "../../../../lib/bytes.ts";
+import { ByteWriter } from "../../../lib/bytes.ts";
 import { boundsOf } from "./bounds.ts";
 import type { ColumnBuffer } from "./column-buffer.ts";
 import { buildDictionary, type Dictionary } from "./dictionary.ts";

@@ -1,10 +1,10 @@
 /** Turns the buffers of a file's columns into row groups, and those into a file. */
 import type { SchemaElement } from "hyparquet";
-import { concatBytes } from "../../../../lib/bytes.ts";
+import { concatBytes } from "../../../lib/bytes.ts";
 import { ColumnBuffer } from "./column-buffer.ts";
 import { type ChunkOptions, type ColumnChunk, encodeChunk } from "./column-chunk.ts";
 import { encodeFooter, MAGIC, type RowGroup } from "./footer.ts";
-import { type Leaf, leavesOf } from "./schema.ts";
+import { type Leaf, leavesOf } from "./leaves.ts";
 
 export type ColumnOptions = Pick<ChunkOptions, "triesDictionary" | "hasStatistics">;
 

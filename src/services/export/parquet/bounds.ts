@@ -1,6 +1,6 @@
 /** Finds the least and the greatest value of a column, by which a reader skips row groups. */
 import type { SchemaElement } from "hyparquet";
-import { utf8Decoder, utf8Encoder } from "../../../../lib/bytes.ts";
+import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { LENGTH_BYTES } from "./column-buffer.ts";
 
 /** A longer string is truncated, so that the footer and a table's manifests stay small. */

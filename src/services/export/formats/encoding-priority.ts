@@ -2,7 +2,7 @@
  * Lets new rows go ahead of a merge or a backfill on the node's one encoding thread. Such a rewrite works in steps of about one row group,
  * and gives way before each. So new rows wait for at most one step at a time, and a rewrite gets one step a second however busy the node is.
  */
-import { type Clock, settlesWithin } from "../../lib/clock.ts";
+import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 
 const REWRITE_WAIT_MS_MAX = 1000;
 

@@ -1,7 +1,7 @@
 /** Writes the footer, which has a file's schema and the places of its row groups. All numbers are those of the format's `parquet.thrift`. */
 import type { SchemaElement } from "hyparquet";
-import { assert } from "../../../../lib/assert.ts";
-import { ByteWriter, utf8Encoder } from "../../../../lib/bytes.ts";
+import { assert } from "../../../lib/assert.ts";
+import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
 import { type ThriftStruct, writeStruct } from "./thrift.ts";
 
 /** A file starts and ends with this. */

@@ -1,18 +1,8 @@
 /** The Parquet types of the columns. */
 import type { SchemaElement } from "hyparquet";
-import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../../lib/typed-column.ts";
-import type { FileColumn } from "../column-extractor.ts";
-import { COLUMNS, type ValueType } from "../columns.ts";
-
-/** A column with values, as opposed to a list or a struct. */
-export interface Leaf {
-  readonly element: SchemaElement;
-  /** The names from the top column down to this one. */
-  readonly path: readonly string[];
-  /** The definition level of a value: how many elements of the path are optional or repeated. */
-  readonly definitionLevel: number;
-  readonly isInList: boolean;
-}
+import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../lib/typed-column.ts";
+import type { FileColumn } from "./column-extractor.ts";
+import { COLUMNS, type ValueType } from "./columns.ts";
 
 type ElementType = Omit<SchemaElement, "name">;
 
@@ -80,25 +70,4 @@ function elementOf(type: ColumnType, jsonType: ValueType): ElementType {
   const physical: ElementType =
     length > 8 ? { type: "FIXED_LEN_BYTE_ARRAY", type_length: length } : { type: length > 4 ? "INT64" : "INT32" };
   return { ...physical, ...digits, repetition_type: "OPTIONAL", converted_type: "DECIMAL", logical_type: { type: "DECIMAL", ...digits } };
-}
-
-/** Returns them in the order of the file. */
-export function leavesOf(schema: readonly SchemaElement[]): Leaf[] {
-  const leaves: Leaf[] = [];
-  const remaining = schema.values();
-  const visitChildren = (parent: Omit<Leaf, "element">, count: number): void => {
-    for (let visited = 0; visited < count; visited++) {
-      const element = remaining.next().value;
-      if (element === undefined) return;
-      const place = {
-        path: [...parent.path, element.name],
-        definitionLevel: parent.definitionLevel + (element.repetition_type === "REQUIRED" ? 0 : 1),
-        isInList: parent.isInList || element.repetition_type === "REPEATED",
-      };
-      if (element.num_children === undefined) leaves.push({ ...place, element });
-      else visitChildren(place, element.num_children);
-    }
-  };
-  visitChildren({ path: [], definitionLevel: 0, isInList: false }, remaining.next().value?.num_children ?? 0);
-  return leaves;
 }

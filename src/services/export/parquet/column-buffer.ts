@@ -1,8 +1,8 @@
 /** Collects one column of a row group, with its values already in Parquet's plain encoding. */
-import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../../lib/bytes.ts";
-import { freeBuffer } from "../../../../lib/memory.ts";
-import type { ColumnValue } from "../../../values/column-values.ts";
-import type { Leaf } from "./schema.ts";
+import { ByteWriter, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
+import type { ColumnValue } from "../../values/column-values.ts";
+import type { Leaf } from "./leaves.ts";
 
 /** A byte array starts with its length. */
 export const LENGTH_BYTES = 4;

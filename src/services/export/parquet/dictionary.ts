@@ -1,5 +1,5 @@
 /** Replaces the byte arrays of a column with indexes into a list of the distinct ones. */
-import { ByteWriter } from "../../../../lib/bytes.ts";
+import { ByteWriter } from "../../../lib/bytes.ts";
 import { LENGTH_BYTES } from "./column-buffer.ts";
 import { bitWidthOf } from "./runs.ts";
 

@@ -1,5 +1,5 @@
 /** Writes Thrift's compact protocol, in which Parquet has its page headers and its footer. */
-import type { ByteWriter } from "../../../../lib/bytes.ts";
+import type { ByteWriter } from "../../../lib/bytes.ts";
 
 /** A number is an `i32` or an enum, and a bigint an `i64`. */
 export type ThriftValue = boolean | number | bigint | string | Uint8Array | readonly ThriftItem[] | ThriftStruct;

@@ -1,5 +1,5 @@
 /** Writes small integers in Parquet's hybrid of run lengths and bit packing, which levels and the indexes of a dictionary use. */
-import type { ByteWriter } from "../../../../lib/bytes.ts";
+import type { ByteWriter } from "../../../lib/bytes.ts";
 
 /** Bits are packed in groups of this many values. A shorter run is not worth its header. */
 const GROUP_LENGTH = 8;
