@@ -28,6 +28,7 @@ const BATCH_RECORDS = 15;
 const RECORD_BYTES = KIB;
 const REQUEST_BATCHES = 64;
 const REQUESTS_IN_FLIGHT = 5;
+const ATTEMPTS_MAX = 10;
 /** Longer than the interval at which a node looks for a merge. */
 const QUIET_MS = 3000;
 
@@ -101,12 +102,21 @@ async function fill({ kafkaPort }: Run): Promise<void> {
       const length = Math.min(REQUEST_BATCHES, partitionCount, batchCount - sentCount);
       const numbers = Array.from({ length }, () => sentCount++);
       const partitionData = numbers.map((at) => ({ index: at % partitionCount, records: batches[at % batches.length] ?? null }));
-      const results = await produceAll(client, { acks: -1, timeoutMs: 60_000, topicData: [{ name: TOPIC, partitionData }] });
-      const error = results.find((result) => typeof result === "string");
-      if (error !== undefined) throw new Error(`a batch was rejected with ${error}`);
+      await produce(client, partitionData);
     }
   };
   await Promise.all(Array.from({ length: REQUESTS_IN_FLIGHT }, send));
+}
+
+/** Sends rejected batches again, as a producer does when a busy node times out. */
+async function produce(client: RawKafkaClient, all: { index: number; records: Uint8Array | null }[]): Promise<void> {
+  let partitionData = all;
+  for (let attempt = 1; partitionData.length > 0; attempt++) {
+    const results = await produceAll(client, { acks: -1, timeoutMs: 60_000, topicData: [{ name: TOPIC, partitionData }] });
+    const error = results.find((result) => typeof result === "string");
+    if (error !== undefined && attempt === ATTEMPTS_MAX) throw new Error(`a batch was rejected ${attempt} times, last with ${error}`);
+    partitionData = partitionData.filter((_, at) => typeof results[at] === "string");
+  }
 }
 
 async function awaitMerging({ adminUrl }: Run): Promise<void> {

@@ -55,7 +55,7 @@ export async function mergeObjects(deps: MergeDeps): Promise<void> {
     const kept = retainedRangeOf(view, streamId);
     if (kept === null) await skipStream(holders, streamId);
     else {
-      const dedicated = deps.dedicatedWriterFor(streamBytes.get(streamId) ?? 0);
+      const dedicated = deps.dedicatedWriterFor((streamBytes.get(streamId) ?? 0) + (await sharedBytesOf(holders, streamId, kept)));
       await mergeStream({ scans: holders, writer: dedicated ?? writer, pace, check, drain }, streamId, kept);
       if (dedicated !== null) {
         dedicated.finish();
@@ -83,6 +83,17 @@ function retainedBytesByStream(scans: readonly ObjectScan[], view: MergeDeps["vi
     }
   }
   return new Map(Array.from(streams, ([streamId, { bytes }]) => [streamId, bytes]));
+}
+
+/** Estimates what the index does not show. In a wide merge, a busy stream may have no block of its own in any input. */
+async function sharedBytesOf(scans: readonly ObjectScan[], streamId: number, kept: OffsetRange): Promise<number> {
+  let bytes = 0;
+  for (const { records } of scans) {
+    if (records.streamId !== streamId) continue;
+    if (records.isBeforeSharedBlock) await records.open();
+    if (records.isOpen && records.offset() >= kept.start && records.offset() < kept.end) bytes += records.estimateSharedBytes();
+  }
+  return bytes;
 }
 
 /**

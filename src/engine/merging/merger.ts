@@ -14,6 +14,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { MIB } from "../../lib/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
@@ -24,6 +25,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";
 import { compressorFor } from "../objects/compression-policy.ts";
+import { PREPARED_OBJECT_TTL_MS } from "../objects/limits.ts";
 import { ObjectScan } from "../objects/object-scan.ts";
 import { type ObjectBatch, ObjectStorer, stopping } from "../objects/put.ts";
 import { MissingObject, type ScanDeps } from "../objects/scan-source.ts";
@@ -34,6 +36,10 @@ import { fitToSpace, type MergeSettings, windowBytesFor } from "./settings.ts";
 
 /** How many inputs have their index read concurrently. */
 const OPENING_SCANS_MAX = 8;
+/** A stream may be larger than its estimate, and outgrowing a buffer doubles it. */
+const ESTIMATE_ALLOWANCE = 1.25;
+/** The outputs of a larger merge stay prepared for longer, so that a store or a node that moves about 1 MiB/s can finish it. */
+const INPUT_BYTES_PER_TTL = 1024 * MIB;
 
 export interface MergerDeps {
   readonly clusterId: string;
@@ -119,7 +125,7 @@ export class Merger {
   async run(plan: MergePlan, signal: AbortSignal, needsLease = true): Promise<PlanResult> {
     const { metadata, clock } = this.#deps;
     const startedMs = clock.monotonicMs();
-    const objects = this.#storer.begin(signal);
+    const objects = this.#storer.begin(signal, outputTtlMsFor(bytesOf(plan.inputs)));
     try {
       await this.#merge(plan, objects, signal);
       this.#assertMayContinue(objects, signal);
@@ -184,7 +190,7 @@ export class Merger {
       dedicated = new DataObjectWriter({
         ...options,
         level: DEDICATED_LEVEL,
-        bytesExpected: bytes + plan.inputs.length * blockBytesTarget,
+        bytesExpected: Math.ceil(bytes * ESTIMATE_ALLOWANCE) + settings.depthMax * blockBytesTarget,
       });
       return dedicated;
     };
@@ -250,6 +256,10 @@ export class Merger {
       outputLevel: plan.outputLevel,
     });
   }
+}
+
+export function outputTtlMsFor(inputBytes: number): number {
+  return Math.ceil(PREPARED_OBJECT_TTL_MS * Math.max(1, inputBytes / INPUT_BYTES_PER_TTL));
 }
 
 export function toUnusable(error: unknown): unknown {

@@ -85,6 +85,15 @@ export class BlockScan {
     return this.#block !== null;
   }
 
+  /** Estimates the stored size of the current part. If the next block continues it, that is likely to add as much, up to half a block. */
+  estimatePartBytes(): number {
+    const { entry } = this.block;
+    const { streamId, start, end } = this.part;
+    const bytes = ((end - start) * entry.length) / entry.logicalLength;
+    const next = this.entries[this.#at + 1];
+    return next?.streamId === streamId ? bytes + Math.min(bytes, next.length / 2) : bytes;
+  }
+
   /** Starts reading the window that begins with the block at index `at`. A failure is thrown only if the window is needed. */
   prefetch(at = this.#at): void {
     const first = this.entries[at];

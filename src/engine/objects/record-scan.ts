@@ -3,6 +3,7 @@ import { assert } from "../../lib/assert.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { BlockScan } from "./block-scan.ts";
 import { type IndexEntry, isCompressed } from "./format.ts";
+import { BLOCK_BYTES_TARGET } from "./limits.ts";
 import { corrupt } from "./scan-source.ts";
 
 export class RecordScan {
@@ -22,6 +23,17 @@ export class RecordScan {
   /** False if `open` must be awaited before `batch`. An await for each batch would cost more than merging a small one. */
   get isOpen(): boolean {
     return this.blocks.isOpen;
+  }
+
+  /** True if the next block is unread, and other streams may follow its first. A block above the target size has only one batch. */
+  get isBeforeSharedBlock(): boolean {
+    const entry = this.blocks.unread;
+    return entry !== null && !this.blocks.isUnreadOfOneStream && entry.logicalLength <= BLOCK_BYTES_TARGET;
+  }
+
+  /** Estimates the stream's stored bytes in the blocks that it shares with others. The first of them must be open. */
+  estimateSharedBytes(): number {
+    return this.blocks.estimatePartBytes();
   }
 
   /** Starts reading the first blocks. */

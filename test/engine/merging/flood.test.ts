@@ -1,4 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { outputTtlMsFor } from "../../../src/engine/merging/merger.ts";
+import { MERGE_INPUT_BYTES_MAX } from "../../../src/engine/merging/settings.ts";
+import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
+import { MIB } from "../../../src/lib/limits.ts";
 import { DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
 import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named, rounds, SMALL, started } from "./merge-fixture.ts";
@@ -8,8 +12,8 @@ const UPLOAD_RECORDS = 4;
 /** Three uploads leave a stream well below the size for a dedicated object, and nine bring it well above. */
 const SETTINGS = { ...SMALL, inputsMax: 9, dedicatedBytesMin: 3000, objectBytesTarget: 5000, recentMs: 60_000 };
 
-async function flooded(uploadCount: number) {
-  const bench = new MergeBench(SETTINGS);
+async function flooded(uploadCount: number, blockBytesTarget = 200) {
+  const bench = new MergeBench({ ...SETTINGS, blockBytesTarget });
   bench.codec = NO_GAIN_CODEC;
   const ids = await bench.createMany(STREAM_COUNT);
   const loop = await started(bench);
@@ -30,8 +34,9 @@ async function flooded(uploadCount: number) {
 }
 
 describe("a flood over many streams", () => {
-  test("is rewritten once, into dedicated objects", async () => {
-    const { bench, loop, levels, expectAllRecords } = await flooded(9);
+  // An upload has about 650 bytes of each stream, so in the larger blocks no stream has one of its own.
+  test.each([200, 900, 2000])("is rewritten once, into dedicated objects, with blocks of %d bytes", async (blockBytes) => {
+    const { bench, loop, levels, expectAllRecords } = await flooded(9, blockBytes);
     await rounds(bench);
     await loop.stop();
     expect(loop.stats.planCount).toBe(1);
@@ -49,6 +54,11 @@ describe("a flood over many streams", () => {
     expect(loop.stats.planCount).toBe(2);
     expect(levels()).toEqual(new Set([1]));
     await expectAllRecords();
+  });
+
+  test("has time for its merge at 1.2 MiB/s, while the outputs of an ordinary merge expire as usual", () => {
+    expect(outputTtlMsFor(MERGE_INPUT_BYTES_MAX)).toBeGreaterThan((1000 * MERGE_INPUT_BYTES_MAX) / (1.2 * MIB));
+    expect(outputTtlMsFor(512 * MIB)).toBe(PREPARED_OBJECT_TTL_MS);
   });
 
   test("gives back the space of deleted streams while its uploads wait", async () => {
