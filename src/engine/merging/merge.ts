@@ -24,8 +24,8 @@ export interface MergeDeps {
   readonly scans: readonly ObjectScan[];
   readonly view: RetainedView;
   readonly writer: DataObjectWriter;
-  /** Returns a new writer for a stream of this stored size, or null if the stream does not get dedicated objects. */
-  readonly dedicatedWriterFor: (bytes: number) => DataObjectWriter | null;
+  /** Takes a stream's stored size in blocks of its own and in shared ones. Returns a new writer if it gets dedicated objects. */
+  readonly dedicatedWriterFor: (ownBytes: number, sharedBytes: number) => DataObjectWriter | null;
   readonly pace: TimeSlicer;
   /** Called often. Throws to abort the merge. */
   readonly check: () => void;
@@ -55,7 +55,7 @@ export async function mergeObjects(deps: MergeDeps): Promise<void> {
     const kept = retainedRangeOf(view, streamId);
     if (kept === null) await skipStream(holders, streamId);
     else {
-      const dedicated = deps.dedicatedWriterFor((streamBytes.get(streamId) ?? 0) + (await sharedBytesOf(holders, streamId, kept)));
+      const dedicated = deps.dedicatedWriterFor(streamBytes.get(streamId) ?? 0, await sharedBytesOf(holders, streamId, kept));
       await mergeStream({ scans: holders, writer: dedicated ?? writer, pace, check, drain }, streamId, kept);
       if (dedicated !== null) {
         dedicated.finish();

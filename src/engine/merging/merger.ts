@@ -184,7 +184,9 @@ export class Merger {
     const options = { clusterId, allocate: this.#storer.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
     const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
     let dedicated: DataObjectWriter | null = null;
-    const dedicatedWriterFor = (bytes: number): DataObjectWriter | null => {
+    const dedicatedWriterFor = (ownBytes: number, sharedBytes: number): DataObjectWriter | null => {
+      // An ordinary merge has about one shared block of a stream in each input. Counting those would make more objects of the minimum size.
+      const bytes = ownBytes + Math.max(0, sharedBytes - settings.depthMax * blockBytesTarget);
       // An older node would reject a command with outputs of two levels.
       if (!supports(metadata.view, "compression") || bytes < settings.dedicatedBytesMin) return null;
       dedicated = new DataObjectWriter({

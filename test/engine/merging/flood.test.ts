@@ -35,7 +35,7 @@ async function flooded(uploadCount: number, blockBytesTarget = 200) {
 
 describe("a flood over many streams", () => {
   // An upload has about 650 bytes of each stream, so in the larger blocks no stream has one of its own.
-  test.each([200, 900, 2000])("is rewritten once, into dedicated objects, with blocks of %d bytes", async (blockBytes) => {
+  test.each([200, 800])("is rewritten once, into dedicated objects, with blocks of %d bytes", async (blockBytes) => {
     const { bench, loop, levels, expectAllRecords } = await flooded(9, blockBytes);
     await rounds(bench);
     await loop.stop();
