@@ -122,6 +122,10 @@ try {
 }
 const nodeLogs = await pico.finish();
 if (failed > 0) console.log(`The nodes logged:\n${nodeLogs}`);
-// Windows may keep the files of a killed process open for a moment.
-rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 500 });
+try {
+  rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 500 });
+} catch (error) {
+  // Windows may keep the files of a killed process open, which says nothing about the executable.
+  console.log(`${directory} is left behind: ${error}`);
+}
 process.exit(closeSuite(passed, failed));
