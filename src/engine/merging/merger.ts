@@ -196,7 +196,7 @@ export class Merger {
       });
       return dedicated;
     };
-    // The next window then needs neither fresh pages nor a full garbage collection, which together cost more than merging it.
+    // The next window then needs neither fresh pages nor a full garbage collection.
     const releaseRecords = (window: Uint8Array) => {
       if (shared.holdsBatches || dedicated?.holdsBatches) return;
       const { length } = window;
