@@ -27,6 +27,7 @@ async function addRow(earlier: readonly Release[]): Promise<void> {
     commit: (await Bun.$`git rev-parse --short=8 HEAD`.cwd(ROOT).text()).trim(),
     adds: FEATURE_NAMES.filter((name) => !recorded.has(name)),
     directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
     hasClusterBackup: true,
   };
   writeFileSync(TABLE_FILE, readFileSync(TABLE_FILE, "utf8").replace(TABLE_END, `${JSON.stringify(row, null, 2)},\n${TABLE_END}`));

@@ -45,10 +45,11 @@ function testBackup(release: Release, setup: Setup, command: "serve" | "restore"
     if (command === "restore") test(`${name}: a warning names the missing table`, () => expect(restoreOutput).toContain(`/${name}`));
   }
 
+  const isRestored = command === "restore" || release.isDirectoryBackupRestored === true;
   const unchanged: Sample[] = [];
   for (const sample of samplesOf(features)) {
     const { afterRestore } = sample.feature;
-    if (command === "serve" || afterRestore === undefined) unchanged.push(sample);
+    if (!isRestored || afterRestore === undefined) unchanged.push(sample);
     else test(`${sample.name}: a new member gets the stored offsets`, () => afterRestore(node, sample.name));
   }
   testContent(() => ({ node, recording }), unchanged);

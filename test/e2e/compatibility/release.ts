@@ -14,6 +14,8 @@ export interface Release {
   readonly adds: readonly FeatureName[];
   /** What its backup of a node on files leaves out, besides exported files and the cluster's secret. */
   readonly directoryBackupOmits: readonly FeatureName[];
+  /** True if that backup is made as a restore into a directory, so that the members of its groups must join again. */
+  readonly isDirectoryBackupRestored?: boolean;
   readonly hasClusterBackup: boolean;
 }
 

@@ -1,8 +1,8 @@
 /** Metric names with their types, labels and label values, from `/metrics`. */
 import type { Surface } from "./facts.ts";
 
-/** Labels whose values identify a build, or are histogram bounds. */
-const VARYING_LABELS = /^(le|version|bun)$/;
+/** Labels whose values identify a build or a directory, or are histogram bounds. */
+const VARYING_LABELS = /^(le|version|bun|path)$/;
 /** It has a value only for the loops that have already run. */
 const VARYING_METRIC = "pico_loop_last_success_timestamp_seconds";
 
