@@ -117,7 +117,7 @@ export class BaseWriter {
       if (!isPicoError(error, "unknown_outcome") || !objects.isInCommit) await objects.abandon();
       throw error;
     } finally {
-      this.#storer.freeSpare();
+      this.#storer.spares.free();
     }
   }
 
@@ -167,7 +167,14 @@ export class BaseWriter {
   #writerOf(level: number, bytesExpected: number): DataObjectWriter {
     const { clusterId, codec = inlineCodec, limits } = this.deps;
     const { objectBytesTarget } = limits;
-    return new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.allocate, compressor: codec });
+    return new DataObjectWriter({
+      clusterId,
+      level,
+      bytesExpected,
+      objectBytesTarget,
+      allocate: this.#storer.spares.allocate,
+      compressor: codec,
+    });
   }
 
   async #drain({ objects, pace }: Group, writer: DataObjectWriter): Promise<void> {

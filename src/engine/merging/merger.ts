@@ -148,7 +148,7 @@ export class Merger {
       if (error instanceof NoGain) return "dense";
       throw toUnusable(error);
     } finally {
-      this.#storer.freeSpare();
+      this.#storer.spares.free();
       this.busyMs += clock.monotonicMs() - startedMs;
     }
   }
@@ -181,7 +181,7 @@ export class Merger {
     };
     const bytesExpected = bytesOf(plan.inputs);
     const compressor = await pace.idle(compressorFor(metadata, bytesExpected, codec));
-    const options = { clusterId, allocate: this.#storer.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
+    const options = { clusterId, allocate: this.#storer.spares.allocate, compressor, objectBytesTarget, blockBytesTarget, leafBytes };
     const shared = new DataObjectWriter({ ...options, level: plan.outputLevel, bytesExpected });
     let dedicated: DataObjectWriter | null = null;
     const dedicatedWriterFor = (ownBytes: number, sharedBytes: number): DataObjectWriter | null => {

@@ -156,15 +156,23 @@ export class BlockSectionWriter {
     const isFutile = this.#futile.streamId === streamId && this.#futile.count >= FUTILE_BLOCKS;
     if (isFutile && this.blockCount % FUTILE_BLOCKS !== 0) return null;
     const isWrapped = this.#wrappedBytes > length / 2;
-    if (isWrapped && !seemsCompressible(block)) return null;
+    if (isWrapped && !seemsCompressible(block)) {
+      this.#noteAttempt(streamId, false);
+      return null;
+    }
     const bytesMax = length * (isWrapped ? WRAPPED_SHARE_MAX : COMPRESSED_SHARE_MAX);
     const judge = (frame: Uint8Array): Uint8Array | null => {
       const isGain = frame.length <= bytesMax;
-      this.#futile = { streamId, count: isGain ? 0 : this.#futile.streamId === streamId ? this.#futile.count + 1 : 1 };
+      this.#noteAttempt(streamId, isGain);
       return isGain ? frame : null;
     };
     // A compressor that has run out of memory must not stop an upload: the block is just as valid uncompressed.
     return this.compressor.compress(block).then(judge, () => null);
+  }
+
+  #noteAttempt(streamId: number, isGain: boolean): void {
+    const earlierCount = this.#futile.streamId === streamId ? this.#futile.count : 0;
+    this.#futile = { streamId, count: isGain ? 0 : earlierCount + 1 };
   }
 
   #push(entry: WaitingBlock["entry"], frame: WaitingBlock["frame"]): void {

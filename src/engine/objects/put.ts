@@ -17,7 +17,6 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB, OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
-import { freeBuffer } from "../../lib/memory.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
@@ -26,6 +25,7 @@ import { objectKey } from "../../metadata/state/entries.ts";
 import { comparePositions } from "../../metadata/tables/object-index.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX, UPLOAD_RETRY_MS_MIN } from "./limits.ts";
 import type { DataObjectDraft } from "./object-builder.ts";
+import { SpareBuffers } from "./spare-buffers.ts";
 
 /** Attempts to create one object before the whole upload or merge starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
@@ -56,34 +56,9 @@ export class ObjectStorer {
   /** Whether the last large object was stored slowly. */
   isSlow = false;
 
-  /** The buffer of the last stored object. */
-  #spare: Uint8Array | null = null;
+  readonly spares = new SpareBuffers();
 
   constructor(readonly deps: ObjectStorerDeps) {}
-
-  /** For `DataObjectWriter`. Reusing a buffer saves a page fault for every 4 KiB, which costs more than filling the page. */
-  readonly allocate = (bytes: number): Uint8Array => {
-    const spare = this.#spare;
-    if (spare !== null && spare.length >= bytes) {
-      this.#spare = null;
-      return spare;
-    }
-    this.freeSpare();
-    // Pages that are never written cost nothing, and the next object may be a little larger.
-    return new Uint8Array(Math.ceil(bytes * 1.25));
-  };
-
-  /** Takes a buffer that nothing uses any more, for the next object. */
-  keepSpare(buffer: Uint8Array): void {
-    this.freeSpare();
-    this.#spare = buffer;
-  }
-
-  /** Call when no object is expected soon. */
-  freeSpare(): void {
-    if (this.#spare !== null) freeBuffer(this.#spare);
-    this.#spare = null;
-  }
 
   /** Starts a batch of objects that one command will commit. Each object expires `ttlMs` after it is prepared. */
   begin(signal: AbortSignal, ttlMs = PREPARED_OBJECT_TTL_MS): ObjectBatch {
@@ -172,7 +147,7 @@ export class ObjectBatch {
     const attempts = await this.#create(objectKey(clusterId, { random: objectRandom, objectId }), bytes, expiresAtMs);
     if (bytes.length >= TIMED_OBJECT_BYTES_MIN) storer.isSlow = clock.monotonicMs() - startedMs > bytes.length / SLOW_BYTES_PER_MS;
     // An attempt that timed out may still be reading the bytes.
-    if (attempts === 1) storer.keepSpare(draft.buffer);
+    if (attempts === 1) storer.spares.keep(draft.buffer);
     storer.objectCount += 1;
     storer.objectBytes += bytes.length;
     this.summaries.push(summary);

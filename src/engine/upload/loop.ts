@@ -26,6 +26,8 @@ import { UPLOAD_POLL_MS, type Uploader } from "./uploader.ts";
 export const CLOSES_PER_COMMIT_MAX = 5000;
 /** A round that has run for this long counts as slow. */
 const SLOW_ROUND_MS = 5000;
+/** The uploader keeps its buffers for this long after a round. A node that takes 10 MiB a second needs them again by then. */
+const REST_AFTER_MS = 5000;
 
 export interface UploadLoopOptions {
   readonly clock: Clock;
@@ -200,9 +202,10 @@ export class UploadLoop {
     const { clock, uploadIntervalMs, uploader, onPoll } = this.#options;
     return new Promise((resolve) => {
       const waitMs = uploadIntervalMs > 0 ? Math.min(uploadIntervalMs, UPLOAD_POLL_MS) : UPLOAD_POLL_MS;
+      const restAtMs = clock.monotonicMs() + REST_AFTER_MS;
       const poll = () => {
         onPoll();
-        uploader.rest();
+        if (clock.monotonicMs() >= restAtMs) uploader.rest();
         uploader.loopStats.succeeded();
         const ageMs = this.#oldestPendingMs === null ? 0 : clock.monotonicMs() - this.#oldestPendingMs;
         if (uploadIntervalMs > 0 && ageMs >= uploadIntervalMs) finish();

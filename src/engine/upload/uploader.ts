@@ -139,7 +139,7 @@ export class Uploader {
 
   /** Frees the memory that is kept for the next upload. */
   rest(): void {
-    this.#storer.freeSpare();
+    this.#storer.spares.free();
   }
 
   /** Delays uploads of the stream's entries until `decided` settles. */
@@ -228,7 +228,7 @@ export class Uploader {
     const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
     const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : OBJECT_BYTES_TARGET);
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
-      new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.allocate, compressor });
+      new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.spares.allocate, compressor });
     // Appends and reads run between slices.
     const shared: Attempt = { source, writer: writerOf(0, sourceBytes), slices: new TimeSlicer(clock, null, true), objects };
     const busyBytesMin = dedicatedBytesMin / this.#storedShare;

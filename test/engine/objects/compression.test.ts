@@ -157,6 +157,20 @@ describe("a compressing writer", () => {
     if (compression !== "none") expect(compress).not.toHaveBeenCalled();
   });
 
+  test("samples few blocks of a stream whose wrapped batches do not compress", async () => {
+    const random = new SeededRandom(1);
+    const batches = Array.from({ length: 80 }, (_, offset) =>
+      storeWrapped(buildBatch([textRecord(random.bytes(15_000).toBase64())]), offset),
+    );
+    using sample = spyOn(Bun, "zstdCompressSync");
+    await buildCompressedObjects([{ streamId: 1, tail: emptyTailState(80), batches }], {
+      objectBytesTarget: 4_000_000,
+      blockBytesTarget: 21_000,
+    });
+    expect(sample.mock.calls.length).toBeGreaterThan(8);
+    expect(sample.mock.calls.length).toBeLessThan(20);
+  });
+
   test("compresses the records of many small streams together", async () => {
     const streams = Array.from({ length: 500 }, (_, id) => namedStream(id, 0, 1, 300));
     const [object] = await buildCompressedObjects(streams);
