@@ -12,9 +12,11 @@ RUN node scripts/bootstrap.mjs
 COPY . .
 # `install` sets the modes, which would otherwise depend on the umask of the checkout.
 RUN ./compile.sh \
+  && node scripts/bootstrap.mjs scripts/release/write-notices.ts dist/notices.txt \
   && install -D --mode 0755 dist/pico /out/bin/pico \
   && install -D --mode 0644 deploy/docker/health-check.js /out/lib/pico/health-check.js \
-  && install -D --mode 0644 LICENSE /out/share/doc/picomq/LICENSE
+  && install -D --mode 0644 LICENSE /out/share/doc/picomq/LICENSE \
+  && install -D --mode 0644 dist/notices.txt /out/share/doc/picomq/THIRD-PARTY-NOTICES.txt
 
 FROM debian:bookworm-slim
 RUN apt-get update \
