@@ -13,7 +13,9 @@ export const OUTPUT_TTL_SECONDS = 86_400n;
 export type Removal = JobOutcome | "lost" | "deleted" | "unlocated" | "unknown";
 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
-  succeeded: "the job succeeded, but without a result: its worker did not store one, or its output has expired. Do not send it again",
+  succeeded:
+    "the job succeeded, but without a result: it was sent without the option output, its worker did not store one, or its output has " +
+    "expired. Do not send it again",
   cancelled: "the job was cancelled",
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",

@@ -141,3 +141,16 @@ test("messages that are removed from the source are logged once", async () => {
   await (await queue.restart()).receive();
   expect(lines.filter(({ text }) => text.startsWith("warn: a queue lost"))).toMatchObject([{ fields: { queue: "jobs", count: 2 } }]);
 });
+
+test.each([
+  ["a trim", (queue: QueueRequests) => queue.node.trim("/jobs", 1)],
+  ["a delete", (queue: QueueRequests) => queue.node.delete("/jobs")],
+])("a message that the queue has already read is not delivered directly after %s has removed it", async (_, remove) => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  await queue.send("a");
+  await queue.describe();
+  await remove(queue);
+  expect(await queue.receive({ max: 1 })).toEqual([]);
+  expect(await queue.describe()).toMatchObject({ lost: 1 });
+});

@@ -75,6 +75,8 @@ export class Delivery {
     const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
     const isOver = () => signal.aborted || this.context.ended.aborted || this.deps.receivers.isInterrupted(request);
     const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
+    // The cache may still have messages that a trim or a delete has just removed.
+    this.deps.intake.followView();
     // The worker that has settled one suspect is idle, so it gets the next before those that wait.
     const suspect = state.entries.reserveSuspect(request);
     let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
