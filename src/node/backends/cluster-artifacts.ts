@@ -23,6 +23,8 @@ export interface ClusterStores {
  * Store errors are rethrown. The order decides which artifact an error message names.
  */
 export const CLUSTER_ARTIFACTS = {
+  /** A restore writes its database last, and could not be repeated once a node had created another. */
+  restoreClaim: (stores: ClusterStores) => firstKey(stores, restoreClaimKey(stores.clusterId)),
   /** The highest marker names a command log row that the database must contain. */
   marker: (stores: ClusterStores) => firstKey(stores, markerPrefix(stores.clusterId)),
   /** Object ids are assigned by commands, so an empty database has no data objects. */
@@ -37,6 +39,11 @@ export const CLUSTER_ARTIFACTS = {
     return registration === undefined ? null : `${wal.description} holds the WAL of registration ${formatRegistration(registration)}`;
   },
 } as const;
+
+/** Exists while a restore fills the store. Nodes of 0.4.0 and earlier releases ignore the keys below `probe/`. */
+export function restoreClaimKey(clusterId: string): string {
+  return `${clusterId}/probe/restore`;
+}
 
 async function firstKey({ store }: ClusterStores, prefix: string): Promise<string | null> {
   for await (const { key } of listAll(store, prefix, 1)) return `${store.description} holds ${key}`;

@@ -19,6 +19,8 @@ export interface ClusterArtifact {
   readonly what: string;
   /** True if there is a mirror from which the database can be restored. */
   readonly isRestorable: boolean;
+  /** True if it is the claim of a restore, or of a backup to a data directory, that has not finished. */
+  readonly isUnfinishedCopy: boolean;
 }
 
 /** The database that the node is configured to use. */
@@ -50,13 +52,18 @@ export async function findArtifact(stores: ExistingStores): Promise<ClusterArtif
     // A leftover mirror is harmless if mirroring is off.
     if (kind === "mirror" && !stores.isMirrored) continue;
     const what = await find(stores);
-    if (what !== null) return { what, isRestorable: (await CLUSTER_ARTIFACTS.mirror(stores)) !== null };
+    if (what === null) continue;
+    return { what, isRestorable: (await CLUSTER_ARTIFACTS.mirror(stores)) !== null, isUnfinishedCopy: kind === "restoreClaim" };
   }
   return null;
 }
 
 /** Formats the error message. `absence` says which database is missing or empty. */
-export function describeMissing(absence: string, { what, isRestorable }: ClusterArtifact): string {
+export function describeMissing(absence: string, { what, isRestorable, isUnfinishedCopy }: ClusterArtifact): string {
+  if (isUnfinishedCopy) {
+    const remedy = "Wait for that command, or run it again if it was interrupted; to start empty instead, choose other locations";
+    return `${absence}, and ${what}, which marks an unfinished restore or backup. ${remedy}`;
+  }
   const remedy = isRestorable
     ? "stop the old node if it is still running, and rebuild the database by running pico restore with the same flags"
     : "put the database back, or restore a backup";

@@ -1,8 +1,8 @@
 /**
  * Fills an empty setup. Two clusters on one store, WAL or table would delete each other's data, so it refuses any that is in use.
  *
- * The database is written last, and atomically. Until then no node starts on the copied objects, and an interrupted copy can be
- * repeated. A *claim* in the object store shows that the objects there are those of such a copy, and so may be reused or deleted.
+ * The database is written last, and atomically. Until then a *claim* in the object store keeps nodes from starting, and an interrupted
+ * copy can be repeated. The claim also shows that the objects there are those of such a copy, and so may be reused or deleted.
  */
 import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.ts";
 import type { DatabaseDump } from "../../../io/sql/sql-store.ts";
@@ -17,6 +17,7 @@ import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { FileStore } from "../../../services/export/file-service.ts";
 import { versionHintKey } from "../../../services/export/iceberg/table-paths.ts";
 import { findTable, tableScopeIds } from "../../../services/export/table-lookup.ts";
+import { restoreClaimKey } from "../../backends/cluster-artifacts.ts";
 import { LazyFileStore } from "../../backends/file-store.ts";
 import type { Image, Item } from "../backup/archive-format.ts";
 import { listSizes } from "../backup/contents.ts";
@@ -68,7 +69,7 @@ export class EmptySetup implements Destination {
 
   async begin(metadata: MetadataLog): Promise<void> {
     const { objects, files } = this.stores;
-    const key = claimKey(this.deps.clusterId);
+    const key = restoreClaimKey(this.deps.clusterId);
     const claim = `A restore is filling this store, with its tables in ${files.description}\n`;
     const isRepeated = decodeUtf8((await objects.read(key)) ?? new Uint8Array()) === claim;
     // The default root belongs to the object store, which is not in use.
@@ -131,15 +132,10 @@ export class EmptySetup implements Destination {
   /** These come from an interrupted copy, or were replaced in the source during this one. */
   async #deleteUnused(items: readonly Item[]): Promise<void> {
     const used = new Set(items.map(({ key }) => key)).union(this.#salvagedKeys);
-    const objectKeys = new Set([claimKey(this.deps.clusterId), ...this.sizes.objects.keys()]);
+    const objectKeys = new Set([restoreClaimKey(this.deps.clusterId), ...this.sizes.objects.keys()]);
     await deleteAll(this.stores.objects, [...objectKeys.difference(used)]);
     await deleteAll(this.stores.files, [...this.#addedFiles.difference(used)]);
   }
-}
-
-/** Nodes of every release ignore the keys below `probe/`. */
-function claimKey(clusterId: string): string {
-  return `${clusterId}/probe/restore`;
 }
 
 async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: AsyncDisposableStack): Promise<Stores["writeDatabase"]> {
@@ -159,7 +155,7 @@ async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: As
 
 function assertStoreUnused(clusterId: string, objects: ReplacingStore, sizes: ReadonlyMap<string, number>): void {
   const allowed = [`${clusterId}/probe/`];
-  if (sizes.has(claimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId));
+  if (sizes.has(restoreClaimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId));
   const other = sizes.keys().find((key) => !allowed.some((prefix) => key.startsWith(prefix)));
   if (other !== undefined) throw inUse(`${objects.description}, which holds ${other}`, "--storage");
 }

@@ -111,6 +111,25 @@ test("a command that fails at its last step can be repeated, and leaves nothing 
   }
 });
 
+test("no node starts on a restore that failed before its first object, so the restore can be repeated", async () => {
+  await using site = await makeSite();
+  await site.run(async (node) => {
+    await node.create("/s");
+    await node.write("/s", "kept");
+  });
+  await site.backUp("--keep", "1");
+  const restored = site.newPath();
+  const full = () => Promise.reject(new PicoError("storage_full", "no space"));
+  const create = spyOn(FileObjectStore.prototype, "create").mockImplementation(full);
+  expect(await site.restore(restored).finally(() => create.mockRestore())).toMatch(/^1 .*no space/);
+  expect(filesIn(restored, "objects/picomq/data/**")).toEqual([]);
+
+  await expect(FileNode.start(restored)).rejects.toThrow(/unfinished restore.*run it again/);
+  expect(await site.restore(restored)).toStartWith("0 ");
+  await using node = await FileNode.start(restored);
+  expect(await node.bodies("/s")).toEqual(["kept"]);
+});
+
 test("a destination that is too full for the WAL's records fails the backup", async () => {
   await using site = await makeSite();
   await using node = await FileNode.start(site.data);
