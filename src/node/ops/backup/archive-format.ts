@@ -43,8 +43,8 @@ export interface CopiedSegment {
 export interface Loss {
   /** Of the item, or of a table's directory. */
   readonly key: string;
-  /** `absent` is a table that no generation has had either, and `accepted` is a loss that the operator has confirmed. */
-  readonly state: "lost" | "absent" | "accepted";
+  /** `accepted` is a loss that the operator has confirmed. */
+  readonly state: "lost" | "accepted";
   readonly message: string;
 }
 

@@ -110,13 +110,13 @@ describeOnPostgres("the backup of a cluster", (server) => {
     expect(await pico("restore", "--from", path, ...locations, "--json")).toMatch(/^0 \{\s+"atMs"/);
   });
 
-  test("fails on wrong locations and on a missing data object, and warns of a table that it cannot find", async () => {
+  test("fails on wrong locations, on a table that it cannot find, and on a missing data object", async () => {
     const attempt = async (locations: string[]) => pico("backup", "--to", newPath(), ...locations);
     const database = own[1] ?? "";
     expect(await attempt(await newLocations())).toMatch(/^1 .*holds no cluster/);
     expect(await attempt(await newLocations({ database }))).toMatch(/^1 .*pass the --storage/);
     expect(await attempt([...own, "--cluster-id", "other"])).toMatch(/^1 .*node 1 has its WAL in/);
-    expect(await attempt(await newLocations({ database, storage: ownPath("objects") }))).toMatch(/^0 .*table of \/s is not in the backup/s);
+    expect(await attempt(await newLocations({ database, storage: ownPath("objects") }))).toMatch(/^1 .*table of \/s is not in the backup/s);
     renameSync(ownPath("objects/picomq/data"), ownPath("moved"));
     expect(await attempt(own)).toMatch(/^1 .*is missing from/);
   });

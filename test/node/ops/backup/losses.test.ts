@@ -89,12 +89,15 @@ test("a missing data file of a table is noticed, although the archive has it", a
   expect(await site.backUp()).toMatch(/^1 .*\.parquet is missing.*put back its copy/s);
 });
 
-test("a table that no generation has had gives a warning, and fails --list", async () => {
+test("a first backup with a wrong --files fails, and the rest of it restores only with --force", async () => {
   await using site = await makeSite();
   await site.run((node) => node.makeTable("/t"));
-  expect(await site.backUp("--keep", "1", "--files", site.newPath())).toMatch(/^0 .*table of \/t is not in the backup/s);
+  expect(await site.backUp("--keep", "1", "--files", site.newPath())).toMatch(/^1 .*table of \/t is not in the backup/s);
   expect(await site.list()).toMatch(/^1 .*table of \/t/);
-  expect(await site.restore(site.newPath())).toMatch(/^0 .*table of \/t/s);
+  const directory = site.newPath();
+  expect(await site.restore(directory)).toMatch(/^1 .*table of \/t.*--force/s);
+  expect(await site.restore(directory, "--force")).toMatch(/^0 .*table of \/t/s);
+  expect(await site.backUp()).toStartWith("0 ");
 });
 
 test("a payload that is lost before any backup has it is noticed by each kind of copy", async () => {
