@@ -73,7 +73,7 @@
                   (i32.ge_u (i32.add (local.get $matched) (local.get $literals)) (i32.const 12)))))))
 
         ;; The match's distance and length. The first further byte of the length is taken without a branch, because a CPU
-        ;; cannot predict that one in JSON. If there is no such byte, $byte is 0.
+        ;; often mispredicts that branch on JSON. If there is no such byte, $byte is 0.
         (local.set $distance (i32.load16_u (local.get $in)))
         (local.set $matched (i32.and (local.get $token) (i32.const 15)))
         (local.set $isLong (i32.eq (local.get $matched) (i32.const 15)))

@@ -5,7 +5,7 @@ import { type Planner, StoreModel, type UploadShape } from "./store-model.ts";
 const UPLOAD_BYTES = 48 * MIB;
 const MINUTE_MS = 60_000;
 const DAY_UPLOADS = 24 * 60;
-/** About nine wide merges, and a remainder that is no multiple of an ordinary one. */
+/** Enough for nine wide merges. The remaining uploads do not divide evenly into ordinary merges. */
 const FLOOD_UPLOADS = 9 * 64 + 35;
 const SAMPLED_STREAMS = 8;
 

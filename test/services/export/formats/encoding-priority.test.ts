@@ -71,7 +71,7 @@ async function startHeldFile(stage: Stage): Promise<{ release(): void; readonly 
 }
 
 describe.each(["merge", "backfill"])("a %s", (kind) => {
-  test("that is under way does not keep a large file of the same table from being committed", async () => {
+  test("in progress does not keep a large file of the same table from being committed", async () => {
     using stage = await startTableStage();
     const rewrite = await startHeldRewrite(stage, kind);
     await appendLarge(stage, 14);
