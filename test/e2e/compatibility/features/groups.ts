@@ -116,3 +116,17 @@ export const subscriptions: Feature = {
     expect(await call<object>("GET", `${node.ds}/${name}/in/a?offset=${stream?.acked_offset}`)).toEqual([{ n: 1 }]);
   },
 };
+
+/** No stream matches the pattern, so the webhook is never called. */
+export const changedWebhooks: Feature = {
+  async write({ ds, pico }, name) {
+    await call("PUT", `${ds}/__ds/subscriptions/${name}`, { type: "webhook", pattern: `${name}/none/**`, webhook: { url: `${ds}/old` } });
+    await call("PATCH", `${pico}/_sys/subscriptions/${name}`, { webhook: { url: `${ds}/new` } });
+  },
+
+  async read({ ds }, name) {
+    const subscription = await getWithout(`${ds}/__ds/subscriptions/${name}`, "signing");
+    expect(JSON.stringify(subscription)).toContain('/new"');
+    return { subscription };
+  },
+};

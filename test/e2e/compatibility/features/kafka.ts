@@ -1,30 +1,20 @@
-/** Kafka's batches, producers, groups and transactions. The requests are raw, so that a test can continue as a recorded client. */
+/** Kafka's batches, producers and transactions. The requests are raw, so that a test can continue as a recorded client. */
 import { expect } from "bun:test";
 import { coordinatorStreamOf } from "../../../../src/services/transactions/coordinator-table.ts";
-import { ConsumerClient } from "../../../api/kafka/groups/consumer-client.ts";
 import { errorName, GroupClient } from "../../../api/kafka/groups/group-client.ts";
 import { buildBatch, readFetchedRecords, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { RawProducer, readSettled } from "../../../api/kafka/transactions/producer.ts";
 import { waitUntil } from "../checkout.ts";
 import { RECORDING_START_MS } from "../fixture/clock.ts";
-import { appendBatch, call, create } from "../fixture/node.ts";
+import { call, create } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
-import { FILLER_COMMITS, LONG_METADATA } from "./groups.ts";
+import { snapshotGroup } from "./kafka-groups.ts";
 
 const CODECS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
 const TRANSACTION_TIMEOUT_MS = 900_000;
 /** This many new epochs make a transaction coordinator store a snapshot. */
 const FILLER_EPOCHS = 700;
-
-interface Member {
-  readonly memberId: string;
-  readonly generationId: number;
-}
-
-function memberOf({ memberId, generationId }: GroupClient): Member {
-  return { memberId, generationId };
-}
 
 /** Sends a producer's batch with this number, which has two records whose times are out of order. Returns its offset. */
 async function produce(client: RawKafkaClient, name: string, producerId: string, number: number): Promise<number> {
@@ -57,12 +47,6 @@ async function fetchCommitted(client: RawKafkaClient, topic: string, fetchOffset
   return [...records, ...(await fetchCommitted(client, topic, next))];
 }
 
-/** Changes only the offset of partition 1. */
-async function snapshotGroup(member: GroupClient): Promise<void> {
-  for (let count = 0; count < FILLER_COMMITS; count++) expect(await member.commit({ 1: 0 }, LONG_METADATA)).toBe("NONE");
-  expect(await member.commit({ 1: 0 })).toBe("NONE");
-}
-
 /** A producer holds its id. */
 export const kafka: Feature<string> = {
   async write(node, name) {
@@ -89,88 +73,6 @@ export const kafka: Feature<string> = {
     // The first is a retry, which gets its original offset.
     expect(await produce(client, name, producerId, 3)).toBe(6);
     expect(await produce(client, name, producerId, 5)).toBe(10);
-  },
-};
-
-export const kafkaGroups: Feature<Member> = {
-  async write(node, name) {
-    using client = await node.connectKafka();
-    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
-    await appendBatch(`${node.pico}/${name}?partition=0`, [{ body: "0" }, { body: "1" }]);
-    const group = new GroupClient(client, name, name);
-    expect(await group.commit({ 0: 1, 1: 0 }, "nöte")).toBe("NONE,NONE");
-    expect(await group.deleteOffset(1)).toBe("NONE");
-    return memberOf(await group.start());
-  },
-
-  async condense(node, name, member) {
-    using client = await node.connectKafka();
-    await snapshotGroup(Object.assign(new GroupClient(client, name, name), member));
-  },
-
-  async read(node, name) {
-    using client = await node.connectKafka();
-    const group = new GroupClient(client, name, name);
-    return {
-      offsets: await group.offsets(),
-      members: (await group.describe()).members.map(({ memberId, clientId, memberMetadata, memberAssignment }) => ({
-        memberId,
-        clientId,
-        subscription: memberMetadata.toHex(),
-        assignment: memberAssignment.toHex(),
-      })),
-    };
-  },
-
-  async resume(node, name, member) {
-    using client = await node.connectKafka();
-    const group = Object.assign(new GroupClient(client, name, name), member);
-    expect(await group.heartbeat()).toBe("NONE");
-    expect(await group.commit({ 0: 2 })).toBe("NONE");
-  },
-
-  async afterRestore(node, name) {
-    using client = await node.connectKafka();
-    const member = await new GroupClient(client, name, name).start();
-    expect(await member.offsets([0])).toBe(`${name}/0=1:nöte`);
-  },
-};
-
-/** Also has a negative offset, which came with the same version of a group's records. */
-export const consumerProtocol: Feature<Member> = {
-  async write(node, name) {
-    using client = await node.connectKafka();
-    await create(`${node.pico}/${name}`, { "pico-partitions": "2" });
-    const member = new ConsumerClient(client, name, name);
-    expect(await member.enter()).toBe("NONE");
-    await waitUntil("the member has both partitions", async () => (await member.report()) === "NONE" && member.partitions.length === 2);
-    expect(await member.commit({ 0: -2 })).toBe("NONE");
-    return memberOf(member);
-  },
-
-  async condense(node, name, member) {
-    using client = await node.connectKafka();
-    await snapshotGroup(Object.assign(new ConsumerClient(client, name, name), member));
-  },
-
-  async read(node, name) {
-    using client = await node.connectKafka();
-    const group = new ConsumerClient(client, name, name);
-    return { offsets: await group.offsets(), group: await group.describeConsumers() };
-  },
-
-  async resume(node, name, held) {
-    using client = await node.connectKafka();
-    const member = Object.assign(new ConsumerClient(client, name, name), held);
-    expect(await member.beat()).toBe("NONE");
-    expect(await member.commit({ 0: 0 })).toBe("NONE");
-  },
-
-  async afterRestore(node, name) {
-    using client = await node.connectKafka();
-    const member = new ConsumerClient(client, name, name);
-    expect(await member.enter()).toBe("NONE");
-    expect(await member.offsets([0])).toBe(`${name}/0=0:`);
   },
 };
 

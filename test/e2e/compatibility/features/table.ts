@@ -1,9 +1,11 @@
 /** The features that recordings have besides plain streams. `release.ts` says which release added each. */
 import type { Feature } from "./feature.ts";
-import { groups, subscriptions } from "./groups.ts";
+import { changedWebhooks, groups, subscriptions } from "./groups.ts";
 import { jobs, queueLimits, schedules } from "./jobs.ts";
-import { consumerProtocol, kafka, kafkaGroups, transactions } from "./kafka.ts";
+import { kafka, transactions } from "./kafka.ts";
+import { consumerProtocol, kafkaGroups, mixedGroups, sharedPatterns } from "./kafka-groups.ts";
 import { payloads } from "./payloads.ts";
+import { lastRuns, queueHistory } from "./queue-history.ts";
 import { queues } from "./queues.ts";
 import { sqs } from "./sqs.ts";
 import { exactColumns, files, schemaFormats, tables } from "./tables.ts";
@@ -11,6 +13,7 @@ import { signatures, sqsKeys, subjects, tokenLimits, tokens, viewTokens } from "
 import { compaction, topics } from "./topics.ts";
 
 const FEATURES = {
+  changedWebhooks,
   compaction,
   consumerProtocol,
   exactColumns,
@@ -19,11 +22,15 @@ const FEATURES = {
   jobs,
   kafka,
   kafkaGroups,
+  lastRuns,
+  mixedGroups,
   payloads,
+  queueHistory,
   queueLimits,
   queues,
   schedules,
   schemaFormats,
+  sharedPatterns,
   signatures,
   sqs,
   sqsKeys,
