@@ -13,7 +13,7 @@
  */
 
 import { type Clock, POLL_TICK_MS, settlesWithin, type Timer } from "../../../lib/clock.ts";
-import { isPicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -144,6 +144,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       return entry === null ? null : (entry.segment?.segmentId ?? 0);
     });
     const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
+    if (!state.hasConfig) throw settingsLost(streamName);
     log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
     const versions = new RecordVersions(metadata, clock, state);
     const time = new QueueTime(metadata, clock, state);
@@ -461,4 +462,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     else this.deps.onFatal(error);
     if (this.#receivers.size > 0) this.#wakeWithin(RETRY_MS);
   }
+}
+
+function settingsLost(streamName: string): PicoError {
+  const problem = `the settings of queue ${JSON.stringify(queueOfStream(streamName))} were in a part of the WAL that is lost`;
+  const remedy = "delete the queue, which keeps its source, and create it again; set trim if it should remove finished messages";
+  return new PicoError("corrupt", `${problem}; ${remedy}`, { where: streamName });
 }

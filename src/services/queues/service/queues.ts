@@ -222,7 +222,7 @@ export class Queues implements QueueService {
     const entry = await this.#find(queue, "delete");
     const { streamId } = entry;
     const source = sourceOfQueue(entry);
-    const owned = keepsSource ? [] : await this.#call(queue, "consume", this.calls.ownedStreams, []);
+    const owned = keepsSource ? [] : await noneIfCorrupt(this.#call(queue, "consume", this.calls.ownedStreams, []));
     for (const name of owned) this.access.require("delete", name);
     const followed = await this.#followedOutputs(queue, source, streamId);
     // The streams come first, so that a delete that is repeated after a crash still finds them. The source may then be gone already.
@@ -249,7 +249,7 @@ export class Queues implements QueueService {
   async #followedOutputs(queue: string, source: string, queueId: number): Promise<Set<string>> {
     const { view } = this.deps.metadata;
     if (!hasFeature(view, "thirdQueueRecord") || listOutputs(view, source, queueId, 1).length === 0) return new Set();
-    const origins = await this.#call(queue, "delete", this.calls.jobs.followed, []);
+    const origins = await noneIfCorrupt(this.#call(queue, "delete", this.calls.jobs.followed, []));
     return new Set(origins.map((origin) => outputName(source, queueId, origin)));
   }
 
@@ -308,6 +308,16 @@ export class Queues implements QueueService {
 
 function hasSnoozes(settlement: Settlement | undefined): boolean {
   return settlement?.snooze !== undefined && settlement.snooze.length > 0;
+}
+
+/** A queue whose state cannot be read must still be deletable. Nothing then shows that its streams are its own, so they stay. */
+async function noneIfCorrupt<Item>(items: Promise<readonly Item[]>): Promise<readonly Item[]> {
+  try {
+    return await items;
+  } catch (error) {
+    if (!isPicoError(error, "corrupt")) throw error;
+    return [];
+  }
 }
 
 function noSuchQueue(queue: string): PicoError {

@@ -82,6 +82,11 @@ export class QueueState {
     return this.entries.size === 0 && this.blocks.size === 0 && this.ids.size === 0 && !this.uniques.hasDelivered;
   }
 
+  /** False after a load if the record with the settings was in a lost part of the WAL. */
+  get hasConfig(): boolean {
+    return this.#config !== null;
+  }
+
   get config(): QueueConfig {
     assert(this.#config !== null, "the first record of a queue has its settings");
     return this.#config;
