@@ -60,6 +60,13 @@ export function dueTimeOf(record: StoredRecord, queueDelayMs: number): number | 
   return `header ${MESSAGE_HEADERS.deliverAt} must be a time in ms since 1970, at most 30 days ahead; it is ${quoteInput(text)}`;
 }
 
+/** Returns `due`, which is from `dueTimeOf`, or an error if the source's retention would remove the message while it waits. */
+export function checkRetention(record: StoredRecord, due: number | string, retentionMs: number | null, nowMs: number): number | string {
+  if (typeof due === "string" || retentionMs === null || due <= Math.max(nowMs, record.timestampMs + retentionMs)) return due;
+  const problem = `the delay of ${due - record.timestampMs} ms is longer than the source's retention of ${retentionMs} ms`;
+  return `${problem}, which would remove the message before it is due; raise or remove the retention, and send the message again`;
+}
+
 /** Returns the message's own limit of attempts, null if it has none, or why its header is invalid. A dead letter has none. */
 export function attemptsMaxOf(record: NewRecord): number | string | null {
   const text = headerText(record, JOB_HEADERS.attemptsMax);

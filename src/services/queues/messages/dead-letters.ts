@@ -315,8 +315,10 @@ export class DeadLetters {
       if (action === "purge" && position < end) {
         throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
       }
+      // Letters that were trimmed before this redrive are not lost jobs.
+      const firstToTake = position < end ? position : start;
       size += state.marks.countLeft(streamId, start, tail);
-      state.moveCursor(streamId, action === "purge" ? tail : position, tail);
+      state.moveCursor(streamId, action === "purge" ? tail : firstToTake, tail);
     }
     state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
     for (const { id, timestampMs } of freedIds) state.ids.forgetOne(id, timestampMs);

@@ -8,7 +8,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
-import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { isCompacted, retentionInForce } from "../../../metadata/commands/stream-options.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
@@ -16,7 +16,7 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { attemptsMaxOf, dueTimeOf, isDeadLetterOf } from "../message-format.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf } from "../message-format.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
@@ -220,16 +220,16 @@ export class Intake {
   #followTrim(streamId: number, startOffset: number): void {
     const { state } = this.context;
     const progress = this.#progressOf(streamId);
-    const { position = 0, end = null } = state.cursors.get(streamId) ?? {};
+    const { position = 0 } = state.cursors.get(streamId) ?? {};
     const isNew = startOffset > progress.startOffset || position < startOffset;
     progress.startOffset = startOffset;
     // Most trims are the queue's own, and remove only what it has settled.
     if (!isNew || state.floorOf(streamId) >= startOffset) return;
     removeUnread(this.context, "lost", () => {
       // A worker that has a message can still settle it.
-      state.noteLost(state.discard(streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased"));
+      state.lose(streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
       if (position >= startOffset) return;
-      if (end === null) state.noteLost(state.marks.countLeft(streamId, position, startOffset));
+      state.loseUnread(streamId, startOffset);
       state.moveCursor(streamId, startOffset);
     });
   }
@@ -330,6 +330,7 @@ export class Intake {
     const end = state.cursors.get(streamId)?.end ?? null;
     const settings = view.streamById(streamId)?.settings;
     const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
+    const retentionMs = retentionInForce(settings ?? {})?.ms ?? null;
     const nowMs = this.context.nowMs();
     for (const record of records) {
       this.#takenBytes += sizeOf(record);
@@ -340,7 +341,7 @@ export class Intake {
         continue;
       }
       if (record.headers.length > 0 && dropIfDuplicate(state, stream, record, nowMs)) continue;
-      const due = mark === "now" ? nowMs : dueTimeOf(record, delayAt(record.offset));
+      const due = mark === "now" ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
       if (isFar) state.blocks.add(streamId, record.offset, due);

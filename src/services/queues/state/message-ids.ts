@@ -69,6 +69,14 @@ export class MessageIds {
     }
   }
 
+  /** Forgets the ids of the jobs at these offsets. `segmentId` is null if it is no longer known, and then stands for any. */
+  forgetJobs(segmentId: number | null, offsets: ReadonlySet<number>): void {
+    this.forget((digest) => {
+      const [, , ownSegmentId, offset] = this.#rows.get(digest) ?? [];
+      return offset !== undefined && offsets.has(offset) && (segmentId === null || ownSegmentId === segmentId);
+    });
+  }
+
   /** Does nothing if a later message has the id by now. */
   forgetOne(id: Uint8Array, sentAtMs: number): void {
     const digest = digestOf(id);

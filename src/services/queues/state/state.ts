@@ -163,9 +163,29 @@ export class QueueState {
     return count;
   }
 
-  /** Forgets a stream that no longer exists. */
+  /** Like `discard`, for messages whose records are gone. It counts them as lost, and frees their ids so that they can be sent again. */
+  lose(streamId: number, isLost: (offset: number, entry: Entry | null) => boolean): void {
+    const offsets = new Set<number>();
+    const count = this.discard(streamId, (offset, entry) => {
+      if (!isLost(offset, entry)) return false;
+      if (this.ids.size > 0) offsets.add(offset);
+      return true;
+    });
+    this.noteLost(count);
+    const isSource = this.#cursors.get(streamId)?.end === null;
+    if (isSource && offsets.size > 0) this.ids.forgetJobs(this.segmentIdOf(streamId), offsets);
+  }
+
+  /** Counts the records below `offset` that the queue was still to take as lost. */
+  loseUnread(streamId: number, offset: number): void {
+    const { position = 0, end = null } = this.#cursors.get(streamId) ?? {};
+    this.noteLost(this.marks.countLeft(streamId, position, Math.min(offset, end ?? offset)));
+  }
+
+  /** Forgets a stream that no longer exists. Only a redrive has an end, so a source's unread messages cannot be counted. */
   drop(streamId: number): void {
-    this.noteLost(this.discard(streamId, () => true));
+    this.lose(streamId, () => true);
+    this.loseUnread(streamId, this.#cursors.get(streamId)?.end ?? 0);
     this.#cursors.delete(streamId);
     this.#segmentIds.delete(streamId);
     this.marks.clear(streamId, 0, Number.POSITIVE_INFINITY);
