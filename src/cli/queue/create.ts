@@ -1,8 +1,12 @@
 /** `pico queue create`, `set`, `pause` and `resume`. */
 
+import { isStreamError } from "../../client/core/stream-error.ts";
+import type { PicoQueue } from "../../client/queue/queue.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { CommandDefinition } from "../framework/command-definition.ts";
+import type { QueueSettingsInput } from "../../wire/queue-settings.ts";
+import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { shellQuote } from "../framework/shell-quote.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { describeQueueSettings, queueSettingFlags, readQueueSettings } from "./setting-flags.ts";
@@ -27,7 +31,10 @@ export const QUEUE_CREATE_COMMAND: CommandDefinition = {
   run(call) {
     const method = call.values.isGiven("--update") ? "ensure" : "create";
     const settings = readQueueSettings(call.values);
-    return withQueue(call, async ({ queue }) => call.self.errors.write(`created=${(await queue[method](settings)).isNew}\n`));
+    return withQueue(call, async ({ queue }) => {
+      const { isNew } = await warnOfLeftLetters(call, queue, settings, () => queue[method](settings));
+      await call.self.errors.write(`created=${isNew}\n`);
+    });
   },
 };
 
@@ -42,9 +49,33 @@ export const QUEUE_SET_COMMAND: CommandDefinition = {
   run(call) {
     const changes = readQueueSettings(call.values);
     if (Object.keys(changes).length === 0) throw new PicoError("settings", "no setting is given; see pico queue set --help");
-    return withQueue(call, async ({ queue }) => printLines(call.self, [describeQueueSettings(await queue.updateSettings(changes))]));
+    return withQueue(call, async ({ queue }) => {
+      const settings = await warnOfLeftLetters(call, queue, changes, () => queue.updateSettings(changes));
+      await printLines(call.self, [describeQueueSettings(settings)]);
+    });
   },
 };
+
+/** Runs `apply`, and warns if that takes the queue away from a stream in which it has dead letters. */
+async function warnOfLeftLetters<Result extends { readonly deadLetters: string }>(
+  { self }: CommandCall,
+  queue: PicoQueue,
+  changes: QueueSettingsInput,
+  apply: () => Promise<Result>,
+): Promise<Result> {
+  if (changes.deadLetters === undefined) return apply();
+  const before = await queue.describe().catch((error: unknown) => {
+    // The queue may not exist yet. Any other failure that matters is reported by the change itself.
+    if (isStreamError(error)) return null;
+    throw error;
+  });
+  const after = await apply();
+  if (before === null || before.dead === 0 || before.deadLetters === after.deadLetters) return after;
+  const command = `pico queue set ${shellQuote(queue.name)} --dead-letters ${shellQuote(before.deadLetters)}`;
+  const remedy = `to redrive or purge them, first run ${command}`;
+  await self.errors.write(`pico: the dead letters that are already stored stay in ${before.deadLetters}; ${remedy}\n`);
+  return after;
+}
 
 export const QUEUE_PAUSE_COMMANDS: readonly CommandDefinition[] = [
   { name: "pause", summary: "stop delivering messages", paused: true },

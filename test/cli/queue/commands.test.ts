@@ -270,3 +270,17 @@ test("send from stdin fails if the queue has got another source since it started
   expect(self.errorText).toContain("no line is durable");
   expect(await Array.fromAsync(client.stream("/moved").records({ live: "off" }))).toEqual([]);
 });
+
+test.each([
+  ["set", "set-away"],
+  ["create --update", "updated-away"],
+])("%s says where the dead letters stay if it changes their stream", async (command, name) => {
+  await start(`create ${name}`);
+  await start(`send ${name} a`);
+  await start(`work ${name} --until-empty`, shell("exit 65"));
+  const change = async (stream: string) => (await start(`${command} ${name} --dead-letters ${stream}`)).errors;
+  expect(await change(`/${name}/dead`)).not.toContain("stay");
+  expect(await change("/elsewhere")).toContain(`stay in /${name}/dead; to redrive or purge them, first run pico queue set ${name}`);
+  expect(await change(`/${name}/dead`)).not.toContain("stay");
+  expect((await start(`redrive ${name}`)).errors).toBe("redriven=1\n");
+});

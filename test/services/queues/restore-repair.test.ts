@@ -40,6 +40,7 @@ async function startStage(onSecondNode: readonly string[]) {
     describe: () => settled(node.queues.describe("jobs")),
     deadLetters: async () => bodiesOf((await settled(node.queues.deadLetters("jobs", null, 10))).messages),
     purgeDeadLetters: () => settled(node.queues.purge("jobs", "dead")),
+    setDeadLetters: (deadLetters: string) => settled(node.queues.update("jobs", { deadLetters })),
     deleteDeadLetters: () => settled(second.streams.delete("/jobs/dead")),
     /** Crashes both nodes, and loses what the second wrote during `work`. */
     async restoreAfter(work: () => Promise<unknown> = async () => {}): Promise<void> {
@@ -108,6 +109,18 @@ test("the dead letters of a deleted stream do not come back after a crash", asyn
   await stage.describe();
   await stage.restoreAfter();
   expect([await stage.deadLetters(), await stage.describe()]).toMatchObject([[], { dead: 0, lost: 0 }]);
+});
+
+test("after a change back to a stream of dead letters, a crash does not bring it the letters of the other stream", async () => {
+  using stage = await startStage(["/jobs/dead"]);
+  await stage.send("first");
+  await stage.receive("reject");
+  await stage.setDeadLetters("/other");
+  await stage.send("elsewhere");
+  await stage.receive("reject");
+  await stage.setDeadLetters("/jobs/dead");
+  await stage.restoreAfter();
+  expect([await stage.deadLetters(), await stage.describe()]).toMatchObject([["first"], { dead: 1, lost: 0 }]);
 });
 
 test("the ends and unique names of messages that the backup lacks are forgotten, because their offsets are used again", async () => {

@@ -195,7 +195,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   update(input: QueueSettingsInput): Promise<QueueInfo> {
     return this.#respondAfter(async () => {
-      const deps = { metadata: this.deps.metadata, limiter: this.#limiter, lookAhead: () => this.#lookAhead() };
+      const { metadata, log } = this.deps;
+      const deps = { metadata, log, limiter: this.#limiter, deadLetters: this.#deadLetters, lookAhead: () => this.#lookAhead() };
       await changeSettings(this.#context, deps, input);
       return this.#info();
     });

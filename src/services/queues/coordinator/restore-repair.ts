@@ -82,11 +82,14 @@ async function findStoredBatch(deps: RestoreRepairDeps, log: StateLog<QueueRecor
   return stored;
 }
 
-/** Returns the messages of the later batches, in order. Leaves out those that were redriven, purged or repaired since. */
+/** Returns the messages of the later batches, in order. Leaves out those that were redriven, purged, repaired or left in another stream. */
 function deathsAfter(records: readonly QueueRecord[], storedBatch: number): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;
-  for (const { totals, entries = [], marks = [] } of records) {
+  let stream: string | null = null;
+  for (const { config, totals, entries = [], marks = [] } of records) {
+    if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
+    stream = config?.settings.deadLetters ?? stream;
     // A new mark means that only one letter was taken.
     if (totals !== undefined && totals.dead < deadCount && marks.every(([, , mark]) => mark === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;

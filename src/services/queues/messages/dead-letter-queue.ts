@@ -4,7 +4,7 @@
  */
 import { unavailable } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
-import { DEAD_LETTER_QUEUE_LABEL, defaultSource } from "../../../wire/queue-settings.ts";
+import { DEAD_LETTER_QUEUE_LABEL, defaultSource, type QueueSettings } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
@@ -15,8 +15,12 @@ import type { Intake } from "./intake.ts";
  * Returns the id of the queue that a redrive policy names, or else of one that trims the dead letters. The latter counts only if no one
  * else is expected to read this queue's source, because a redrive from a dead-letter queue appends to the source.
  */
-export async function findDeadLetterQueue({ state, view }: QueueContext, queues: OtherQueues): Promise<number | null> {
-  const { source, deadLetters, labels, trim } = state.config.settings;
+export async function findDeadLetterQueue(
+  { state, view }: QueueContext,
+  queues: OtherQueues,
+  settings: QueueSettings = state.config.settings,
+): Promise<number | null> {
+  const { source, deadLetters, labels, trim } = settings;
   const readers = hasFeature(view, "deadLetterQueues") ? queuesOf(view, deadLetters) : [];
   const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
   if (named !== undefined) return named.streamId;

@@ -14,6 +14,7 @@ import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
 import { toRejection } from "../../../wire/error-table.ts";
+import type { QueueSettings } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { fromDeadLetter, isDeadLetterOf, messageIdOf, originOf, toDeadLetter, toRedriven, wantsOutput } from "../message-format.ts";
@@ -224,15 +225,30 @@ export class DeadLetters {
     return inOrder;
   }
 
-  /** The stream may have been trimmed, or consumed by another queue, so its size limits the count. */
   async count(): Promise<number> {
+    const stored = await this.countStored();
+    return stored + this.context.state.entries.dead.size;
+  }
+
+  /** The stream may have been trimmed, or consumed by another queue, so its size limits the count. */
+  async countStored(): Promise<number> {
     const { state, view, cluster } = this.context;
     const tails = await cluster.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name).map(({ streamId }) => streamId));
     const sizes = Array.from(tails, ([streamId, tail]) =>
       tail instanceof PicoError ? state.totals.dead : state.marks.countLeft(streamId, this.#startOf(streamId), tail),
     );
     const size = sizes.reduce((sum, each) => sum + Math.max(0, each), 0);
-    return Math.min(state.totals.dead, size) + state.entries.dead.size;
+    return Math.min(state.totals.dead, size);
+  }
+
+  /** Counts the letters that the queue would have with these settings, because it has used their stream before. It reads that stream. */
+  async countWith(settings: QueueSettings): Promise<number> {
+    const { state, cluster } = this.context;
+    const holderId = await findDeadLetterQueue(this.context, this.queues, settings);
+    const tails = await cluster.requireTails(settings.deadLetters);
+    let count = 0;
+    for await (const page of this.#readSince(state.config.createdAtMs, holderId, tails)) count += page.letters.length + page.leasedCount;
+    return count;
   }
 
   /** The first offset that has not been redriven or purged. */
@@ -284,7 +300,7 @@ export class DeadLetters {
         from = next;
       }
     }
-    state.setTotals({ dead: Math.max(0, state.totals.dead - counted) + left });
+    if (name === this.#name) state.setTotals({ dead: Math.max(0, state.totals.dead - counted) + left });
     return taken;
   }
 
@@ -303,8 +319,9 @@ export class DeadLetters {
 
   async #takeFromStream(action: Action): Promise<number> {
     const { state, cluster } = this.context;
+    const name = this.#name;
     const counted = state.totals.dead;
-    const tails = await cluster.requireTails(this.#name);
+    const tails = await cluster.requireTails(name);
     const freedIds = action === "purge" ? await this.#recentIds(tails) : [];
     let size = 0;
     for (const [streamId, tail] of tails) {
@@ -320,26 +337,34 @@ export class DeadLetters {
       size += state.marks.countLeft(streamId, start, tail);
       state.moveCursor(streamId, action === "purge" ? tail : firstToTake, tail);
     }
-    state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
+    if (name === this.#name) state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
     for (const { id, timestampMs } of freedIds) state.ids.forgetOne(id, timestampMs);
     return Math.min(counted, size);
   }
 
   /** Returns the ids of the letters below `tails` that could still make a new job a duplicate. */
   async #recentIds(tails: ReadonlyMap<number, number>): Promise<SentId[]> {
-    const { state, cluster, nowMs } = this.context;
+    const { state, nowMs } = this.context;
     if (state.ids.size === 0) return [];
-    const sinceMs = Math.max(0, nowMs() - state.config.settings.deduplicationMs - CLOCK_MARGIN_MS);
-    const firstRecent = await cluster.knownTails([...tails.keys()], { sinceMs });
+    const sinceMs = nowMs() - state.config.settings.deduplicationMs;
     const ids: SentId[] = [];
+    for await (const { letters } of this.#readSince(sinceMs, null, tails)) ids.push(...idsOf(letters));
+    return ids;
+  }
+
+  /** Reads the letters below `tails`, and skips those from well before `sinceMs`. */
+  async *#readSince(sinceMs: number, holderId: number | null, tails: ReadonlyMap<number, number>): AsyncGenerator<Letters> {
+    const { cluster, clock } = this.context;
+    const firstRecent = await cluster.knownTails([...tails.keys()], { sinceMs: Math.max(0, sinceMs - CLOCK_MARGIN_MS) });
     for (const [streamId, tail] of tails) {
       for (let from = Math.max(this.#startOf(streamId), firstRecent.get(streamId) ?? 0); from < tail; ) {
-        const { letters, next } = await this.#read(null, streamId, from, Math.min(tail, from + MOVE_RECORDS));
-        ids.push(...idsOf(letters));
-        from = next;
+        const page = await this.#read(holderId, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+        yield page;
+        from = page.next;
+        // Reads from the cache never wait for I/O, so the loop would block other requests.
+        if (from < tail) await new Promise<void>((resolve) => clock.soon(resolve));
       }
     }
-    return ids;
   }
 
   async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {

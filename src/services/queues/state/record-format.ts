@@ -64,7 +64,7 @@ export interface QueueConfig {
 }
 
 export interface Totals {
-  /** Dead letters stored since the last redrive or purge. */
+  /** Dead letters stored in the current stream since its last redrive or purge. */
   readonly dead: number;
   readonly lost: number;
   /** The number of the latest batch of dead letters. */
