@@ -20,7 +20,7 @@ export type GroupStart = "start" | "tail" | { readonly since: Date | number };
 export type GroupTarget = GroupStart | { readonly seq: number };
 
 export interface ConsumerOptions extends CallOptions {
-  /** Where to start in a stream or topic for which the group has no offsets. @default "start" */
+  /** Where to start in a stream or topic that is new to the group. @default "start" */
   readonly from?: GroupStart;
   /** Commits each batch, or each record of `for await (const record of batch)`, after the loop asks for the next one. If false, only `batch.commit()` commits. @default true */
   readonly autoCommit?: boolean;

@@ -17,6 +17,7 @@ import {
   readGroupList,
   readOffsets,
 } from "./documents.ts";
+import { parseUnit } from "./unit-name.ts";
 
 /** Leaves a margin below the server's limit of 1 MiB for a request body. */
 const COMMIT_BYTES_MAX = 900 * KIB;
@@ -108,6 +109,21 @@ export class GroupRoutes {
 
   async describe(signal: Signal): Promise<GroupDescription> {
     return readDescription(readDocument(await this.#send("GET", "", signal)));
+  }
+
+  /**
+   * Whether an HTTP member subscribes to this existing stream or topic, or the last one did, or the group has offsets for it. Kafka
+   * members do not count, because they may have started at the tail without committing it.
+   */
+  async hasSubscribed(name: string, signal: Signal): Promise<boolean> {
+    try {
+      const document = readDocument(await this.#send("GET", queryOf({ stream: name }), signal));
+      // An older server describes the units of all names.
+      return document.kind !== "kafka" && readDescription(document).units.some(({ unit }) => parseUnit(unit, [name]).name === name);
+    } catch (error) {
+      if (isStreamError(error, "not_found")) return false;
+      throw error;
+    }
   }
 
   async delete(signal: Signal): Promise<void> {

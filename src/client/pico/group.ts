@@ -190,12 +190,17 @@ export class PicoGroup {
     }
   }
 
-  /** Commits the start for all units of a name that has no offsets, so that it does not apply to later segments or later members. */
+  /**
+   * Commits the start for all units of a name that is new to the group, so that it does not apply to later segments or later members.
+   * A name without offsets is not new if the group has subscribed to it: its stream may have been created since, and is read whole.
+   */
   async #initialize(name: string, from: GroupStart, options: CallOptions): Promise<void> {
     const hasOffsets = async () => Object.keys(await this.offsets({ ...options, names: [name] })).length > 0;
     if (await hasOffsets()) return;
     try {
       const commits = await findPositions(new PicoTopic(this.#transport, name), from, options);
+      // This follows the search, because the server reports a subscription only once the stream exists.
+      if (await this.#transport.repeat(() => this.#routes.hasSubscribed(name, options.signal), options.signal)) return;
       // Another member may have started during the search.
       if (!(await hasOffsets())) await this.#store(commits, options);
     } catch (error) {

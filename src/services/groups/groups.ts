@@ -4,7 +4,7 @@ import type { Random } from "../../lib/random.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
-import { findUnit, unitName } from "../cluster/units.ts";
+import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
 import { ConsumerGroups } from "./consumer-groups.ts";
@@ -120,6 +120,9 @@ export class Groups implements GroupService {
   }
 
   async describe(group: string, options: DescribeOptions = {}): Promise<GroupDescription> {
+    const { metadata } = this.deps;
+    // A client takes a name without units for one that is new to the group, and may then skip the stream's records.
+    if (options.stream !== undefined && unitsOf(metadata.view, options.stream, new Map()).length === 0) await refreshView(metadata);
     return describeGroup(this.deps, await this.lookup.require(group), options);
   }
 

@@ -216,6 +216,31 @@ export const groupCases: readonly ClientCase[] = [
     },
   },
   {
+    name: "group: from does not skip a stream or topic that is created, or created again, while the consumer is stopped",
+    async run({ pico, name }) {
+      const [stream, topic, group] = [pico.stream(name), pico.topic(name), pico.group(name)];
+      equal(await drain(group, name, { from: "tail" }), [], "before the stream exists");
+      await stream.create();
+      await stream.append(numbered(0, 3));
+      equal(await drain(group, name, { from: "tail" }), [0, 1, 2], "after it was created");
+      await stream.delete();
+      await topic.create({ partitions: 2 });
+      await topic.append(numbered(3, 20));
+      checkNumbered(await drain(group, name, { from: "tail" }), 3, 20);
+    },
+  },
+  {
+    name: "group: from applies to a name that the group adds, even if the stream is newer than the group",
+    async run({ pico, name }) {
+      const [added, group] = [pico.stream(`${name}/added`), pico.group(name)];
+      await drain(group, name, { from: "tail" });
+      await added.create();
+      await added.append(numbered(0, 3));
+      equal(await all(group.consume([name, added.name], { from: "tail", live: "off" })), [], "batches");
+      equal(await positionsOf(group), { [added.name]: 3 }, "committed");
+    },
+  },
+  {
     name: "group: reset moves to the start, the tail or a time, and is rejected while there are members",
     async run({ pico, name }) {
       const [topic, group] = [pico.topic(name), pico.group(name)];

@@ -48,3 +48,15 @@ test("a position in a gap lags from the next record", async () => {
   const { units } = await settled(node.groups.describe("workers", { withTimes: true }));
   expect(units[0]?.lagMs).toBeWithin(0, 10_000);
 });
+
+test("the description of one name includes a stream that another node has just created", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  const peer = await group.start(2);
+  const timeouts = { sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 };
+  const request = { subscription: ["/jobs"], memberId: null, instanceId: null, clientId: "test", isIncremental: true, ...timeouts };
+  await settled(node.groups.join("workers", request, new AbortController().signal));
+  await create(peer, "/jobs", ["a"]);
+  const { units } = await settled(node.groups.describe("workers", { stream: "/jobs" }));
+  expect(units.map(({ unit }) => unit)).toEqual(["/jobs"]);
+});

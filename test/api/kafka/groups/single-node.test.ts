@@ -1,6 +1,7 @@
 /** Kafka groups on one node, and what they share with HTTP groups. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
+import { PicoClient } from "../../../../src/client/index.ts";
 import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../../src/lib/limits.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
@@ -98,6 +99,14 @@ test("a group has members of one kind at a time, and keeps its offsets when that
   await ok(null, urlOf(`mixed/members/${joined.memberId}`), { method: "DELETE" });
 
   expect(await (await second.start()).offsets()).toBe(`${TOPIC}/0=2:,${TOPIC}/1=5:m`);
+});
+
+test("the client's from applies to a topic for which Kafka members have committed nothing", async () => {
+  const member = await (await clientOf("migrated")).start();
+  await member.leave();
+  const group = new PicoClient({ url: node.http.pico }).group("migrated");
+  expect(await Array.fromAsync(group.consume([NAME], { from: "tail", live: "off" }))).toEqual([]);
+  expect(await group.offsets()).toMatchObject({ [UNITS[0]]: { position: 3 } });
 });
 
 test("a new member whose connection closes is not waited for", async () => {
