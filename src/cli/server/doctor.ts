@@ -18,9 +18,9 @@ export const DOCTOR_COMMAND: CommandDefinition = {
   summary: "check that a node can run here",
   description: [
     "Pass the same flags and environment as to pico serve. Checks directories, free space, file systems, the node lock, buckets, the " +
-      "database with its snapshot and command log, the outbox's tables and rights, listener ports, TLS files, the open file limit and " +
-      "the clock. It changes nothing, apart from creating and deleting one small object in a bucket. You can run it while the " +
-      "node is running, as the same user.",
+      "database with its snapshot and command log, whether it fits the stored data, the outbox's tables and rights, listener ports, " +
+      "TLS files, the open file limit and the clock. It changes nothing, apart from creating and deleting one small object in " +
+      "a bucket. You can run it while the node is running, as the same user.",
     "Prints one line per check: ok, warn or fail, the name of the check, the result, and a remedy for any problem. A summary goes to " +
       "stderr. Exits with 1 if a check fails.",
   ],
@@ -35,18 +35,22 @@ export const DOCTOR_COMMAND: CommandDefinition = {
     const settings = readServeSettings(values, self.workingDirectory);
     const isColored = hasColors(self.environment, self.isOutputTerminal);
     const counts = { ok: 0, warn: 0, fail: 0 };
+    const unchecked: string[] = [];
     for await (const finding of runChecks(settings, self.clock)) {
       counts[finding.level] += 1;
+      if (finding.unchecked !== undefined) unchecked.push(finding.unchecked);
       await self.output.write(utf8Encoder.encode(lineOf(finding, isColored)));
     }
-    self.errors.write(`${summarize(counts)}\n`);
+    self.errors.write(`${summarize(counts, unchecked)}\n`);
     return counts.fail > 0 ? 1 : 0;
   },
 };
 
-function summarize({ warn, fail }: Readonly<Record<Finding["level"], number>>): string {
+function summarize({ warn, fail }: Readonly<Record<Finding["level"], number>>, unchecked: readonly string[]): string {
   const warnings = warn === 0 ? "" : `, ${formatCount(warn, "warning")}`;
-  return fail === 0 ? `pico serve can run here${warnings}` : `${formatCount(fail, "failure")}${warnings}: pico serve cannot run well here`;
+  if (fail > 0) return `${formatCount(fail, "failure")}${warnings}: pico serve cannot run well here`;
+  if (unchecked.length === 0) return `pico serve can run here${warnings}`;
+  return `pico serve can run here as far as checked${warnings}; not checked: ${unchecked.join(" and ")}`;
 }
 
 function lineOf({ level, what, detail }: Finding, isColored: boolean): string {

@@ -130,7 +130,7 @@ export interface Presence {
 }
 
 /** The read-only subset of the store that is needed to load the metadata state. */
-export type MetadataReader = Pick<SqlStore, "description" | "readLog" | "readSnapshot">;
+export type MetadataReader = Pick<SqlStore, "description" | "readLog" | "readSnapshot" | "rowIdAt" | "readHeartbeats">;
 
 export interface SqlStore {
   /** For messages, without secrets: `sqlite:data/meta.db`. */

@@ -4,13 +4,14 @@
  * (`consistency-check.ts`). Any new kind of stored data that survives a restart belongs here.
  */
 
-import { markerPrefix } from "../../engine/gc/markers.ts";
+import { markerKey, markerPrefix } from "../../engine/gc/markers.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
 import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
 import { mirrorPrefix } from "../../metadata/mirror/object-format.ts";
 import { objectPrefix } from "../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
+import { FIRST_MARKER_INDEX, nodeMarkerPrefix } from "./first-marker.ts";
 
 export interface ClusterStores {
   readonly store: Pick<ObjectStore, "description" | "list">;
@@ -26,7 +27,7 @@ export const CLUSTER_ARTIFACTS = {
   /** A restore writes its database last, and could not be repeated once a node had created another. */
   restoreClaim: (stores: ClusterStores) => firstKey(stores, restoreClaimKey(stores.clusterId)),
   /** The highest marker names a command log row that the database must contain. */
-  marker: (stores: ClusterStores) => firstKey(stores, markerPrefix(stores.clusterId)),
+  marker: (stores: ClusterStores) => firstKey(stores, markerPrefix(stores.clusterId), markerKey(stores.clusterId, FIRST_MARKER_INDEX)),
   /** Object ids are assigned by commands, so an empty database has no data objects. */
   dataObject: (stores: ClusterStores) => firstKey(stores, objectPrefix(stores.clusterId)),
   /** A payload's key names a stream id, which a new database would assign again. */
@@ -38,6 +39,9 @@ export const CLUSTER_ARTIFACTS = {
     const [registration] = await wal.registrations();
     return registration === undefined ? null : `${wal.description} holds the WAL of registration ${formatRegistration(registration)}`;
   },
+  /** A node writes these markers once its database exists. Releases up to 0.4.0 write only the node marker. */
+  firstStart: async (stores: ClusterStores) =>
+    (await firstKey(stores, markerPrefix(stores.clusterId))) ?? firstKey(stores, nodeMarkerPrefix(stores.clusterId)),
 } as const;
 
 /** Exists while a restore fills the store. Nodes of 0.4.0 and earlier releases ignore the keys below `probe/`. */
@@ -45,7 +49,7 @@ export function restoreClaimKey(clusterId: string): string {
   return `${clusterId}/probe/restore`;
 }
 
-async function firstKey({ store }: ClusterStores, prefix: string): Promise<string | null> {
-  for await (const { key } of listAll(store, prefix, 1)) return `${store.description} holds ${key}`;
+async function firstKey({ store }: ClusterStores, prefix: string, after: string | null = null): Promise<string | null> {
+  for await (const { key } of listAll(store, prefix, 1, after)) return `${store.description} holds ${key}`;
   return null;
 }

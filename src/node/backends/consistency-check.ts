@@ -6,8 +6,8 @@
  * database must know every registration that has a WAL, and an empty database must have no data objects.
  *
  * Markers in the store record an index that the command log once reached, with its row id (`engine/gc/markers.ts`). A marker is
- * written before any delete, and by a node that sees its database lose commands. A node refuses to start on a log that lacks a
- * marked row, unless `--accept-missing` is given (`node/core/lost-history.ts`).
+ * written at the first start (`first-marker.ts`), before any delete, and by a node that sees its database lose commands. A node
+ * refuses to start on a log that lacks a marked row, unless `--accept-missing` is given (`node/core/lost-history.ts`).
  *
  * An emptied or wrong store is just as dangerous. A WAL without segments looks like one whose writer died before its first write,
  * so the records in the real WAL would be silently abandoned and new data would go to a different store than the old. A local WAL
@@ -20,7 +20,7 @@
  * file is corruption, which affects only the records in that file.
  */
 import { findLostMarkers } from "../../engine/gc/lost-markers.ts";
-import { highestMarker, listMarkers, markerKey } from "../../engine/gc/markers.ts";
+import { highestMarker, listMarkers, markerKey, markerPrefix, type StoreMarker } from "../../engine/gc/markers.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -30,17 +30,21 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
-import { findMissingObjects } from "./missing-objects.ts";
+import { FIRST_MARKER_INDEX, storeTakenError } from "./first-marker.ts";
+import { findMissingObjects, missingObjectsError } from "./missing-objects.ts";
+
+/** What the checks use of a WAL. None of it needs the WAL's lock. */
+export type ListedWal = Pick<WalStore, "kind" | "description" | "registrations">;
 
 export interface ConsistencyCheckDeps {
-  readonly metadata: Metadata;
-  readonly wal: WalStore;
+  readonly metadata: Pick<Metadata, "view" | "catchUp" | "rowIdAt">;
+  readonly wal: ListedWal;
   readonly store: ObjectStore;
   readonly clusterId: string;
   /** The identity of the database, 32 hex digits. */
   readonly clusterIdentity: string;
-  /** The node whose WAL is expected in `wal`. */
-  readonly nodeId: number;
+  /** The node whose WAL is expected in `wal`, or null if none is. */
+  readonly nodeId: number | null;
   /** Returns the last durable WAL segment that a registration reported in a heartbeat, or 0 if unknown. */
   readonly lastReportedSegment: (name: RegistrationName) => Promise<number>;
   /** Rejects with `locked` if the registration's process is still running: the problem is then a duplicate node id, not a missing WAL. */
@@ -103,12 +107,7 @@ async function assertEmptyStoreAccepted(cluster: ConsistencyCheckDeps): Promise<
 
 async function assertNewestObjects(cluster: ConsistencyCheckDeps): Promise<void> {
   const missing = await findMissingObjects(cluster);
-  if (missing.length === 0) return;
-  throw new PicoError(
-    "unavailable",
-    `${cluster.store.description} is older than the database: of the newest data objects it lacks ${missing.join(", ")}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
-    { retryAfterSeconds: 60 },
-  );
+  if (missing.length > 0) throw missingObjectsError(cluster.store, missing);
 }
 
 async function assertWalPresent(cluster: ConsistencyCheckDeps, present: readonly RegistrationName[]): Promise<void> {
@@ -130,14 +129,28 @@ async function checkMarkers(cluster: ConsistencyCheckDeps): Promise<string | nul
   const marker = await highestMarker(store, clusterId);
   if (marker === null) return null;
   const describeMarker = (index: number) => `${markerKey(clusterId, index)} in ${store.description}`;
-  if (marker.clusterIdentity !== clusterIdentity)
-    throw mismatch(`its identity is ${clusterIdentity}, but ${describeMarker(marker.index)} belongs to database ${marker.clusterIdentity}`);
+  if (marker.clusterIdentity !== clusterIdentity) throw otherDatabase(cluster, marker);
   await metadata.catchUp();
   // Check every marker: a node that did not notice the loss may have continued and written a higher one.
   const [found] = await findLostMarkers(cluster, await listMarkers(store, clusterId));
   if (found === undefined) return null;
   if (acceptsMissing === true) return found.lost;
   throw mismatch(`its command log lacks ${found.lost}, recorded by ${describeMarker(found.index)}`, ACCEPT_LOSS_REMEDY);
+}
+
+/**
+ * `--accept-missing` does not override this. It is meant for an older state of the same database, and would replay the other
+ * cluster's WAL into this one's streams.
+ */
+function otherDatabase(cluster: ConsistencyCheckDeps, marker: StoreMarker): PicoError {
+  if (marker.index === FIRST_MARKER_INDEX) return storeTakenError(cluster, marker);
+  const { metadata, store, wal, clusterId, clusterIdentity } = cluster;
+  const otherWal = wal.kind === "object" ? ` and any WAL that they wrote to ${wal.description}` : "";
+  const remedy = `. If this database is certainly the right one, and nodes with the other used the store by mistake, stop them, and delete everything below ${markerPrefix(clusterId)} in the store${otherWal}; their records are then lost`;
+  return mismatch(
+    `its identity is ${clusterIdentity}, but ${markerKey(clusterId, marker.index)} in ${store.description} belongs to database ${marker.clusterIdentity}`,
+    metadata.view.appliedIndex > 0 ? remedy : "",
+  );
 }
 
 /**
@@ -155,7 +168,7 @@ function walElsewhere(cluster: ConsistencyCheckDeps, present: readonly Registrat
 }
 
 /** Returns true if the registration recorded the current location of `wal` as its WAL location. */
-export function hasWalLocation({ wal: { kind, description } }: RegistrationEntry, wal: WalStore): boolean {
+export function hasWalLocation({ wal: { kind, description } }: RegistrationEntry, wal: ListedWal): boolean {
   return kind === wal.kind && isSameWal(description, wal.description);
 }
 
@@ -193,7 +206,7 @@ export function missingWal({ name, wal }: RegistrationEntry, location: string, r
   );
 }
 
-function walLocationChanged({ name, wal }: RegistrationEntry, { description }: WalStore): PicoError {
+function walLocationChanged({ name, wal }: RegistrationEntry, { description }: ListedWal): PicoError {
   const where = `WAL ${formatRegistration(name)}`;
   const previous = otherAddressOf(wal.description, description);
   const ifMoved = previous === null ? "" : ` If the database of --wal meta has only moved, add --database-moved-from '${previous}'.`;

@@ -6,6 +6,7 @@
 
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { CLUSTER_ARTIFACTS, type ClusterStores } from "./cluster-artifacts.ts";
+import { storeTakenRemedy } from "./first-marker.ts";
 import { type RetryDeps, retryAtStartup } from "./startup-retry.ts";
 
 export interface ExistingStores extends ClusterStores {
@@ -13,14 +14,15 @@ export interface ExistingStores extends ClusterStores {
   readonly isMirrored: boolean;
 }
 
+type ArtifactKind = keyof typeof CLUSTER_ARTIFACTS;
+
 /** Existing cluster data that a new database would not know about. */
 export interface ClusterArtifact {
   /** For example `s3://bucket holds picomq/data/…`. */
   readonly what: string;
   /** True if there is a mirror from which the database can be restored. */
   readonly isRestorable: boolean;
-  /** True if it is the claim of a restore, or of a backup to a data directory, that has not finished. */
-  readonly isUnfinishedCopy: boolean;
+  readonly kind: ArtifactKind;
 }
 
 /** The database that the node is configured to use. */
@@ -42,25 +44,29 @@ export async function assertDatabaseNotMissing(database: ExpectedDatabase, store
     const artifact = await findArtifact(stores);
     // Another process may have created the database and its first objects in the meantime.
     if (artifact === null || !(await isMissing())) return;
-    throw new PicoError("corrupt", `${describeMissing(absence, artifact)}. Nothing was created or changed`, { where: "the database" });
+    throw new PicoError("corrupt", `${describeMissing(absence, artifact, stores.clusterId)}. Nothing was created or changed`, {
+      where: "the database",
+    });
   });
 }
 
 /** Returns null if it is safe to create a new database. Store errors are rethrown. */
 export async function findArtifact(stores: ExistingStores): Promise<ClusterArtifact | null> {
-  for (const [kind, find] of Object.entries(CLUSTER_ARTIFACTS)) {
+  for (const kind of Object.keys(CLUSTER_ARTIFACTS) as ArtifactKind[]) {
     // A leftover mirror is harmless if mirroring is off.
     if (kind === "mirror" && !stores.isMirrored) continue;
-    const what = await find(stores);
+    const what = await CLUSTER_ARTIFACTS[kind](stores);
     if (what === null) continue;
-    return { what, isRestorable: (await CLUSTER_ARTIFACTS.mirror(stores)) !== null, isUnfinishedCopy: kind === "restoreClaim" };
+    return { what, isRestorable: (await CLUSTER_ARTIFACTS.mirror(stores)) !== null, kind };
   }
   return null;
 }
 
 /** Formats the error message. `absence` says which database is missing or empty. */
-export function describeMissing(absence: string, { what, isRestorable, isUnfinishedCopy }: ClusterArtifact): string {
-  if (isUnfinishedCopy) {
+export function describeMissing(absence: string, { what, isRestorable, kind }: ClusterArtifact, clusterId: string): string {
+  if (kind === "firstStart")
+    return `${absence}, but ${what}, so a node with another database has used this store. ${storeTakenRemedy(clusterId)}`;
+  if (kind === "restoreClaim") {
     const remedy = "Wait for that command, or run it again if it was interrupted; to start empty instead, choose other locations";
     return `${absence}, and ${what}, which marks an unfinished restore or backup. ${remedy}`;
   }

@@ -7,6 +7,7 @@
  */
 import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { isPicoError, PicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
@@ -14,9 +15,10 @@ import type { View } from "../../metadata/state/view.ts";
 
 /** How many of the newest data objects startup looks for in the bucket. */
 export const NEWEST_OBJECTS_CHECKED = 8;
+const NEWEST_OBJECTS = "the newest data objects";
 
 export interface MissingObjectsDeps {
-  readonly metadata: Metadata;
+  readonly metadata: Pick<Metadata, "view" | "catchUp">;
   readonly store: ObjectStore;
   readonly clusterId: string;
 }
@@ -34,6 +36,19 @@ export async function findMissingObjects(deps: MissingObjectsDeps): Promise<read
   return absent
     .filter(({ objectId, liveIndex }) => metadata.view.object(objectId)?.state === "live" && (liveIndex ?? 0) > acceptedIndex)
     .map((entry) => objectKey(clusterId, entry));
+}
+
+/** A start waits after this error, because a copy or a replication may still deliver the objects. */
+export function missingObjectsError(store: ObjectStore, missing: readonly string[]): PicoError {
+  return new PicoError(
+    "unavailable",
+    `${store.description} is older than the database: of the newest data objects it lacks ${missing.join(", ")}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
+    { retryAfterSeconds: 60, where: NEWEST_OBJECTS },
+  );
+}
+
+export function isMissingObjectsError(error: unknown): boolean {
+  return isPicoError(error, "unavailable") && error.details.where === NEWEST_OBJECTS;
 }
 
 /** Writes nothing if no object is missing. Store errors are rethrown. */

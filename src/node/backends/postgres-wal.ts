@@ -4,8 +4,10 @@ import type { WalStore } from "../../engine/wal/wal-store.ts";
 import type { PostgresSegmentTable } from "../../io/sql/postgres/segment-table.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { postgresWalLocation, withWalIdentity } from "../../lib/identity/wal-identity.ts";
 import type { WalSettings } from "../config/settings.ts";
 import { awaitDatabase } from "./await-database.ts";
+import type { ListedWal } from "./consistency-check.ts";
 import type { RetryDeps } from "./startup-retry.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
@@ -49,15 +51,14 @@ export async function openPostgresWalToRead(settings: PostgresWalSettings, clust
 }
 
 /** Lists the registrations that have a WAL in Postgres, without creating the table. */
-export async function inspectPostgresWal(
-  settings: PostgresWalSettings,
-  clusterId: string,
-  clock: Clock,
-): Promise<Pick<WalStore, "description" | "registrations">> {
+export async function inspectPostgresWal(settings: PostgresWalSettings, clusterId: string, clock: Clock): Promise<ListedWal> {
   const table = await openSegmentTable(settings, clusterId, clock);
   try {
     const found = await table.registrations();
-    return { description: table.description, registrations: async () => found };
+    const identity = await table.identity();
+    const location = postgresWalLocation(table.description, clusterId);
+    const description = identity === null ? location : withWalIdentity(location, identity);
+    return { kind: "postgres", description, registrations: async () => found };
   } finally {
     await table.close();
   }

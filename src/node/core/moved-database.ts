@@ -10,7 +10,7 @@
  */
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { otherAddressOf } from "../../lib/identity/wal-identity.ts";
-import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
+import { awaitHeartbeatStall, type PredecessorMonitorDeps } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { emptyPeerMessage } from "../../services/ownership/peer-channel.ts";
@@ -21,6 +21,8 @@ const RESPONSE_WAIT_MS = 5000;
 const FLAG = "--database-moved-from";
 
 type MovedDatabaseDeps = Pick<NodeContext, "clock" | "log" | "sql" | "wal" | "settings" | "metadata" | "peers" | "stopping">;
+
+type HeartbeatDeps = Pick<NodeContext, "clock" | "log" | "stopping"> & Pick<PredecessorMonitorDeps, "sql">;
 
 type Registrations = Pick<View, "registrations" | "unendedRegistrations">;
 
@@ -92,7 +94,7 @@ async function respondingAddress({ clock, peers }: MovedDatabaseDeps, entry: Reg
 }
 
 /** Whether any node sends heartbeats to this database. Takes a failover timeout if none does. */
-export async function hasHeartbeats(view: Registrations, deps: Pick<NodeContext, "sql" | "clock" | "log" | "stopping">): Promise<boolean> {
+export async function hasHeartbeats(view: Registrations, deps: HeartbeatDeps): Promise<boolean> {
   const { sql, clock, log, stopping } = deps;
   const live = [...view.unendedRegistrations()].filter(({ state }) => state === "live");
   const decided = new AbortController();

@@ -14,6 +14,7 @@ import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../.
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
 import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
+import { tieStoreToDatabase } from "../backends/first-marker.ts";
 import { acceptMissingObjects } from "../backends/missing-objects.ts";
 import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
@@ -52,6 +53,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
   const replaces = metadata.view.node(nodeId)?.lastEpoch ?? null;
   const predecessor = metadata.view.currentRegistration(nodeId);
   const counter = await awaitPredecessor(predecessor, deps, probeAddressOf(addresses));
+  await tieStoreToDatabase({ store: deps.store, clusterId: settings.clusterId, clusterIdentity: metadata.clusterIdentity });
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
   // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.

@@ -17,16 +17,22 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { hasWalLocation } from "../backends/consistency-check.ts";
+import { hasWalLocation, type ListedWal } from "../backends/consistency-check.ts";
+import { nodeMarkerPrefix } from "../backends/first-marker.ts";
 import type { NodeContext } from "./components.ts";
 
 /** The content is for operators who come across the object; no program reads it. */
 const NODE_MARKER_BYTES = utf8Encoder.encode("A PicoMQ node of this id has used this store.\n");
 
-type SharedStoreDeps = Pick<NodeContext, "clock" | "log" | "sql" | "store" | "wal" | "settings" | "metadata" | "stopping">;
+interface SharedStoreDeps extends Pick<NodeContext, "clock" | "log" | "store" | "stopping"> {
+  readonly settings: Pick<NodeContext["settings"], "clusterId" | "nodeId" | "acceptsMissing" | "isWalPrivate">;
+  readonly sql: Pick<NodeContext["sql"], "checkWrites" | "readHeartbeats">;
+  readonly wal: ListedWal;
+  readonly metadata: Pick<NodeContext["metadata"], "view">;
+}
 
 export function nodeMarkerKey(clusterId: string, nodeId: number): string {
-  return `${clusterId}/node/${nodeId}`;
+  return `${nodeMarkerPrefix(clusterId)}${nodeId}`;
 }
 
 /** Stores this node's markers unless they exist, so that a node can restart on a full store. Store errors are rethrown. */

@@ -137,8 +137,8 @@ test(
     const { pid } = node.process;
     await node.process.kill();
     const before = filesOf(node.dataDirectory);
-    const { exitCode, output } = await doctor(node);
-    expect(exitCode).toBe(0);
+    const { exitCode, output, errors } = await doctor(node);
+    expect([exitCode, errors]).toEqual([0, expect.stringMatching(/as far as checked.*; not checked: the WAL segments/)]);
     expect(output).toMatch(new RegExp(`^ok +lock +process ${pid} did not shut down cleanly; .*the next start recovers`, "m"));
     expect(output.match(/ is free$/gm)).toHaveLength(3);
     expect(filesOf(node.dataDirectory)).toEqual(before);

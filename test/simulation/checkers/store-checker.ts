@@ -13,6 +13,7 @@ import { DEDICATED_LEVEL, type ObjectSummary } from "../../../src/metadata/comma
 import { supports } from "../../../src/metadata/commands/features.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
+import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../src/node/backends/first-marker.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";
 import type { PayloadChecker } from "./payload-checker.ts";
@@ -53,7 +54,7 @@ export class StoreChecker {
   /** Null in a run without payloads. */
   payloads: PayloadChecker | null = null;
   readonly #beats = new Map<string, Beats>();
-  readonly #rowIds = new Map<number, string>();
+  readonly #rowIds = new Map<number, string>([[FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID]]);
   readonly #commits = new Map<string, CommitMark[]>();
   readonly #ends = new Map<string, { readonly index: number; readonly trueMs: number }>();
   readonly #gone = new Set<number>();

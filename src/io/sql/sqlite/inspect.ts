@@ -65,6 +65,8 @@ export async function readSqliteFile<T>(path: string, read: (reader: MetadataRea
     return await read({
       description: `sqlite:${path}`,
       readLog: async (after, limit) => statements.readLog(after, limit),
+      rowIdAt: async (index) => statements.rowIdAt(index),
+      readHeartbeats: async () => statements.readHeartbeats(),
       readSnapshot: async (onRows) => {
         const cursor = new SqliteSnapshotCursor(database);
         try {

@@ -11,6 +11,7 @@ import { isWalInMetadata, type Settings } from "../../config/settings.ts";
 import { findOtherAddress, hasHeartbeats, isWalRecorded, MIXED_ADDRESSES_WARNING, possibleCloneError } from "../../core/moved-database.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";
+import { withoutWrites } from "./read-only.ts";
 
 const what = "database address";
 
@@ -39,7 +40,7 @@ async function compareAddresses(sql: SqlStore, walDescription: string, settings:
     return [{ level: "warn", what, detail: `it was ${from}; if this is a copy, pico serve refuses it while a node runs on the original` }];
   }
   const stopping = new AbortController().signal;
-  if (isWalRecorded(view, walDescription) || (await hasHeartbeats(view, { sql, clock, log: silentLogger, stopping }))) {
+  if (isWalRecorded(view, walDescription) || (await hasHeartbeats(view, { sql: withoutWrites(sql), clock, log: silentLogger, stopping }))) {
     return [{ level: "warn", what, detail: `${MIXED_ADDRESSES_WARNING}. They use ${from}` }];
   }
   return [{ level: "fail", what, detail: `pico serve would refuse to start: ${possibleCloneError(sql.description, from).message}` }];

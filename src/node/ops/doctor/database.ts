@@ -99,6 +99,7 @@ async function inspect(path: string, clock: Clock): Promise<DatabaseCheck> {
       level: "warn",
       what: WHAT,
       detail: `${path} was not checked: it has a -wal file but no -shm file, which only the node should create`,
+      unchecked: "the database and the stored data",
     });
   }
   const { sizeBytes, schemaVersion, clusterIdentity, isEmpty, lastWriteMs, corruption } = found;

@@ -9,7 +9,8 @@
  * - `database.ts`: the database.
  * - `database-address.ts`: whether it has moved, or may be a clone.
  * - `metadata.ts`: the snapshot and the command log in it.
- * - `stores.ts`: whether the stores belong to this database, or are empty if the database is missing.
+ * - `stores.ts`: whether the stores are empty if the database is missing, and whether the cluster id is right.
+ * - `start-checks.ts`: whether the database and the stores belong together, with the checks of a start.
  * - `wal.ts`: the cost of a WAL in a bucket, and the durability of one in Postgres.
  * - `wal-table.ts`: long transactions that bloat a WAL in Postgres.
  * - `outbox.ts`: the application's database, its tables and the rights on them.
@@ -28,6 +29,7 @@ import { checkDirectories, findHolder } from "./directories.ts";
 import type { Finding } from "./finding.ts";
 import { checkOutbox } from "./outbox.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
+import { checkStart } from "./start-checks.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
 import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
 import { checkTls } from "./tls.ts";
@@ -46,12 +48,18 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const mismatch = missing ?? other;
   if (mismatch === null) yield* findings;
   else yield mismatch;
-  const isLogReadable = absence === null && findings.every(({ level }) => level !== "fail");
-  if (isLogReadable) yield* await checkDatabaseAddress(settings, clock);
-  yield* await checkWal(settings, clock);
-  yield* checkOutbox(settings, clock);
+  const isLogReadable = clusterIdentity !== null && hasNoFailure(findings);
+  const address = isLogReadable && absence === null ? await checkDatabaseAddress(settings, clock) : [];
+  yield* address;
   // No node can be running on a missing database.
   const isRunning = lockDirectory === null && absence === null ? await isNodeOf(settings, clusterIdentity) : holder?.isAlive === true;
+  // A store in a running node's memory cannot be seen from here.
+  const isStoreVisible = settings.storage.kind !== "memory" || isRunning !== true;
+  if (isLogReadable && mismatch === null && hasNoFailure(address) && isStoreVisible) {
+    yield await checkStart({ settings, clock, clusterIdentity, isRunning: isRunning === true });
+  }
+  yield* await checkWal(settings, clock);
+  yield* checkOutbox(settings, clock);
   yield* checkPorts(settings, isRunning);
   const unreachable = unreachableAddressWarning(settings);
   if (unreachable !== null) yield { level: "warn", what: "advertised address", detail: unreachable };
@@ -61,6 +69,10 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   yield* checkNodeId(settings);
   yield await checkOpenFiles();
   yield checkClock(before, readClocks(clock), lastWriteMs);
+}
+
+function hasNoFailure(findings: readonly Finding[]): boolean {
+  return findings.every(({ level }) => level !== "fail");
 }
 
 /** Shows an automatic node's advertised URLs, because it may have found them itself. */

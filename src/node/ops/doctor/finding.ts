@@ -7,4 +7,6 @@ export interface Finding {
   readonly what: string;
   /** The result, with a remedy if there is a problem. */
   readonly detail: string;
+  /** Something that could still keep a node from starting, and that this check could not examine. The summary names it. */
+  readonly unchecked?: string;
 }

@@ -26,13 +26,24 @@ export async function checkCommandLog(reader: MetadataReader, clock: Clock): Pro
   }
 }
 
-export async function replayLog(store: SqlStore, clock: Clock): Promise<{ readonly view: View; readonly snapshotIndex: number }> {
+export interface ReplayedLog {
+  readonly view: View;
+  readonly snapshotIndex: number;
+  /** Applies the rows that were appended since. */
+  readonly catchUp: () => Promise<void>;
+}
+
+export async function replayLog(store: SqlStore, clock: Clock): Promise<ReplayedLog> {
   const state = await loadState(store);
   const snapshotIndex = state.appliedIndex;
   const failures: unknown[] = [];
-  await new LogTailer({ store, state, clock, onApplied: () => {}, onRead: () => {}, onFatal: (error) => failures.push(error) }).read();
-  if (failures.length > 0) throw failures[0];
-  return { view: state, snapshotIndex };
+  const tailer = new LogTailer({ store, state, clock, onApplied: () => {}, onRead: () => {}, onFatal: (error) => failures.push(error) });
+  const catchUp = async () => {
+    await tailer.read();
+    if (failures.length > 0) throw failures[0];
+  };
+  await catchUp();
+  return { view: state, snapshotIndex, catchUp };
 }
 
 function describeFailure(error: unknown): string {

@@ -1,0 +1,106 @@
+/**
+ * Runs the checks with which a start compares the database with the stores (`assertStoresFit`), on stores that are opened for reading.
+ * It takes no lock, and does not read the segments of a WAL.
+ */
+import type { SqlStore } from "../../../io/sql/sql-store.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError, messageOf } from "../../../lib/errors.ts";
+import { silentLogger } from "../../../lib/telemetry/log.ts";
+import { lastReportedDurableNumber } from "../../../metadata/membership/heartbeat-payload.ts";
+import { awaitHeartbeatStall } from "../../../metadata/membership/predecessor-monitor.ts";
+import { LogMirror } from "../../../metadata/mirror/log-mirror.ts";
+import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import { assertDatabaseFitsStores } from "../../backends/consistency-check.ts";
+import { isMissingObjectsError } from "../../backends/missing-objects.ts";
+import type { Settings } from "../../config/settings.ts";
+import { assertStoresShared } from "../../core/shared-store-check.ts";
+import type { Finding } from "./finding.ts";
+import { replayLog } from "./metadata.ts";
+import { openDatabaseReadOnly, openObjectsReadOnly, openWalReadOnly, withoutWrites } from "./read-only.ts";
+
+const what = "stored data";
+
+export interface StartCheckDeps {
+  readonly settings: Settings;
+  readonly clock: Clock;
+  readonly clusterIdentity: string;
+  /** Whether this node is known to be running. */
+  readonly isRunning: boolean;
+}
+
+export async function checkStart(deps: StartCheckDeps): Promise<Finding> {
+  const { settings } = deps;
+  // An automatic node takes an id that has no WAL to recover.
+  const nodeId = settings.isNodeIdAutomatic === true ? null : settings.nodeId;
+  const finding = await compareOnce(deps, nodeId);
+  // Running nodes change the stores between two reads, and this process holds no lock. A real problem is still there the second time.
+  return finding.level === "ok" ? finding : compareOnce(deps, nodeId);
+}
+
+async function compareOnce(deps: StartCheckDeps, nodeId: number | null): Promise<Finding> {
+  try {
+    return await compare(deps, nodeId);
+  } catch (error) {
+    if (!isPicoError(error, "locked") || nodeId === null) return describeError(error);
+    const rest = await compareOnce(deps, null);
+    if (rest.level !== "ok") return rest;
+    const detail = `node ${nodeId} is running with another WAL location; stop it with SIGTERM first, or give this node another --node-id`;
+    return { level: "warn", what, detail, unchecked: "the WAL of the running node" };
+  }
+}
+
+/** Throws the errors of a start. A `nodeId` of null skips the search for the node's own WAL. */
+async function compare({ settings, clock, clusterIdentity, isRunning }: StartCheckDeps, nodeId: number | null): Promise<Finding> {
+  await using opened = new AsyncDisposableStack();
+  const { clusterId, acceptsMissing = false, databaseMovedFrom } = settings;
+  const reader = await openDatabaseReadOnly(settings, clock, opened);
+  const store = await openObjectsReadOnly(settings, clock, opened);
+  const wal = await openWalReadOnly(settings, clock, opened);
+  // Loading the log, and finding the end of its mirror, call nothing but the reader's methods.
+  const sql = reader as SqlStore;
+  const { view, catchUp } = await replayLog(sql, clock);
+  const metadata = { view, catchUp, rowIdAt: (index: number) => reader.rowIdAt(index) };
+  const log = silentLogger;
+  const watch = { sql: withoutWrites(reader), clock, log, signal: new AbortController().signal };
+  const assertDead = async (entry: RegistrationEntry) => {
+    if (entry.state === "live") await awaitHeartbeatStall(entry, watch);
+  };
+
+  if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
+  const lostHistory = await assertDatabaseFitsStores({
+    metadata,
+    store,
+    wal,
+    clusterId,
+    clusterIdentity,
+    nodeId,
+    lastReportedSegment: (name) => lastReportedDurableNumber(reader, name),
+    assertDead,
+    acceptsMissing,
+    databaseMovedFrom,
+  });
+  if (acceptsMissing) {
+    const lost = lostHistory === null ? "" : `, including ${lostHistory}`;
+    return {
+      level: "warn",
+      what,
+      detail: `pico serve would give up whatever is missing${lost}`,
+      unchecked: "what --accept-missing gives up",
+    };
+  }
+  // Without --accept-missing, this check writes nothing.
+  const own = { clusterId, nodeId: settings.nodeId, isWalPrivate: settings.wal.kind === "memory" };
+  await assertStoresShared({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own });
+
+  const finding: Finding = { level: "ok", what, detail: "the database, the object store and the WAL belong together" };
+  const hasWalToRecover = !isRunning && [...view.unendedRegistrations()].some(({ name }) => name.nodeId === nodeId);
+  return hasWalToRecover ? { ...finding, unchecked: "the WAL segments that a start would recover" } : finding;
+}
+
+function describeError(error: unknown): Finding {
+  const message = messageOf(error);
+  if (isMissingObjectsError(error)) return { level: "fail", what, detail: `pico serve would wait: ${message}` };
+  const isRefusal = isPicoError(error, "corrupt") || isPicoError(error, "settings") || isPicoError(error, "incompatible");
+  if (isRefusal) return { level: "fail", what, detail: `pico serve would refuse to start: ${message}` };
+  return { level: "warn", what, detail: `it could not be compared with the database: ${message}`, unchecked: "the stored data" };
+}
