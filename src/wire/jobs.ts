@@ -14,6 +14,9 @@ export type JobOutcome = (typeof JOB_OUTCOMES)[number];
 /** A dead letter keeps `attemptsMax` and `output`, so they still apply after a redrive. It loses `unique`. */
 export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-output", unique: "pico-unique" } as const;
 
+/** A job that is moved back from a dead-letter queue is a new record. These have its reference from the send, and that before this move. */
+export const MOVE_HEADERS = { firstRef: "pico-first-ref", previousRef: "pico-previous-ref" } as const;
+
 /** Names the queue that an append is meant for. It is not a header, because a browser could not send an unknown one to an older node. */
 export const QUEUE_PARAMETER = "queue";
 
@@ -46,6 +49,12 @@ export function refPrefixOf(queue: string): string {
 
 export function formatRef(prefix: string, { segmentId, offset, timestampMs }: JobOrigin): string {
   return `${prefix}-${segmentId}-${offset}-${timestampMs}`;
+}
+
+/** `header` is the job's `pico-first-ref`. It does not apply in another queue that gets the record, such as the dead-letter queue. */
+export function firstRefOf(ref: string, header: string | null): string {
+  const first = parseRef(header ?? "");
+  return header !== null && first !== null && first.prefix === parseRef(ref)?.prefix ? header : ref;
 }
 
 /** Returns null if the text is not a reference. */

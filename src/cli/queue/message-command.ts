@@ -85,12 +85,13 @@ export class MessageCommand {
     await Promise.all(this.#running.values());
   }
 
-  async #start({ label, attempt, key, ref, hasOutput }: QueueMessage, queue: string): Promise<Child> {
+  async #start({ label, attempt, key, ref, firstRef, hasOutput }: QueueMessage, queue: string): Promise<Child> {
     const keyText = key === null || key.length > KEY_BYTES_MAX || key.includes(0) ? null : decodeUtf8(key);
     const env = {
       ...this.self.environment,
       PICO_QUEUE: queue,
       PICO_MESSAGE_REF: ref,
+      PICO_MESSAGE_FIRST_REF: firstRef,
       PICO_MESSAGE_POSITION: label,
       PICO_MESSAGE_ATTEMPT: String(attempt),
       PICO_MESSAGE_KEY: keyText ?? undefined,

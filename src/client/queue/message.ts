@@ -1,7 +1,7 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
 
 import { decodeUtf8 } from "../../lib/bytes.ts";
-import { JOB_HEADERS } from "../../wire/jobs.ts";
+import { firstRefOf, JOB_HEADERS, MOVE_HEADERS } from "../../wire/jobs.ts";
 import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
 import { brandErrorClass } from "../core/error-brand.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
@@ -10,7 +10,7 @@ import { PicoRecord } from "../pico/records.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
 export class QueueRecord<Value = unknown> extends PicoRecord {
-  /** Identifies the job in `PicoQueue.job`, through retries and a redrive. Empty if the server is too old. */
+  /** Identifies the job in `PicoQueue.job`, until a redrive moves it out of a dead-letter queue. Empty if the server is too old. */
   readonly ref: string = "";
 
   constructor(
@@ -19,6 +19,12 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
     readonly segment: number | null,
   ) {
     super(seq, timestampMs, key, headers, body, payload, eventTimeMs);
+  }
+
+  /** The reference that `send` returned. It stays the same through retries and every redrive, so use it as an idempotency key. */
+  get firstRef(): string {
+    const value = this.headers.findLast(({ name }) => name === MOVE_HEADERS.firstRef)?.value ?? null;
+    return firstRefOf(this.ref, value === null ? null : decodeUtf8(value));
   }
 
   /** Its position in the source, such as `17`, or `2:17` in a topic. It is the same in every attempt. */

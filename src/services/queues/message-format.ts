@@ -4,7 +4,7 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records
 import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { JOB_HEADERS, type JobOrigin } from "../../wire/jobs.ts";
+import { firstRefOf, formatRef, JOB_HEADERS, type JobOrigin, MOVE_HEADERS, parseRef, refPrefixOf } from "../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS, TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
@@ -12,6 +12,7 @@ import type { DeadLetter, SentMessage } from "./queue-service.ts";
 /** Allows a sender's clock to be ahead, so that the longest delay is not rejected. */
 const CLOCK_MARGIN_MS = 3600 * 1000;
 const DEAD_NAMES: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER_HEADERS));
+const MOVE_NAMES: ReadonlySet<string> = new Set(Object.values(MOVE_HEADERS));
 const STEERING_NAMES: ReadonlySet<string> = new Set([...Object.values(MESSAGE_HEADERS), JOB_HEADERS.unique]);
 
 export function textHeader(name: string, value: string | number): RecordHeader {
@@ -121,10 +122,29 @@ export function copyIdHeader(streamId: number, { offset, timestampMs }: StoredRe
   return textHeader(MESSAGE_HEADERS.messageId, `moved-${streamId}-${offset}-${timestampMs}`);
 }
 
+/** Returns the record's headers, with the references that its copy needs if it is a dead letter. They replace those of an earlier move. */
+export function withMoveHeaders(letter: StoredRecord): readonly RecordHeader[] {
+  const queue = headerText(letter, DEAD_LETTER_HEADERS.queue);
+  if (queue === null) return letter.headers;
+  const ref = formatRef(refPrefixOf(queue), originOf(fromDeadLetter(letter)));
+  return [
+    ...letter.headers.filter(({ name }) => !MOVE_NAMES.has(name)),
+    textHeader(MOVE_HEADERS.firstRef, firstRefOf(ref, headerText(letter, MOVE_HEADERS.firstRef))),
+    textHeader(MOVE_HEADERS.previousRef, ref),
+  ];
+}
+
+/** Returns the job of this queue that the record says it is the moved copy of, or null. Any sender can set that header. */
+export function previousOriginOf(queue: string, record: NewRecord): JobOrigin | null {
+  const ref = headerText(record, MOVE_HEADERS.previousRef);
+  const previous = ref === null ? null : parseRef(ref);
+  return previous !== null && previous.prefix === refPrefixOf(queue) ? previous : null;
+}
+
 /** Returns the record that brings a dead letter of this stream back to its source, with no delay. */
 export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
   const { key, body, isReference } = letter;
-  const own = letter.headers.filter(({ name }) => !DEAD_NAMES.has(name) && name !== JOB_HEADERS.unique);
+  const own = withMoveHeaders(letter).filter(({ name }) => !DEAD_NAMES.has(name) && name !== JOB_HEADERS.unique);
   const headers = [...own, copyIdHeader(streamId, letter), textHeader(MESSAGE_HEADERS.deliverAt, 0)];
   return { key, headers, body, ...(isReference === true && { isReference }) };
 }

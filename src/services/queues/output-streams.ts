@@ -10,7 +10,7 @@ import type { OutputPage, Report } from "./queue-service.ts";
 export const OUTPUT_TTL_SECONDS = 86_400n;
 
 /** Why a job has left its queue without a result. */
-export type Removal = JobOutcome | "lost" | "deleted" | "unlocated" | "unknown";
+export type Removal = JobOutcome | "lost" | "moved" | "deleted" | "unlocated" | "unknown";
 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
@@ -20,6 +20,9 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   purged: "the job was purged",
   duplicate: "the job was dropped as a duplicate",
   lost: "the job was lost: retention, compaction, a trim or a delete removed it from the queue's source before it was settled",
+  moved:
+    "a redrive moved the job out of its dead-letter queue, and it runs again under a new reference. It may have succeeded, so do not " +
+    "send it again",
   deleted: "the job's queue was deleted",
   unlocated:
     "the response to its send was lost, and the job had left the queue before its sender could learn its reference. It may have succeeded. " +

@@ -99,7 +99,9 @@ const Stale = t.Array(t.String(), { description: "The receipts that had no effec
 
 export const Settled = t.Object({ stale: Stale }, { $id: "QueueSettled" });
 
-export const Ref = Text("The job's reference, which stays the same through retries and a redrive");
+export const Ref = Text(
+  "The job's reference. Only a redrive from a dead-letter queue changes it, and puts the first one in the header pico-first-ref",
+);
 
 export const Received = t.Object(
   {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import type { Json, RawQueue } from "./support/raw-client.ts";
@@ -135,6 +136,19 @@ describe("dead letters", () => {
     const moved = (await queue.receive()).map(({ Body, Attributes }) => Body + Attributes.ApproximateReceiveCount);
     expect(moved.sort()).toEqual(["a1", "b1", "c1"]);
     expect(await dead.counts()).toEqual([0, 0, 0]);
+  });
+
+  test("keep their first reference in a move task, and those who wait for their result learn of the move", async () => {
+    const dead = await client.createQueue("followed-dead");
+    await client.createQueue("followed", redriveTo(dead));
+    const queue = new PicoClient({ url: node.pico }).queue("followed");
+    const ref = await queue.send("a", { output: true });
+    await queue.work(() => Promise.reject(new Error("failed")), { untilEmpty: true, onError() {} });
+    await eventually("the message is dead", async () => (await dead.counts())[0] === 1);
+    await client.call("StartMessageMoveTask", { SourceArn: dead.arn });
+    await endOfTask(dead);
+    await expect(queue.job(ref).result()).rejects.toMatchObject({ reason: "removed", message: expect.stringContaining("moved") });
+    expect((await queue.receive()).map(({ firstRef }) => firstRef)).toEqual([ref]);
   });
 
   test("leave the dead-letter queue in a native redrive", async () => {

@@ -284,3 +284,13 @@ test.each([
   expect(await change(`/${name}/dead`)).not.toContain("stay");
   expect((await start(`redrive ${name}`)).errors).toBe("redriven=1\n");
 });
+
+test("a command gets the reference from the send, also after a redrive from a dead-letter queue", async () => {
+  await start("create moved-dead");
+  await start("create moved --dead-letters /moved-dead");
+  const ref = await client.queue("moved").send("a");
+  await start("work moved --until-empty", shell("exit 65"));
+  await start("redrive moved");
+  await start("work moved --until-empty", shell('printf %s "$PICO_MESSAGE_FIRST_REF" >"$OUT/moved"'));
+  expect(readFileSync(pathOf("moved"), "utf8")).toBe(ref);
+});

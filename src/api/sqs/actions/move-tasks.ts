@@ -8,7 +8,7 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { isObject, tryParseJson } from "../../../lib/json-value.ts";
-import { copyIdHeader } from "../../../services/queues/message-format.ts";
+import { copyIdHeader, withMoveHeaders } from "../../../services/queues/message-format.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/receipt.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
@@ -199,9 +199,9 @@ const DROPPED_HEADERS: ReadonlySet<string> = new Set([
 
 /** As in SQS, the moved message is a new one. Its id follows from its place, so the destination drops a second copy. */
 function toNewRecord(message: Message): NewRecord {
-  const { key, headers, body, isReference } = message.record;
+  const { key, body, isReference } = message.record;
   if (isReference) throw new SqsError("UnsupportedOperation", "A message is a payload, which only pico queue redrive can bring back.");
   const copyId = copyIdHeader(parseReceipt(message.receipt)?.streamId ?? 0, message.record);
-  const kept = headers.filter(({ name }) => !DROPPED_HEADERS.has(name));
+  const kept = withMoveHeaders(message.record).filter(({ name }) => !DROPPED_HEADERS.has(name));
   return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, placeIdOf(message)), copyId] };
 }

@@ -247,7 +247,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   redrive(): Promise<number> {
     return this.#respondAfter(async () => {
       await refreshView(this.deps.metadata);
-      return this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
+      const count = await this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
+      await this.outputs.catchUp();
+      return count;
     });
   }
 

@@ -15,6 +15,7 @@ import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import { findDeadLetterQueue } from "../messages/dead-letter-queue.ts";
 import type { DeadLetters } from "../messages/dead-letters.ts";
 import type { Intake } from "../messages/intake.ts";
+import { noteMovedLetter } from "../messages/moved-jobs.ts";
 import { hasStoredResult, mayHaveResult, succeedWithResult } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
 import { noteEnd } from "../state/endings.ts";
@@ -130,6 +131,7 @@ export class Jobs {
     await store();
     if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
     await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
+    if (action === "retry") noteMovedLetter(this.context, record);
     state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
   }
 

@@ -32,7 +32,7 @@ import type { Jobs } from "./jobs.ts";
 const PAGE_EVENTS = 1000;
 /** A read without a position gets this many of the latest events. */
 const LATEST_EVENTS = 20;
-/** How long a cancel or a purge waits for its events. They go on in the background after that. */
+/** How long a cancel, a purge or a redrive waits for its events. They go on in the background after that. */
 const NOTICE_WAIT_MS = 2000;
 /** How long the report of a start waits for the database to create the stream. The job must run even if that is down. */
 const START_WAIT_MS = 1000;
@@ -208,9 +208,10 @@ export class Outputs {
     const name = this.#nameOf(origin);
     try {
       if (ended.aborted) return;
-      // These two outcomes get a stream even if nobody follows the job yet, because its sender may ask after the history has moved on.
-      if (cause === "succeeded" || cause === "cancelled") await store().then(() => this.#create(name));
-      if (cluster.exists(name)) await this.#read(origin, null);
+      // These ends get a stream even if nobody follows the job yet, because its sender may ask after the history has moved on.
+      if (cause === "succeeded" || cause === "cancelled" || cause === "moved") await store().then(() => this.#create(name));
+      // A move has two notices, and the first to finish removes their cause from the map.
+      if (cluster.exists(name)) await this.#read(origin, null, cause === "moved" ? cause : undefined);
     } catch (error) {
       if (!isPicoError(error)) throw error;
     } finally {
@@ -218,18 +219,23 @@ export class Outputs {
     }
   }
 
-  async #read(origin: JobOrigin, from: number | null): Promise<OutputPage> {
-    const { state, cluster, store } = this.context;
+  async #read(origin: JobOrigin, from: number | null, knownCause?: Removal): Promise<OutputPage> {
+    const { state, cluster, store, nowMs } = this.context;
     const name = this.#nameOf(origin);
     // The state comes first, because a result is stored before its job leaves the queue.
-    const job = await this.#find(origin);
+    const found = await this.#find(origin);
     const { events, next, last, isAll } = await this.#events(name, from);
     const pageWith = (end: EventText | null): OutputPage => ({ events: events.map(({ text }) => text), next, end: end?.text ?? null });
     if (!isAll) return pageWith(null);
     if (isFinal(last)) return pageWith(last);
-    if (job !== null && job.state !== "dead") return pageWith(null);
+    if (found !== null && found.state !== "dead") return pageWith(null);
+    const noticed = knownCause ?? this.#causes.get(name);
+    const mayHaveExpired = last === undefined && nowMs() - origin.timestampMs > Number(OUTPUT_TTL_SECONDS) * 1000;
+    // The letter of a moved job is found until it is trimmed. Only the dead-letter queue knows that it has left.
+    const mayBeMoved = found !== null && (noticed === "moved" || mayHaveExpired);
+    const job = mayBeMoved && (await this.jobs.find(origin)).state === "done" ? null : found;
     const isUnlocated = origin.timestampMs === TRIMMED_ORIGIN.timestampMs;
-    const cause = isUnlocated ? "unlocated" : (state.history.find(origin)?.outcome ?? this.#causes.get(name) ?? "unknown");
+    const cause = isUnlocated ? "unlocated" : (state.history.find(origin)?.outcome ?? noticed ?? "unknown");
     // The letter is gone, for example because a dead-letter queue has trimmed it. Its error is still why there is no result.
     if (job === null && last?.type === "dead" && (cause === "unknown" || cause === "lost")) return pageWith(last);
     const end = job === null ? removedEvent(cause) : plainEvent({ type: "dead", error: job.error ?? "" });
@@ -238,7 +244,7 @@ export class Outputs {
     // A report that was in flight may come first, and may even be the result.
     const isOvertaken = (await this.#append(name, [end], { matchTail: next })) !== "stored";
     const hasGrown = isOvertaken && (await this.#events(name, null)).next > next;
-    return hasGrown ? this.#read(origin, from) : pageWith(end);
+    return hasGrown ? this.#read(origin, from, knownCause) : pageWith(end);
   }
 
   async #events(name: string, from: number | null): Promise<Events> {

@@ -22,6 +22,7 @@ import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
 import { messageOfEntry, type OtherQueues, parsePageCursor, type QueueContext, removeMissing } from "./context.ts";
 import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
+import { noteMovedLetter } from "./moved-jobs.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
 import { hasStoredResult, mayHaveResult, succeedWithResult } from "./stored-result.ts";
@@ -293,6 +294,7 @@ export class DeadLetters {
           const copies = batch.map((letter) => toRedriven(streamId, letter));
           if (action === "redrive") await this.context.cluster.appendCopies(state.config.settings.source, name, copies, null);
           await this.queues.discard(holderId, [streamId, batch.map(({ offset }) => offset)]);
+          if (action === "redrive") for (const letter of batch) noteMovedLetter(this.context, letter);
           if (action === "purge") for (const sent of idsOf(batch)) state.ids.forgetOne(sent.id, sent.timestampMs);
         }
         taken += letters.length;

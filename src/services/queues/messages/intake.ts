@@ -24,6 +24,7 @@ import { noteMissing, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { dropIfDuplicate } from "./duplicates.ts";
 import { removeUnread } from "./followed-jobs.ts";
+import { noteIfMovedCopy } from "./moved-jobs.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
@@ -341,6 +342,7 @@ export class Intake {
         continue;
       }
       if (record.headers.length > 0 && dropIfDuplicate(state, stream, record, nowMs)) continue;
+      noteIfMovedCopy(this.context, record);
       const due = mark === "now" ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;

@@ -41,7 +41,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
       queue.withJobs(async (): Promise<JobState> => {
         const job = await queue.jobs.change(origin, action);
-        if (job !== null && action === "cancel" && wantsOutput(job.record)) await queue.outputs.catchUp();
+        if (job !== null && wantsOutput(job.record)) await queue.outputs.catchUp();
         return job?.state ?? "done";
       }),
     ),

@@ -35,7 +35,7 @@ export type MessageStatus = "waiting" | "leased" | "settled";
 /** Says that a job with output has ended, and that its stream and its readers do not know yet. */
 export interface Notice {
   readonly origin: JobOrigin;
-  readonly cause: JobOutcome | "dead" | "lost";
+  readonly cause: JobOutcome | "dead" | "lost" | "moved";
 }
 
 export class QueueState {

@@ -1,0 +1,80 @@
+/** A redrive from a dead-letter queue moves a job to a new record of the source, and so gives it a new reference. */
+import { expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
+import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
+import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
+import { JobRequests } from "./job-requests.ts";
+
+const MOVED = { reason: "removed", message: expect.stringContaining("a redrive moved the job") };
+
+async function createQueues(cluster: PayloadCluster, settingsOfFailed: object = {}) {
+  const http = await JobRequests.create(cluster, { deadLetters: "/failed", labels: { [DEAD_LETTER_QUEUE_LABEL]: "failed" } });
+  const client = new PicoClient({ url: http.node.url });
+  const failed = client.queue("failed");
+  await failed.create(settingsOfFailed);
+  return { http, queue: client.queue("jobs"), failed };
+}
+
+test("a job keeps its first reference through several moves, and each earlier reference says that it was moved", async () => {
+  await using cluster = new PayloadCluster();
+  const { http, queue } = await createQueues(cluster);
+  const first = await http.post({ output: true });
+  const stream = await http.openOutput(first);
+  await http.rejectAll();
+  await http.dead();
+  await expect(queue.job(first).result()).rejects.toMatchObject({ reason: "dead" });
+
+  await queue.job(first).retry();
+  expect(await http.eventsOf(stream)).toMatchObject([{ type: "dead" }, { type: "removed", error: MOVED.message }]);
+  await http.rejectAll();
+  const [second] = await Array.fromAsync(queue.deadLetters());
+  expect(second.firstRef).toBe(first);
+
+  await queue.redrive();
+  const [third] = await queue.receive();
+  expect(third.firstRef).toBe(first);
+  expect(new Set([first, second.ref, third.ref]).size).toBe(3);
+  for (const ref of [first, second.ref]) await expect(queue.job(ref).result()).rejects.toMatchObject(MOVED);
+  await http.call("POST", `/messages/${third.ref}/output`, { receipt: third.receipt, result: 7 });
+  expect(await queue.job(third.ref).result()).toBe(7);
+});
+
+test("a moved job is not dead once its output has expired, even if its letter is still stored", async () => {
+  await using cluster = new PayloadCluster();
+  const { http, queue } = await createQueues(cluster, { trim: false });
+  const ref = await http.post({ output: true });
+  await http.rejectAll();
+  await queue.redrive();
+  await http.node.delete(await http.openOutput(ref));
+  await cluster.skip(25 * HOUR_MS);
+  await expect(queue.job(ref).result()).rejects.toMatchObject({
+    reason: "removed",
+    message: expect.stringContaining("may have succeeded"),
+  });
+});
+
+test("in the dead-letter queue, a job that was moved before has a first reference of its own", async () => {
+  await using cluster = new PayloadCluster();
+  const { http, queue, failed } = await createQueues(cluster);
+  await http.post();
+  await http.rejectAll();
+  await queue.redrive();
+  await http.rejectAll();
+  await http.dead();
+  const [letter] = await failed.receive();
+  expect(letter.firstRef).toBe(letter.ref);
+});
+
+test("a record that wrongly claims to be a moved job leaves that job's output open", async () => {
+  await using cluster = new PayloadCluster();
+  const { http } = await createQueues(cluster);
+  const dead = await http.post({ output: true });
+  await http.rejectAll();
+  await http.dead();
+  const waiting = await http.post({ output: true });
+  const streams = [await http.openOutput(dead), await http.openOutput(waiting)];
+  for (const value of [dead, waiting, "malformed"]) await http.post({ output: true, headers: [{ name: "pico-previous-ref", value }] });
+  expect(await http.describe()).toMatchObject({ ready: 4 });
+  await cluster.clock.advance(1000);
+  expect(await Promise.all(streams.map((stream) => http.eventsOf(stream)))).toMatchObject([[{ type: "dead" }], []]);
+});
