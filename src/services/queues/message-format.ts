@@ -3,6 +3,7 @@
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { firstRefOf, formatRef, JOB_HEADERS, type JobOrigin, MOVE_HEADERS, parseRef, refPrefixOf } from "../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS, TICK_HEADERS } from "../../wire/queue-settings.ts";
@@ -14,6 +15,14 @@ const CLOCK_MARGIN_MS = 3600 * 1000;
 const DEAD_NAMES: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER_HEADERS));
 const MOVE_NAMES: ReadonlySet<string> = new Set(Object.values(MOVE_HEADERS));
 const STEERING_NAMES: ReadonlySet<string> = new Set([...Object.values(MESSAGE_HEADERS), JOB_HEADERS.unique]);
+/** A redriven job needs these, so a dead letter keeps them even if it has no room for all headers. */
+const ESSENTIAL_NAMES: readonly string[] = [
+  JOB_HEADERS.output,
+  JOB_HEADERS.attemptsMax,
+  MOVE_HEADERS.firstRef,
+  ...Object.values(TICK_HEADERS),
+  FILE_NAME_HEADER,
+];
 
 export function textHeader(name: string, value: string | number): RecordHeader {
   return { name, value: utf8Encoder.encode(String(value)) };
@@ -109,7 +118,16 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
   ];
   // The subject is among the added headers, so that it stays if there is no room for all.
   const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name) && name !== SUBJECT_HEADER);
-  return { key: record.key, headers: [...own.slice(0, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
+  return { key: record.key, headers: [...limitHeaders(own, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
+}
+
+/** Drops the last headers that are not essential, and keeps the order of the rest. */
+function limitHeaders(headers: readonly RecordHeader[], countMax: number): readonly RecordHeader[] {
+  if (headers.length <= countMax) return headers;
+  const essential = new Set(ESSENTIAL_NAMES.map((wanted) => headers.findLastIndex(({ name }) => name === wanted)));
+  const others = [...headers.keys()].filter((at) => !essential.has(at));
+  const dropped = new Set(others.slice(countMax - headers.length));
+  return headers.filter((_, at) => !dropped.has(at));
 }
 
 /** Several queues may share a stream of dead letters. */
