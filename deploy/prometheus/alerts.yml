@@ -98,8 +98,17 @@ groups:
 
   - name: picomq-data
     rules:
+      # A node forgets its findings when it stops. They then count for a week, or until any node has completed a later scrub.
       - alert: PicoRecordsLost
-        expr: pico_scrub_findings{job="picomq", finding=~"missing|damaged"} > 0
+        expr: >-
+          pico_scrub_findings{job="picomq", finding=~"missing|damaged"} > 0
+          or (
+            last_over_time(pico_scrub_findings{job="picomq", finding=~"missing|damaged"}[7d]) > 0
+            unless on (job, instance) (
+              last_over_time(pico_scrub_last_success_timestamp_seconds{job="picomq"}[7d])
+              < on (job) group_left max by (job) (last_over_time(pico_scrub_last_success_timestamp_seconds{job="picomq"}[7d]))
+            )
+          )
         labels:
           severity: critical
         annotations:
@@ -274,8 +283,18 @@ groups:
           summary: "A delayed or stuck message of the queue {{ $labels.queue }} keeps {{ $value | humanize1024 }}B of finished ones stored."
           remedy: pico queue describe names the message. Send messages with long delays to a queue of their own.
 
+      # This alert and the next last for an hour after a count exceeds its previous value, on whichever node. A queue without a previous
+      # value is new and counts from 0, unless the scrapes have only just begun, or not every queue has metrics.
       - alert: PicoQueueDeadLetters
-        expr: max by (queue) (delta(pico_queue_messages{job="picomq", state="dead"}[1h])) > 0
+        expr: >-
+          max_over_time((
+            max by (queue) (pico_queue_messages{job="picomq", state="dead"}) > (
+              last_over_time(max by (queue) (pico_queue_messages{job="picomq", state="dead"})[3h:15s] offset 15s)
+              or 0 * max by (queue) (pico_queue_messages{job="picomq", state="dead"})
+              and on () max(max_over_time(pico_queue_metrics_truncated{job="picomq"}[1h] offset 15s)) == 0
+            )
+          )[1h:15s])
+          unless max by (queue) (pico_queue_messages{job="picomq", state="dead"}) == 0
         labels:
           severity: warning
         annotations:
@@ -283,7 +302,14 @@ groups:
           remedy: pico queue dead prints their errors. Fix the cause, and run pico queue redrive.
 
       - alert: PicoQueueLosingMessages
-        expr: max by (queue) (delta(pico_queue_lost_messages{job="picomq"}[1h])) > 0
+        expr: >-
+          max_over_time((
+            max by (queue) (pico_queue_lost_messages{job="picomq"}) > (
+              last_over_time(max by (queue) (pico_queue_lost_messages{job="picomq"})[3h:15s] offset 15s)
+              or 0 * max by (queue) (pico_queue_lost_messages{job="picomq"})
+              and on () max(max_over_time(pico_queue_metrics_truncated{job="picomq"}[1h] offset 15s)) == 0
+            )
+          )[1h:15s])
         labels:
           severity: critical
         annotations:

@@ -1,4 +1,4 @@
-# For `promtool test rules`. Each case lists all the alerts that fire at any time during it.
+# For `promtool test rules`. Each case lists all the alerts that fire during it, or at certain times.
 rule_files:
   - ../../deploy/prometheus/alerts.yml
 evaluation_interval: 1m
@@ -109,6 +109,40 @@ tests:
           - { labels: '{alertname="PicoCorruptData"}', value: 1 }
           - { labels: '{alertname="PicoStatesDiffer"}', value: 1 }
 
+  - name: lost records stay reported after a restart, until that node's next scrub finds none
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_scrub_findings{job="picomq", instance="a", finding="missing"}', values: 1x4 stale _x60 0x10 }
+      - { series: 'pico_scrub_last_success_timestamp_seconds{job="picomq", instance="a"}', values: 10x4 stale _x60 3960x10 }
+      - { series: 'pico_scrub_findings{job="picomq", instance="b", finding="missing"}', values: 0x80 }
+      - { series: 'pico_scrub_last_success_timestamp_seconds{job="picomq", instance="b"}', values: 5x80 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="PicoRecordsLost"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: []
+
+  - name: lost records stay reported after their node is gone, until a later scrub on another node
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_scrub_findings{job="picomq", instance="a", finding="missing"}', values: 1x4 stale }
+      - { series: 'pico_scrub_last_success_timestamp_seconds{job="picomq", instance="a"}', values: 10x4 stale }
+      - { series: 'pico_scrub_findings{job="picomq", instance="b", finding="missing"}', values: _x66 0x10 }
+      - { series: 'pico_scrub_last_success_timestamp_seconds{job="picomq", instance="b"}', values: _x66 3960x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="PicoRecordsLost"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: []
+
   - name: one Kafka fetch meets corrupt data
     interval: 1m
     input_series:
@@ -160,6 +194,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x70 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="a"}', values: 0x20 }
       - { series: 'pico_queue_stalled{job="picomq", instance="a", queue="bad"}', values: 1x20 }
       - { series: 'pico_queue_oldest_age_seconds{job="picomq", instance="a", queue="bad"}', values: 3600+60x20 }
       - { series: 'pico_queue_messages{job="picomq", instance="a", queue="bad", state="dead"}', values: 0+1x20 }
@@ -176,6 +211,97 @@ tests:
           - { labels: '{alertname="PicoQueueBehind"}', value: 1 }
           - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+
+  - name: a new queue has dead and lost messages at its first scrape, and its alerts last an hour, through a failover
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="b"}', values: 0x80 }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="new", state="dead"}', values: _ _ 1x5 stale }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="a", queue="new"}', values: _ _ 1x5 stale }
+      - { series: 'pico_queue_messages{job="picomq", instance="b", queue="new", state="dead"}', values: _x12 1x70 }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="b", queue="new"}', values: _x12 1x70 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples: []
+
+  - name: dead and lost messages increase during a failover
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="b"}', values: 0x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="q", state="dead"}', values: 3x4 stale }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="a", queue="q"}', values: 3x4 stale }
+      - { series: 'pico_queue_messages{job="picomq", instance="b", queue="q", state="dead"}', values: _x7 4x10 }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="b", queue="q"}', values: _x7 4x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
+
+  - name: a redrive ends the alert for dead letters, and the next one raises it again
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="b"}', values: 0x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="b", queue="q", state="dead"}', values: 5 6x4 0x4 1x5 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
+
+  - name: a queue with old dead and lost messages moves in a failover, a rolling restart and a long outage
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="a"}', values: 0x4 stale _ 0x10 stale _x60 0x10 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="b"}', values: 0x11 stale _ 0x3 stale }
+      - { series: 'pico_queue_messages{job="picomq", instance="a", queue="q", state="dead"}', values: 3x4 stale _x7 3x4 stale _x62 3x5 }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="a", queue="q"}', values: 3x4 stale _x7 3x4 stale _x62 3x5 }
+      - { series: 'pico_queue_messages{job="picomq", instance="b", queue="q", state="dead"}', values: _x7 3x4 stale }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="b", queue="q"}', values: _x7 3x4 stale }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 85m
+        exp_samples: []
+
+  - name: among more queues than always have metrics, one with old dead and lost messages comes into use
+    interval: 1m
+    input_series:
+      - { series: 'pico_ready{job="picomq", instance="b"}', values: 1x90 }
+      - { series: 'pico_queue_metrics_truncated{job="picomq", instance="b"}', values: 1x4 stale 0 1x20 }
+      - { series: 'pico_queue_messages{job="picomq", instance="b", queue="q", state="dead"}', values: _x7 3x10 }
+      - { series: 'pico_queue_lost_messages{job="picomq", instance="b", queue="q"}', values: _x7 3x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 20m
+        exp_samples: []
 
   - name: a node is overloaded
     interval: 1m

@@ -67,7 +67,7 @@ function unknownNames({ expr, caption }: Query): string[] {
   const known = [...TARGET_LABELS, ...selectors.flatMap(({ name }) => LABELS.get(name) ?? [])];
   const labels = [
     ...selectors.flatMap(({ matchers }) => matchers.map(({ label }) => label)),
-    ...[...expr.matchAll(/\b(?:by|on) \(([^)]*)\)/g)].flatMap(([, list = ""]) => list.split(", ")),
+    ...[...expr.matchAll(/\b(?:by|on) \(([^)]+)\)/g)].flatMap(([, list = ""]) => list.split(", ")),
     ...[...caption.matchAll(/\{\{(?: \$labels\.)?(\w+)/g)].map(([, label = ""]) => label),
   ];
   return [...selectors.map(({ name }) => name).filter((name) => !LABELS.has(name)), ...labels.filter((label) => !known.includes(label))];
@@ -144,5 +144,5 @@ test.skipIf(isSkipped)(
   async () => {
     expect(await run([PROMTOOL, "test", "rules", "test/deploy/alert-cases.yml"])).toMatchObject({ exitCode: 0 });
   },
-  60_000,
+  240_000,
 );
