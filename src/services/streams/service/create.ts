@@ -18,18 +18,17 @@ import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import { isForkable } from "../../../metadata/apply/stream.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
-import { type Retention, sameRetention, withRetention } from "../../../metadata/commands/retention.ts";
+import { withRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted, withOptions } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { differingOptions } from "../../../wire/stream-settings.ts";
 import { checkKeys } from "../sessions/key-rule.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable } from "../sessions/session-table.ts";
 import type { CreateRequest, CreateResult, StreamInfo } from "../stream-service.ts";
 import { writeFirstEntry } from "./first-entry.ts";
 import type { StreamIdAllocator } from "./id-allocator.ts";
-import { forkLifetime, matchesSettings } from "./settings-match.ts";
+import { differingSettings, forkLifetime } from "./settings-match.ts";
 
 export interface StreamCreatorDeps {
   readonly clock: Clock;
@@ -134,13 +133,11 @@ export class StreamCreator {
     const info = existing.info();
     const source = info.fork === null ? null : this.#metadata.view.streamById(info.fork.sourceId);
     // A source stays in the view for at least as long as its forks.
-    if (matchesSettings(request, info, (source ?? info).settings)) return { isNew: false, info };
-    const { contentType, retention } = info.settings;
-    const limits = sameRetention(request.retention, retention) ? [] : [describeRetention(retention)];
-    const shown = [`content type ${contentType}`, ...limits, ...differingOptions(request, info.settings)].join(", ");
-    throw new PicoError("conflict", `stream ${request.name} already exists with different settings (${shown})`, {
+    const differences = differingSettings(request, info, (source ?? info).settings);
+    if (differences.length === 0) return { isNew: false, info };
+    throw new PicoError("conflict", `stream ${request.name} already exists with different settings (${differences.join(", ")})`, {
       tail: info.nextOffset,
-      contentType,
+      contentType: info.settings.contentType,
     });
   }
 
@@ -264,12 +261,6 @@ function forkSettings(request: CreateRequest, source: StreamSettings): StreamSet
   }
   const { ttlSeconds, expiresAtMs } = forkLifetime(request, source);
   return { contentType: request.contentType ?? source.contentType, ttlSeconds, expiresAtMs };
-}
-
-export function describeRetention(retention: Retention | undefined): string {
-  if (retention === undefined) return "no retention";
-  const limits = [retention.ms === null ? [] : `${retention.ms} ms`, retention.bytes === null ? [] : `${retention.bytes} bytes`];
-  return `retention ${limits.flat().join(" and ")}`;
 }
 
 function nameReserved(name: string): PicoError {

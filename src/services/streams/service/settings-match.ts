@@ -6,22 +6,40 @@
 
 import { isDefaultType, mimeOf } from "../../../lib/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../../metadata/commands/command.ts";
-import { sameRetention } from "../../../metadata/commands/retention.ts";
+import { type Retention, sameRetention } from "../../../metadata/commands/retention.ts";
+import { formatTimestamp } from "../../../wire/rfc3339.ts";
 import { differingOptions } from "../../../wire/stream-settings.ts";
 import type { CreateRequest, StreamInfo } from "../stream-service.ts";
 
 type Lifetime = Pick<StreamSettings, "ttlSeconds" | "expiresAtMs">;
 
-/** `source` is the lifetime of the stream that the existing one was forked from. It is ignored if that is not a fork. */
-export function matchesSettings(request: CreateRequest, existing: StreamInfo, source: Lifetime): boolean {
-  return (
-    request.isClosed === existing.isClosed &&
-    (request.mayBeFork === true || matchesFork(request.fork, existing.fork)) &&
-    matchesContentType(request, existing) &&
-    sameRetention(request.retention, existing.settings.retention) &&
-    differingOptions(request, existing.settings).length === 0 &&
-    matchesLifetime(request.fork === null ? request : forkLifetime(request, source), existing.settings)
-  );
+/**
+ * Describes each setting of the existing stream that differs from the request. `source` is the lifetime of the stream that the existing
+ * one was forked from. It is ignored if that is not a fork.
+ */
+export function differingSettings(request: CreateRequest, existing: StreamInfo, source: Lifetime): string[] {
+  const { settings, isClosed, fork } = existing;
+  const lifetime = request.fork === null ? request : forkLifetime(request, source);
+  const differences: string[] = [];
+  if (request.isClosed !== isClosed) differences.push(isClosed ? "closed" : "not closed");
+  // The source is not named, because the token may not cover it.
+  if (request.mayBeFork !== true && !matchesFork(request.fork, fork))
+    differences.push(fork === null ? "not a fork" : "another fork origin");
+  if (!matchesContentType(request, existing)) differences.push(`content type ${settings.contentType}`);
+  if (!matchesLifetime(lifetime, settings)) differences.push(describeLifetime(settings));
+  if (!sameRetention(request.retention, settings.retention)) differences.push(describeRetention(settings.retention));
+  return [...differences, ...differingOptions(request, settings)];
+}
+
+function describeLifetime({ ttlSeconds, expiresAtMs }: Lifetime): string {
+  if (ttlSeconds !== null) return `TTL ${ttlSeconds} s`;
+  return expiresAtMs === null ? "no TTL or expiry" : `expiry ${formatTimestamp(expiresAtMs)}`;
+}
+
+export function describeRetention(retention: Retention | undefined): string {
+  if (retention === undefined) return "no retention";
+  const limits = [retention.ms === null ? [] : `${retention.ms} ms`, retention.bytes === null ? [] : `${retention.bytes} bytes`];
+  return `retention ${limits.flat().join(" and ")}`;
 }
 
 /** Returns the lifetime in the request, or the source's if the request has none (Durable Streams protocol, 4.2). */

@@ -18,10 +18,9 @@ import { differingOptions, SCALING_SETTINGS } from "../../../wire/stream-setting
 import { effectiveSlots } from "../../ownership/balance/balance-node.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
-import { describeRetention } from "../../streams/service/create.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
-import { matchesType } from "../../streams/service/settings-match.ts";
+import { describeRetention, matchesType } from "../../streams/service/settings-match.ts";
 import { notFound } from "../../streams/stream-service.ts";
 import { currentTopic, requireTopic } from "../find-topic.ts";
 import type { TopicChange, TopicCreateRequest, TopicShape } from "../topic-service.ts";

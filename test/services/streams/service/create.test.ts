@@ -184,6 +184,27 @@ describe("while the database is not responding", () => {
 describe("creating a name that is taken", () => {
   const existing: Partial<CreateRequest> = { ttlSeconds: 60n, records: [record("x")] };
 
+  test("names only the settings that differ, with the values of the existing stream", async () => {
+    const fixture = await open();
+    await settled(fixture.node.create("/a", { ...existing, isClosed: true }));
+    await settled(fixture.node.create("/b", { expiresAtMs: Date.UTC(2100, 0) }));
+    await settled(fixture.node.create("/c", {}));
+    await settled(fixture.node.create("/d", fork("/c", 0)));
+    const cases: [name: string, request: Partial<CreateRequest>, shown: string][] = [
+      ["/a", existing, "closed"],
+      ["/a", { contentType: "text/html" }, "closed, content type text/plain, TTL 60 s"],
+      ["/b", {}, "expiry 2100-01-01T00:00:00Z"],
+      ["/c", { isClosed: true }, "not closed"],
+      ["/c", { ttlSeconds: 5n }, "no TTL or expiry"],
+      ["/c", fork("/d", 0), "not a fork"],
+      ["/d", {}, "another fork origin"],
+    ];
+    for (const [name, request, shown] of cases) {
+      const error: unknown = await settled(fixture.node.create(name, request).catch((thrown: unknown) => thrown));
+      expect(error).toHaveProperty("message", `stream ${name} already exists with different settings (${shown})`);
+    }
+  });
+
   test("returns the existing stream if all settings match, and otherwise a conflict with its tail and content type", async () => {
     const fixture = await open();
     await settled(fixture.node.create("/a", existing));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { matchesSettings } from "../../../../src/services/streams/service/settings-match.ts";
+import { differingSettings } from "../../../../src/services/streams/service/settings-match.ts";
 import type { CreateRequest, StreamInfo } from "../../../../src/services/streams/stream-service.ts";
 
 function request(changes: Partial<CreateRequest> = {}): CreateRequest {
@@ -53,6 +53,6 @@ describe("matching a PUT against an existing stream", () => {
     ["not a fork, but the stream is one", request(), existing({ fork: ORIGIN }), false],
     ["any origin allowed, and the stream is a fork", request({ mayBeFork: true }), existing({ fork: ORIGIN }), true],
   ])("%s", (_, requested, stream, expected) => {
-    expect(matchesSettings(requested, stream, SOURCE)).toBe(expected);
+    expect(differingSettings(requested, stream, SOURCE).length === 0).toBe(expected);
   });
 });
