@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Route } from "playwright-core";
 import { AUTH, issue, READ_WRITE } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -13,7 +14,7 @@ const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/chat.md
 const example = (language: string) => DOCUMENT.split(`\`\`\`${language}\n`)[1]?.split("```\n")[0] ?? "";
 
 describeInBrowser("the documented chat page", () => {
-  test("shows who wrote each message, once and in order, while one user sends faster than allowed", async () => {
+  test("shows who wrote each message, once and in order, while one user sends faster than allowed, and keeps text that was not sent", async () => {
     await using stack = new AsyncDisposableStack();
     const node = stack.use(await MemoryNode.start({ auth: AUTH }));
     const cwd = stack.adopt(mkdtempSync(join(tmpdir(), "pico-chat-")), (path) => rmSync(path, { recursive: true }));
@@ -41,5 +42,19 @@ describeInBrowser("the documented chat page", () => {
       await page.getByText("hello").waitFor();
       expect(await page.getByRole("listitem").allTextContents()).toEqual(expected);
     }
+
+    const failures = [
+      (route: Route) => route.abort(),
+      (route: Route) => route.fulfill({ status: 403, headers: { "access-control-allow-origin": "*" }, json: { message: "denied" } }),
+    ];
+    for (const fail of failures) {
+      await second.route(`${node.pico}/chat/lobby`, fail, { times: 1 });
+      const dismissed = second.waitForEvent("dialog").then((dialog) => dialog.dismiss());
+      await second.getByLabel("Message").fill("kept");
+      await Promise.all([second.getByRole("button").click(), dismissed]);
+      expect(await second.getByLabel("Message").inputValue()).toBe("kept");
+    }
+    await second.getByRole("button").click();
+    await first.getByText("b: kept").waitFor();
   });
 });
