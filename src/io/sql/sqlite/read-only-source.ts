@@ -8,7 +8,7 @@ import type { Database } from "bun:sqlite";
 import fs from "node:fs";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { LOG_PAGE_ROWS } from "../../../lib/limits.ts";
-import type { DatabaseDump, LogPage, LogRow, SnapshotRow } from "../sql-store.ts";
+import type { DatabaseDump, Heartbeat, LogPage, LogRow, SnapshotRow } from "../sql-store.ts";
 import { openSqliteImmutable, openSqliteReader } from "./open.ts";
 import { readSqliteIdentity, readSqliteSecret } from "./schema.ts";
 import { SqliteStatements } from "./statements.ts";
@@ -41,6 +41,14 @@ export class ReadOnlySqliteSource {
 
   async readLog(after: number, limit: number): Promise<LogPage> {
     return this.#read((statements) => statements.readLog(after, limit));
+  }
+
+  async rowIdAt(index: number): Promise<string | null> {
+    return this.#read((statements) => statements.rowIdAt(index));
+  }
+
+  async readHeartbeats(): Promise<readonly Heartbeat[]> {
+    return this.#read((statements) => statements.readHeartbeats());
   }
 
   /** Returns null if no node has stored one. */

@@ -41,7 +41,7 @@ export interface CopiedSegment {
 
 /** Something that the cluster needed, but did not have intact. The image still lists it as an item if the archive has its copy. */
 export interface Loss {
-  /** Of the item, or of a table's directory. */
+  /** Of the item, of a table's directory, or of lost records. */
   readonly key: string;
   /** `accepted` is a loss that the operator has confirmed. */
   readonly state: "lost" | "accepted";

@@ -74,17 +74,19 @@ export function positionOf({ fencedNumber, committedNumber }: RegistrationEntry)
   return fencedNumber ?? committedNumber;
 }
 
-/** Returns what a recovery of the registration would replay. Throws `corrupt` if a durable segment is missing or damaged. */
+/** Returns what a recovery of the registration would replay. Without `allowsHoles`, it throws `corrupt` if a durable segment is lost. */
 export async function loadWal(
   { clock, random }: CopyDeps,
   entry: RegistrationEntry,
   segments: readonly CopiedSegment[],
+  { allowsHoles = false }: { readonly allowsHoles?: boolean } = {},
 ): Promise<TakenWal> {
   const store = new ObjectWal(new MemoryObjectStore(clock), "backup");
   for (const { name, number, bytes } of segments) {
     if (sameRegistration(name, entry.name)) await store.create(name, number, bytes);
   }
-  return inspectWal({ store, clock, random, registration: entry.name, position: positionOf(entry) });
+  const reportedNumber = allowsHoles ? null : 0;
+  return inspectWal({ store, clock, random, registration: entry.name, position: positionOf(entry), reportedNumber });
 }
 
 /** Returns null if some of those rows have been truncated. */

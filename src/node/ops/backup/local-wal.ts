@@ -14,6 +14,7 @@ import type { View } from "../../../metadata/state/view.ts";
 import { hasUploaded, missingWal } from "../../backends/consistency-check.ts";
 import type { CopiedSegment } from "./archive-format.ts";
 import { type LoadedDump, positionOf, readLogAbove } from "./dump.ts";
+import { type CopiedWals, type Evidence, lostSegment, reportedNumberOf } from "./lost-records.ts";
 import { type CopyDeps, unusableLocation } from "./setup.ts";
 import type { Source } from "./source.ts";
 import { WalSource } from "./wal-source.ts";
@@ -27,16 +28,17 @@ export class LocalWalCopy {
     private readonly source: Source,
     private readonly directory: string,
     private readonly copy: LoadedDump,
+    private readonly evidence: Evidence,
   ) {}
 
   /** Brings the copied metadata forward to the moment of the segments. */
-  async read(): Promise<CopiedSegment[]> {
+  async read(): Promise<CopiedWals> {
     for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
       if (!(await this.copy.catchUpWith(this.source.database))) break;
       this.deps.onProgress({ step: "wal" });
       try {
-        const segments = await this.#readAll();
-        if (segments !== null) return segments;
+        const wals = await this.#readAll();
+        if (wals !== null) return wals;
       } catch (error) {
         // A file may have been trimmed between the listing and its read.
         if (!isPicoError(error, "storage_failed") || attempt === ATTEMPTS_MAX) throw error;
@@ -46,20 +48,20 @@ export class LocalWalCopy {
   }
 
   /** Returns null if the node may have trimmed a segment that the copied metadata needs. */
-  async #readAll(): Promise<CopiedSegment[] | null> {
+  async #readAll(): Promise<CopiedWals | null> {
     const { view } = this.copy.metadata;
     assertOneLocalNode(view);
-    const wals: CopiedSegment[][] = [];
+    const wals: CopiedWals[] = [];
     for (const entry of view.unendedRegistrations()) {
       const files = await WalSource.open(this.directory, entry.name, positionOf(entry), this.deps.random);
-      const segments = await this.#readWal(entry, files).finally(() => files.close());
-      if (segments === null) return null;
-      wals.push(segments);
+      const wal = await this.#readWal(entry, files).finally(() => files.close());
+      if (wal === null) return null;
+      wals.push(wal);
     }
-    return wals.flat();
+    return { segments: wals.flatMap(({ segments }) => segments), losses: wals.flatMap(({ losses }) => losses) };
   }
 
-  async #readWal(entry: RegistrationEntry, files: WalSource): Promise<CopiedSegment[] | null> {
+  async #readWal(entry: RegistrationEntry, files: WalSource): Promise<CopiedWals | null> {
     const { name } = entry;
     const segments: CopiedSegment[] = [];
     let number = positionOf(entry) + 1;
@@ -71,15 +73,17 @@ export class LocalWalCopy {
     }
     const isMissing = this.#mustHaveFiles(entry, files) && !(await files.isPresent());
     const failure = isMissing ? missingWal(entry, files.description) : await files.corruptionAt(number);
-    if (failure === null && !(await this.#mayBeTrimmed(name, number))) return segments;
-    if (await files.isWrittenSince(number)) return segments;
+    if (failure === null && !(await this.#mayBeTrimmed(name, number))) return { segments, losses: [] };
+    if (await files.isWrittenSince(number)) return { segments, losses: [] };
     // A trimmed or reused file also looks like corruption. That may have happened during the last check, so test for a trim after it.
     if (await this.#mayBeTrimmed(name, number)) return null;
     // A start on a full disk deletes the parts of the old WAL that it has uploaded, and only that node can replay the rest.
     if (!isMissing && number <= entry.committedNumber) {
       throw unavailable("the node has not finished recovering its WAL; start it, and repeat this once it is ready", { cause: failure });
     }
-    throw failure;
+    if (failure === null) return null;
+    if (number <= entry.committedNumber) throw failure;
+    return { segments, losses: [lostSegment(name, number, failure.message)] };
   }
 
   /**
@@ -87,7 +91,8 @@ export class LocalWalCopy {
    * directory. With Postgres, the same path may be on another host.
    */
   #mustHaveFiles(entry: RegistrationEntry, files: WalSource): boolean {
-    return hasUploaded(entry) || entry.wal.description !== files.description || this.source.setup.metadata.kind === "postgres";
+    if (hasUploaded(entry) || reportedNumberOf(this.evidence, entry.name) > 0) return true;
+    return entry.wal.description !== files.description || this.source.setup.metadata.kind === "postgres";
   }
 
   /** Whether a command after the copied metadata proposes to commit the segment, or to end its WAL. */

@@ -37,7 +37,7 @@ export async function findLosses(
   };
 
   for (const { item, fault } of copied.faultyItems) addItem(item, fault.message);
-  for (const { key, message } of copied.unreadableTables) add(key, "lost", message);
+  for (const { key, message } of [...copied.lostRecords, ...copied.unreadableTables]) add(key, "lost", message);
 
   const vanishedKeys = new Set([...(previous?.items ?? []).map(({ key }) => key), ...previousLosses.keys()]);
   for (const { key } of [...copied.image.items, ...losses]) vanishedKeys.delete(key);

@@ -16,9 +16,10 @@ import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { hasWalLocation } from "../../backends/consistency-check.ts";
 import type { CopiedSegment } from "./archive-format.ts";
-import { LoadedDump, loadWal, positionOf } from "./dump.ts";
+import { LoadedDump, positionOf } from "./dump.ts";
 import { CONCURRENT_COPIES } from "./item-copy.ts";
 import { assertOneLocalNode, LocalWalCopy, walElsewhere } from "./local-wal.ts";
+import { type CopiedWals, cutAtLostSegments, type Evidence, findLostCommands, type LostRecords, readEvidence } from "./lost-records.ts";
 import type { CopyDeps } from "./setup.ts";
 import type { Source, SourceDatabase } from "./source.ts";
 
@@ -29,19 +30,23 @@ export interface Moment {
   readonly atMs: number;
   readonly copy: LoadedDump;
   readonly segments: readonly CopiedSegment[];
+  readonly lostRecords: readonly LostRecords[];
 }
 
 /** Without `withSegments`, it only checks that the WALs are where the flags say. `opened` closes the copy. */
 export async function copyMoment(deps: CopyDeps, source: Source, withSegments: boolean, opened: AsyncDisposableStack): Promise<Moment> {
   deps.onProgress({ step: "metadata" });
+  const evidence = withSegments ? await readEvidence(source) : null;
   const { copy, insideSegments } = await source.database.dump(async (dump, wal) => {
     const copy = opened.use(await LoadedDump.open(deps, dump));
     return { copy, insideSegments: await copyInsideWals(copy.metadata.view, wal, withSegments) };
   });
-  const segments = insideSegments ?? (await copyOutsideWals(deps, source, copy, withSegments));
+  const wals = insideSegments === null ? await copyOutsideWals(deps, source, copy, evidence) : { segments: insideSegments, losses: [] };
   const atMs = await source.database.nowMs();
-  for (const entry of copy.metadata.view.unendedRegistrations()) await loadWal(deps, entry, segments);
-  return { atMs, copy, segments };
+  if (evidence === null) return { atMs, copy, segments: [], lostRecords: [] };
+  const { segments, losses } = await cutAtLostSegments(deps, copy, evidence, wals.segments);
+  const lostCommands = await findLostCommands(source, copy, evidence);
+  return { atMs, copy, segments, lostRecords: [...lostCommands, ...wals.losses, ...losses] };
 }
 
 /** Returns null unless every WAL that may hold records is in the dumped database. */
@@ -55,17 +60,19 @@ async function copyInsideWals(view: View, wal: DumpedWal | null, withSegments: b
   return segments;
 }
 
-async function copyOutsideWals(deps: CopyDeps, source: Source, copy: LoadedDump, withSegments: boolean): Promise<CopiedSegment[]> {
+/** Without `evidence`, it copies no segments. */
+async function copyOutsideWals(deps: CopyDeps, source: Source, copy: LoadedDump, evidence: Evidence | null): Promise<CopiedWals> {
+  const nothing = { segments: [], losses: [] };
   const { setup, database, remoteWal } = source;
   if (setup.wal.kind === "local") {
     assertOneLocalNode(copy.metadata.view);
-    return withSegments ? new LocalWalCopy(deps, source, setup.wal.directory, copy).read() : [];
+    return evidence === null ? nothing : new LocalWalCopy(deps, source, setup.wal.directory, copy, evidence).read();
   }
   assert(remoteWal !== null, "a source's WAL is local or remote");
   assertWalLocations(copy.metadata.view, remoteWal);
-  if (!withSegments) return [];
+  if (evidence === null) return nothing;
   deps.onProgress({ step: "wal" });
-  return copyRemoteWals(database, remoteWal, copy);
+  return { segments: await copyRemoteWals(database, remoteWal, copy), losses: [] };
 }
 
 function assertWalLocations(view: View, wal: WalStore): void {

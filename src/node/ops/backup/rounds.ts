@@ -4,7 +4,8 @@
  * Each round copies one moment (`moment.ts`), and then the items of that moment which the destination lacks. The first round only copies
  * the bulk. A later one is complete if the nodes have deleted nothing that it needs. Rounds get shorter, so no GC hold is needed.
  *
- * An item that is missing may just have been replaced. It is a fault of the setup only if a later moment still needs it.
+ * An item that is missing may just have been replaced. It is a fault of the setup only if a later moment still needs it. Lost records
+ * count only if a later moment lacks them too, because a listing of a busy WAL can miss a segment.
  *
  * The metadata does not list payloads, so a round lists them after its moment. But a node may have trimmed a record since that moment, and
  * swept its payload. So a listing is complete only together with the one before it:
@@ -25,6 +26,7 @@ import type { Image, Item } from "./archive-format.ts";
 import { type Contents, findContents, listSizes, type UnreadableTable } from "./contents.ts";
 import { type LoadedDump, readLogAbove } from "./dump.ts";
 import { type Address, CONCURRENT_COPIES, checkSize, type Fault, forEachItem, type ItemTask } from "./item-copy.ts";
+import type { LostRecords } from "./lost-records.ts";
 import { copyMoment, type Moment } from "./moment.ts";
 import type { CopyDeps } from "./setup.ts";
 import type { Source } from "./source.ts";
@@ -57,6 +59,7 @@ export interface CopiedSetup {
   readonly copy: LoadedDump;
   readonly faultyItems: readonly FaultyItem[];
   readonly unreadableTables: readonly UnreadableTable[];
+  readonly lostRecords: readonly LostRecords[];
 }
 
 /** `opened` closes the result. Throws `settings` for a wrong location, and `unavailable` if the nodes delete faster than it copies. */
@@ -80,7 +83,7 @@ export async function copyInRounds(
 class Rounds {
   /** The keys of the items that the destination has, and that were found in the source. */
   readonly #done = new Set<string>();
-  /** The items, and the versions of tables, that were missing or damaged in an earlier round. */
+  /** The items, the versions of tables and the records that were missing or damaged in an earlier round. */
   readonly #suspects = new Set<string>();
   /** The log index and the listed payloads of the previous round. */
   #previous: { readonly index: number; readonly payloadSizes: ReadonlyMap<string, number> } | null = null;
@@ -92,7 +95,7 @@ class Rounds {
   ) {}
 
   /** Returns null if another round is needed. */
-  async next({ atMs, copy, segments }: Moment): Promise<CopiedSetup | null> {
+  async next({ atMs, copy, segments, lostRecords }: Moment): Promise<CopiedSetup | null> {
     const { source, destination } = this;
     const { view } = copy.metadata;
     const previous = this.#previous;
@@ -107,7 +110,11 @@ class Rounds {
     const faults = await this.#copyItems(wanted, payloadSizes);
 
     const faultyItems = faultsThatMatter(faults, contents, payloads);
-    const suspects = [...faultyItems.map(({ item }) => item.key), ...unreadableTables.map(({ key, version }) => `${key} ${version}`)];
+    const suspects = [
+      ...faultyItems.map(({ item }) => item.key),
+      ...unreadableTables.map(({ key, version }) => `${key} ${version}`),
+      ...lostRecords.map(({ key }) => key),
+    ];
     const areFaultsConfirmed = suspects.every((suspect) => this.#suspects.has(suspect));
     for (const suspect of suspects) this.#suspects.add(suspect);
     if (previous === null || !areFaultsConfirmed) return null;
@@ -115,7 +122,7 @@ class Rounds {
 
     const items = wanted.filter(({ key }) => faults.get(key)?.hasCopy ?? true);
     const image = { atMs, database: await copy.toDump(), segments, items, tableFiles, filesRoot: source.files.description };
-    return { image, copy, faultyItems, unreadableTables };
+    return { image, copy, faultyItems, unreadableTables, lostRecords };
   }
 
   #payloadsOf(view: View, sizes: ReadonlyMap<string, number>): Item[] {

@@ -17,7 +17,7 @@ export interface Source {
   readonly remoteWal: WalStore | null;
 }
 
-export interface SourceDatabase extends Pick<SqlStore, "readLog" | "nowMs"> {
+export interface SourceDatabase extends Pick<SqlStore, "readLog" | "rowIdAt" | "readHeartbeats" | "nowMs"> {
   /** `wal` reads the segments in the same database as of the dump, until `use` has settled. It is null for SQLite. */
   dump<Result>(use: (dump: DatabaseDump, wal: DumpedWal | null) => Promise<Result>): Promise<Result>;
 }
@@ -44,6 +44,8 @@ async function openDatabase(deps: CopyDeps, { metadata }: Setup, opened: AsyncDi
     return {
       dump: (use) => dumpPostgres({ config, clock, clusterId }, use),
       readLog: (after, limit) => store.readLog(after, limit),
+      rowIdAt: (index) => store.rowIdAt(index),
+      readHeartbeats: () => store.readHeartbeats(),
       nowMs: () => store.nowMs(),
     };
   }
@@ -54,6 +56,8 @@ async function openDatabase(deps: CopyDeps, { metadata }: Setup, opened: AsyncDi
   return {
     dump: (use) => use(file.dump(), null),
     readLog: (after, limit) => file.readLog(after, limit),
+    rowIdAt: (index) => file.rowIdAt(index),
+    readHeartbeats: () => file.readHeartbeats(),
     nowMs: async () => Math.floor(clock.nowMs()),
   };
 }

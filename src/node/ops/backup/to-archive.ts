@@ -115,14 +115,17 @@ async function verifyCopies(deps: CopyDeps, source: Source, archive: Archive): P
 }
 
 /** A generation without some of its records must not take the place of a whole one as the newest. */
-function assertRecordsCopied({ faultyItems }: CopiedSetup, losses: readonly Loss[]): void {
+function assertRecordsCopied({ faultyItems, lostRecords }: CopiedSetup, losses: readonly Loss[]): void {
   const accepted = new Set(losses.filter(({ state }) => state === "accepted").map(({ key }) => key));
-  const uncopied = faultyItems.filter(({ item, hasCopy }) => item.store === "objects" && !hasCopy && !accepted.has(item.key));
+  const uncopiedObjects = faultyItems
+    .filter(({ item, hasCopy }) => item.store === "objects" && !hasCopy)
+    .map(({ item, fault }) => ({ key: item.key, message: fault.message }));
+  const uncopied = [...lostRecords, ...uncopiedObjects].filter(({ key }) => !accepted.has(key));
   const [first] = uncopied;
   if (first === undefined) return;
-  const problem = summarize(uncopied.map(({ fault }) => fault.message));
+  const problem = summarize(uncopied.map(({ message }) => message));
   const remedy = "put an intact copy in its place, or pass --force to back up the rest";
-  throw new PicoError("corrupt", `not backed up: ${problem}; ${remedy}`, { where: first.item.key });
+  throw new PicoError("corrupt", `not backed up: ${problem}; ${remedy}`, { where: first.key });
 }
 
 /** The new generation is complete even if the store refuses deletes, as a bucket with a retention lock does. */

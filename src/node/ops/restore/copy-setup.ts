@@ -88,13 +88,14 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   const source = await openSource(deps, from, opened);
   const destination = await EmptySetup.open(deps, to, options, opened);
   const copied = await copyInRounds(deps, source, destination, opened);
-  const { image, copy, faultyItems, unreadableTables } = copied;
+  const { image, copy, faultyItems, unreadableTables, lostRecords } = copied;
 
   const uncopied = faultyItems.filter(({ hasCopy }) => !hasCopy);
   const excusedTables = options.requiresTables === true ? [] : unreadableTables.filter(({ isAbsent }) => isAbsent);
   const brokenTables = unreadableTables.filter((table) => !excusedTables.includes(table));
   const { lost } = await findLostPayloads(deps, source, copied, (key) => destination.addressOfObject(key), null);
   const problems = [
+    ...lostRecords.map(({ message }) => message),
     ...uncopied.map(({ fault }) => fault.message),
     ...lost.map((item) => describeLostPayload(source, item)),
     ...brokenTables.map(({ message }) => message),

@@ -228,7 +228,7 @@ test(
 
     fs.mkdirSync(join(data, "wal"));
     const rejected =
-      /^pico: WAL \S+ may hold acknowledged records, but it is missing from local disk at \S+\/data\/wal \(it was written to local disk at \S+\/w\);/m;
+      /^pico: (the copy is unfinished: )?WAL \S+ may hold acknowledged records, but it is missing from local disk at \S+\/data\/wal \(it was written to local disk at \S+\/w\);/m;
     const backup = await runCommand(["backup", "--to", join(temporary.path, "second"), "--data-dir", data]);
     expect(backup).toMatchObject({ exitCode: 1, errors: expect.stringMatching(rejected) });
     const start = await runCommand(["serve", "--data-dir", data, "--listen", "127.0.0.1:0", "--no-ds", "--no-admin"]);
@@ -292,7 +292,9 @@ test(
     const rejected = await runCommand(["backup", "--to", join(temporary.path, "copy"), "--data-dir", data]);
     expect(await node.stop()).toBe(0);
     expect(rejected.exitCode).toBe(1);
-    expect(rejected.errors).toMatch(/^pico: WAL segment .* is missing or corrupt, but segment \d+ shows that it was durable\n$/);
+    expect(rejected.errors).toMatch(
+      /^pico: the copy is unfinished: WAL segment .* is missing or corrupt, but segment \d+ shows that it was durable; .*--force/,
+    );
   },
   TIMEOUT_MS,
 );

@@ -95,7 +95,8 @@ test(
     };
     try {
       await expect(backUp(data, join(temporary.path, "copy"), onProgress)).rejects.toMatchObject({ code: "corrupt" });
-      expect(attempts).toBe(2);
+      // The third one confirms the loss.
+      expect(attempts).toBe(3);
     } finally {
       check.mockRestore();
     }

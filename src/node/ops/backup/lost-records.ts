@@ -1,0 +1,118 @@
+/**
+ * Finds the losses that keep a node from starting without `--accept-missing`, other than missing objects: a WAL that lacks durable
+ * segments, and a database that lacks commands (`backends/consistency-check.ts`).
+ *
+ * The evidence is read before the metadata and the WALs. A healthy cluster only moves forward, so they then cover all of it.
+ */
+import { findLostMarkers } from "../../../engine/gc/lost-markers.ts";
+import { listMarkers, markerKey } from "../../../engine/gc/markers.ts";
+import { describeSegment } from "../../../engine/wal/segment-format.ts";
+import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.ts";
+import type { Heartbeat } from "../../../io/sql/sql-store.ts";
+import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
+import { decodeLoad } from "../../../metadata/membership/heartbeat-payload.ts";
+import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import type { CopiedSegment, Loss } from "./archive-format.ts";
+import { type LoadedDump, loadWal } from "./dump.ts";
+import type { CopyDeps } from "./setup.ts";
+import type { Source } from "./source.ts";
+
+/** Acknowledged records or commands that the source lacks. The key stays the same for as long as the loss does. */
+export type LostRecords = Pick<Loss, "key" | "message">;
+
+/** How far the cluster has got, by other witnesses than its command log. */
+export interface Evidence {
+  readonly heartbeats: readonly Heartbeat[];
+  readonly markerIndexes: readonly number[];
+  /** The registrations that have a WAL. */
+  readonly writers: readonly RegistrationName[];
+}
+
+/** The segments of each WAL up to its first loss. */
+export interface CopiedWals {
+  readonly segments: readonly CopiedSegment[];
+  readonly losses: readonly LostRecords[];
+}
+
+export async function readEvidence(source: Source): Promise<Evidence> {
+  return {
+    heartbeats: await source.database.readHeartbeats(),
+    markerIndexes: await listMarkers(source.objects, source.setup.clusterId),
+    writers: await listWriters(source),
+  };
+}
+
+async function listWriters({ setup: { wal }, remoteWal }: Source): Promise<readonly RegistrationName[]> {
+  if (remoteWal !== null) return remoteWal.registrations();
+  const fileNames = wal.kind === "local" ? await listDirectory(wal.directory) : [];
+  return fileNames.flatMap((fileName) => parseWalFileName(fileName)?.registration ?? []);
+}
+
+/** Returns the last segment that the registration's heartbeat reports as durable, or 0. */
+export function reportedNumberOf({ heartbeats }: Evidence, name: RegistrationName): number {
+  const heartbeat = heartbeats.find(({ registration }) => sameRegistration(registration, name));
+  return heartbeat === undefined ? 0 : (decodeLoad(heartbeat.load).durableNumber ?? 0);
+}
+
+export function lostSegment(name: RegistrationName, number: number, message: string): LostRecords {
+  return { key: `wal/${formatRegistration(name)}/${number}`, message };
+}
+
+/** Leaves out the segments after a lost one, which a restore could not replay. */
+export async function cutAtLostSegments(
+  deps: CopyDeps,
+  copy: LoadedDump,
+  evidence: Evidence,
+  segments: readonly CopiedSegment[],
+): Promise<CopiedWals> {
+  const losses: LostRecords[] = [];
+  let kept = segments;
+  for (const entry of copy.metadata.view.unendedRegistrations()) {
+    const { name, wal, committedNumber } = entry;
+    const number = await findLostSegment(deps, entry, evidence, segments);
+    if (number === null) continue;
+    const where = describeSegment(name, number);
+    const message = `${where} was durable, but it is missing from ${wal.description} or corrupt`;
+    // A recovery has uploaded beyond the loss, and a WAL cannot end before its uploads.
+    if (number <= committedNumber) {
+      throw new PicoError("corrupt", `${message}; let node ${name.nodeId} finish its recovery with --accept-missing`, { where });
+    }
+    losses.push(lostSegment(name, number, message));
+    kept = kept.filter((segment) => !sameRegistration(segment.name, name) || segment.number < number);
+  }
+  return { segments: kept, losses };
+}
+
+async function findLostSegment(
+  deps: CopyDeps,
+  entry: RegistrationEntry,
+  evidence: Evidence,
+  segments: readonly CopiedSegment[],
+): Promise<number | null> {
+  const { holes, lastNumber } = await loadWal(deps, entry, segments, { allowsHoles: true });
+  const [hole] = holes;
+  if (hole !== undefined) return hole.firstNumber;
+  // Nodes accept a local WAL that ends before the heartbeat, because another tool may have copied it before the database.
+  return entry.wal.kind !== "local" && lastNumber < reportedNumberOf(evidence, entry.name) ? lastNumber + 1 : null;
+}
+
+/** Returns the first sign that the database was rolled back, if there is one. */
+export async function findLostCommands(source: Source, copy: LoadedDump, evidence: Evidence): Promise<LostRecords[]> {
+  const { objects: store, database } = source;
+  const { clusterId } = source.setup;
+  const { view, clusterIdentity } = copy.metadata;
+  const problem = "the database is older than the stored data";
+  // The live log may reach further back than the copy's, which starts at the snapshot.
+  const metadata = { view, rowIdAt: (index: number) => database.rowIdAt(index), catchUp: () => copy.metadata.catchUp() };
+  const [marker] = await findLostMarkers({ store, clusterId, clusterIdentity, metadata }, evidence.markerIndexes);
+  if (marker !== undefined) {
+    const key = markerKey(clusterId, marker.index);
+    return [{ key, message: `${problem}: its command log lacks ${marker.lost}, recorded by ${key} in ${store.description}` }];
+  }
+  const unknown = evidence.writers.find(({ nodeId, nodeEpoch }) => nodeEpoch > (view.node(nodeId)?.lastEpoch ?? -1));
+  if (unknown === undefined) return [];
+  const name = formatRegistration(unknown);
+  return [{ key: `registration/${name}`, message: `${problem}: it does not know the registration ${name}, which has a WAL` }];
+}
