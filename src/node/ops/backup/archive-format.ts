@@ -8,7 +8,8 @@
  * | `mirror/snapshot/<time>/…` | a generation's image, as rows in the format of a mirrored snapshot, whose manifest is written last |
  *
  * The image has the rows `info` (JSON), `log` (a mirrored chunk), `state/<key>`, `wal/<node id>/<epoch>/<number>`, `table/<key>`, and
- * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep` and `losses` of `info` are optional, and 0.4.0 ignores them.
+ * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep`, `losses`, `restoredAtMs` and `siblings` of `info`
+ * are optional, and 0.4.0 ignores them.
  */
 import type { DatabaseDump, SnapshotRow } from "../../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
@@ -48,6 +49,12 @@ export interface Loss {
   readonly message: string;
 }
 
+/** The last generation of another copy of the cluster (`lineage.ts`). */
+export interface Sibling {
+  readonly index: number;
+  readonly atMs: number;
+}
+
 /** The state of a cluster at one moment. */
 export interface Image {
   readonly atMs: number;
@@ -62,10 +69,14 @@ export interface Image {
   readonly keep?: number | undefined;
   /** @default none */
   readonly losses?: readonly Loss[] | undefined;
+  /** When the cluster was last restored, or 0. @default unknown */
+  readonly restoredAtMs?: number | undefined;
+  /** @default none */
+  readonly siblings?: readonly Sibling[] | undefined;
 }
 
 /** An image without its large parts. */
-export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "losses"> {
+export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "losses" | "restoredAtMs" | "siblings"> {
   readonly clusterIdentity: string;
   /** The end of the command log. */
   readonly head: { readonly index: number; readonly rowId: string };
@@ -86,10 +97,11 @@ export async function listImages(store: ObjectStore, clusterId: string): Promise
 
 /** Resolves once the image has been read back. `index` must be above that of every earlier image. */
 export async function writeImage(store: ObjectStore, clusterId: string, index: number, image: Image): Promise<void> {
-  const { atMs, filesRoot, database, keep, losses } = image;
+  const { atMs, filesRoot, database, keep, losses, restoredAtMs, siblings } = image;
   const { clusterIdentity, snapshotHead, logRows } = database;
   const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
-  const info = { version: VERSION, atMs, filesRoot, snapshotHead: { ...snapshotHead, rowSum: String(snapshotHead.rowSum) }, keep, losses };
+  const head = { ...snapshotHead, rowSum: String(snapshotHead.rowSum) };
+  const info = { version: VERSION, atMs, filesRoot, snapshotHead: head, keep, losses, restoredAtMs, siblings };
   const rows: SnapshotRow[] = [
     { key: "info", value: utf8Encoder.encode(JSON.stringify(info)) },
     { key: "log", value: encodeLogChunk(cluster, { rows: logRows, contiguousFrom: Math.max(1, snapshotHead.index) }) },
@@ -129,7 +141,8 @@ export async function readImage(store: ObjectStore, clusterId: string, index: nu
   const rowsOf = (kind: string): SnapshotRow[] =>
     (byKind.get(kind) ?? []).map(({ key, value }) => ({ key: key.slice(kind.length + 1), value }));
   const only = (kind: string): Uint8Array => rowsOf(kind)[0]?.value ?? new Uint8Array();
-  const { version, atMs, filesRoot, snapshotHead: head, keep, losses } = JSON.parse(Buffer.from(only("info")).toString());
+  const info = JSON.parse(Buffer.from(only("info")).toString());
+  const { version, atMs, filesRoot, snapshotHead: head, keep, losses, restoredAtMs, siblings } = info;
   if (version !== VERSION) {
     throw new PicoError("incompatible", `the backup has version ${version}, but this program reads ${VERSION}; upgrade PicoMQ`, {
       version,
@@ -144,7 +157,7 @@ export async function readImage(store: ObjectStore, clusterId: string, index: nu
   const items = (["objects", "files"] as const).flatMap((kind) =>
     rowsOf(kind).map(({ key, value }) => ({ store: kind, key, sizeBytes: Number(Buffer.from(value).toString()) })),
   );
-  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot, keep, losses };
+  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot, keep, losses, restoredAtMs, siblings };
 }
 
 /** Verifies the whole image, and throws as `readImage` does. */
@@ -152,7 +165,7 @@ export async function readOutline(store: ObjectStore, clusterId: string, index: 
   return outlineOf(await readImage(store, clusterId, index));
 }
 
-export function outlineOf({ atMs, items, keep, losses, database }: Image): ImageOutline {
+export function outlineOf({ atMs, items, keep, losses, restoredAtMs, siblings, database }: Image): ImageOutline {
   const { index, rowId } = database.logRows.at(-1) ?? database.snapshotHead;
-  return { atMs, items, keep, losses, clusterIdentity: database.clusterIdentity, head: { index, rowId } };
+  return { atMs, items, keep, losses, restoredAtMs, siblings, clusterIdentity: database.clusterIdentity, head: { index, rowId } };
 }

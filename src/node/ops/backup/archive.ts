@@ -18,6 +18,7 @@ import {
   listImages,
   outlineOf,
   readOutline,
+  type Sibling,
   writeImage,
 } from "./archive-format.ts";
 import { listSizes } from "./contents.ts";
@@ -106,19 +107,20 @@ export class Archive {
     this.generations.unshift({ ...outlineOf(image), index });
   }
 
-  /** Deletes all but the newest generations, and then whatever those do not name. Returns why it deleted nothing, or null. */
-  async prune(keep: number): Promise<string | null> {
-    const kept = this.generations.slice(0, keep);
+  /** Deletes all but the newest generations and the siblings, and then whatever those do not name. Returns why it deleted nothing, or null. */
+  async prune(keep: number, siblings: readonly Sibling[]): Promise<string | null> {
+    const kept = this.generations.filter(({ index }, at) => at < keep || siblings.some((sibling) => sibling.index === index));
+    const keptIndexes = new Set<number | null>(kept.map(({ index }) => index));
     if (!kept.every(isReadable)) return "a generation that must be kept is unreadable";
     const known = new Set(this.generations.map(({ index }) => index));
     if ((await listImages(this.store, this.clusterId)).some((index) => !known.has(index))) return "another backup wrote there meanwhile";
-    const oldManifests = this.generations.slice(keep).map(({ index }) => manifestKey(backupRoot(this.clusterId), index));
+    const expired = this.generations.filter(({ index }) => !keptIndexes.has(index));
+    const oldManifests = expired.map(({ index }) => manifestKey(backupRoot(this.clusterId), index));
     await deleteAll(this.store, oldManifests);
-    this.generations.splice(keep);
+    this.generations.splice(0, this.generations.length, ...kept);
 
     const unused = new Set(this.sizes.keys());
     for (const item of itemsOf(kept)) unused.delete(this.addressOf(item).key);
-    const keptIndexes = new Set<number | null>(kept.map(({ index }) => index));
     const unusedKeys = [...unused].filter((key) => !keptIndexes.has(this.#imageIndexOf(key)));
     await deleteAll(this.store, unusedKeys);
     return null;

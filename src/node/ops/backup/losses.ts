@@ -1,7 +1,7 @@
 /** Finds what a cluster has lost, by comparing it with the generations in its archive. */
 
 import { parsePayloadKey } from "../../../metadata/state/payload-key.ts";
-import { type Archive, isReadable } from "./archive.ts";
+import type { Archive, Generation } from "./archive.ts";
 import type { Item, Loss } from "./archive-format.ts";
 import type { Address } from "./item-copy.ts";
 import { describeLostPayload, findLostPayloads } from "./lost-payloads.ts";
@@ -20,10 +20,10 @@ export async function findLosses(
   deps: CopyDeps,
   source: Source,
   archive: Archive,
+  previous: Generation | undefined,
   copied: CopiedSetup,
   { isForced, isVerifying }: { readonly isForced: boolean; readonly isVerifying: boolean },
 ): Promise<Losses> {
-  const previous = archive.generations.find(isReadable);
   const previousLosses = new Map(previous?.losses?.map((loss) => [loss.key, loss]));
   const losses: Loss[] = [];
   const add = (key: string, state: Loss["state"], message: string): void => {

@@ -1,4 +1,5 @@
 /** Finds out what the directory or bucket of `--to` or `--from` holds. */
+import { join, sep } from "node:path";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import type { StorageSettings } from "../../config/settings.ts";
@@ -14,6 +15,14 @@ export async function holdsArchive(directory: string, clusterId: string): Promis
 export async function dataDirectoryAt(place: StorageSettings, clusterId: string): Promise<string | null> {
   if (place.kind !== "file" || (await holdsArchive(place.directory, clusterId))) return null;
   return (await listDirectory(place.directory)).includes(DATABASE_FILE_NAME) ? place.directory : null;
+}
+
+/** Whether the place is in the same bucket as the store, or inside its directory. */
+export function isInStore(place: StorageSettings, store: StorageSettings): boolean {
+  if (place.kind === "s3" && store.kind === "s3") {
+    return place.config.bucket === store.config.bucket && place.config.endpoint === store.config.endpoint;
+  }
+  return place.kind === "file" && store.kind === "file" && join(place.directory, sep).startsWith(join(store.directory, sep));
 }
 
 export function noBackup({ description }: Pick<ObjectStore, "description">, clusterId: string, flag: string): Error {

@@ -6,12 +6,13 @@
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import type { StorageSettings } from "../../config/settings.ts";
-import { Archive, type Generation, isReadable, itemsOf } from "./archive.ts";
-import type { Loss } from "./archive-format.ts";
+import { Archive, type Generation, itemsOf } from "./archive.ts";
+import type { Loss, Sibling } from "./archive-format.ts";
 import { compareTableFile, forEachItem } from "./item-copy.ts";
+import { describeSibling, findLineage } from "./lineage.ts";
 import { statusOf } from "./list.ts";
 import { findLosses } from "./losses.ts";
-import { dataDirectoryAt } from "./place.ts";
+import { dataDirectoryAt, isInStore } from "./place.ts";
 import { type CopyReport, formatMoment, reportOf, summarize } from "./report.ts";
 import { type CopiedSetup, copyInRounds, type Destination, originalOf } from "./rounds.ts";
 import { type CopyDeps, openStore, type Setup, unusableLocation } from "./setup.ts";
@@ -22,7 +23,7 @@ export interface ArchiveOptions {
   readonly keep: number | null;
   /** Reads every copy again, and replaces those that are damaged. */
   readonly isVerifying: boolean;
-  /** Accepts what the cluster has lost. */
+  /** Accepts what the cluster has lost, and that it has replaced any other copy of it. */
   readonly isForced: boolean;
 }
 
@@ -49,20 +50,27 @@ export async function backUpToArchive(
   const directory = await dataDirectoryAt(place, deps.clusterId);
   if (directory !== null) throw unusableLocation(`--to ${directory} is a data directory, and cannot hold an archive; choose another place`);
   const archive = await Archive.open(await openStore(deps, place, { isReadOnly: false }, opened), deps.clusterId);
-  // If no image tells the number any more, it was at least that of the generations.
-  const previous = archive.generations.find(isReadable);
-  const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
 
   const faults = isVerifying ? await verifyCopies(deps, source, archive) : [];
   const copied = await copyInRounds(deps, source, destinationIn(archive, source, options), opened);
-  const { losses, keptPayloads } = await findLosses(deps, source, archive, copied, options);
+  const lineage = findLineage(archive, copied.copy.metadata.view);
+  const { previous, restoredAtMs } = lineage;
+  const siblings = options.isForced ? [] : lineage.siblings;
+  // If no image tells the number any more, it was at least that of the generations.
+  const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
+  const { losses, keptPayloads } = await findLosses(deps, source, archive, previous, copied, options);
   assertRecordsCopied(copied, losses);
-  const image = { ...copied.image, items: [...copied.image.items, ...keptPayloads], keep, losses };
+  const image = { ...copied.image, items: [...copied.image.items, ...keptPayloads], keep, losses, restoredAtMs, siblings };
   await archive.addGeneration(image);
 
   const lost = losses.filter(({ state }) => state === "lost").map(({ message }) => message);
   const warnings = losses.filter(({ state }) => state !== "lost").map(({ message }) => message);
-  const obstacle = lost.length === 0 ? await tryPrune(archive, keep) : null;
+  const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
+  for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
+  if (isInStore(place, setup.storage)) {
+    warnings.push(`${archive.store.description} is in the cluster's own store, and does not protect against the loss of that store`);
+  }
+  const obstacle = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
   if (obstacle !== null) warnings.push(`unused objects remain in the backup: ${obstacle}`);
   const unrepaired = await repairEarlierGenerations(deps, source, archive, isVerifying);
   if (isVerifying) faults.push(...unrepaired);
@@ -77,8 +85,8 @@ function destinationIn(archive: Archive, source: Source, { isVerifying, isForced
   // A copy that an interrupted backup left is in no generation, and so has not been verified.
   const isTrusted = (key: string): boolean => !isVerifying || archive.recordedItems.has(key);
   return {
-    async begin({ clusterIdentity }) {
-      const previous = archive.generations.find(isReadable);
+    async begin({ clusterIdentity, view }) {
+      const { previous } = findLineage(archive, view);
       if (previous === undefined) return;
       if (previous.clusterIdentity !== clusterIdentity) {
         throw unusableLocation(`${archive.store.description} holds the backup of another cluster; choose another --to`);
@@ -129,9 +137,9 @@ function assertRecordsCopied({ faultyItems, lostRecords }: CopiedSetup, losses: 
 }
 
 /** The new generation is complete even if the store refuses deletes, as a bucket with a retention lock does. */
-async function tryPrune(archive: Archive, keep: number): Promise<string | null> {
+async function tryPrune(archive: Archive, keep: number, siblings: readonly Sibling[]): Promise<string | null> {
   try {
-    return await archive.prune(keep);
+    return await archive.prune(keep, siblings);
   } catch (error) {
     if (!isPicoError(error)) throw error;
     return messageOf(error);

@@ -8,6 +8,7 @@ import type { StorageSettings } from "../../config/settings.ts";
 import { backupKey, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
 import { LoadedDump } from "../backup/dump.ts";
 import { forEachItem } from "../backup/item-copy.ts";
+import { describeSibling } from "../backup/lineage.ts";
 import { dataDirectoryAt, noBackup } from "../backup/place.ts";
 import { type CopyReport, formatMoment, noteExportedFiles, reportOf, summarize } from "../backup/report.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
@@ -92,6 +93,9 @@ async function restoreArchive(
 
   const { view } = copy.metadata;
   const warnings = [...losses.map(({ message }) => message), ...faults, ...noteExportedFiles(image, view)];
+  if (atMs === null) {
+    for (const sibling of image.siblings ?? []) warnings.push(`${describeSibling(sibling)}; if you meant that one, restore it with --at`);
+  }
   const report = reportOf(image, view, destination.copiedBytes, warnings);
   await destination.finish(image, copy);
   return report;

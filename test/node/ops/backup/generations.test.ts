@@ -96,3 +96,9 @@ test("wrong arguments and places are refused", async () => {
   await site.restore(restored);
   expect(await site.restore(site.newPath(), `--storage=1@file://${join(restored, "objects")}`)).toMatch(/^1 .*give --storage an empty/);
 });
+
+test("a backup into the cluster's own store warns that it would be lost with it", async () => {
+  await using site = await makeFilledSite();
+  expect(await site.backUp("--keep", "1", "--to", `${site.data}/objects/archive`)).toMatch(/^0 .*does not protect against the loss/s);
+  expect(await site.backUp("--keep", "1", "--to", `${site.data}/objects-archive`)).not.toContain("does not protect");
+});
