@@ -74,7 +74,7 @@ export async function cutAtLostSegments(
     const number = await findLostSegment(deps, entry, evidence, segments);
     if (number === null) continue;
     const where = describeSegment(name, number);
-    const message = `${where} was durable, but it is missing from ${wal.description} or corrupt`;
+    const message = `${where} was durable, but it is missing or corrupt in ${wal.description}`;
     // A recovery has uploaded beyond the loss, and a WAL cannot end before its uploads.
     if (number <= committedNumber) {
       throw new PicoError("corrupt", `${message}; let node ${name.nodeId} finish its recovery with --accept-missing`, { where });
