@@ -40,9 +40,10 @@ test("records, configs and group offsets arrive across a kill of the node, and a
     // The source has one broker.
     ...["config", "offset", "status"].map((kind) => `kafka.${kind}.storage.replication.factor = 1`),
     ...["offset-syncs", "heartbeats"].map((kind) => `${kind}.topic.replication.factor = 1`),
+    // A write of MirrorMaker's position must outlast the node's restart, or it logs an error before it tries again.
+    "pico.offset.flush.timeout.ms = 120000",
     // These only save time.
     ...intervals.map((name) => `${name}.interval.seconds = 2`),
-    "offset.flush.interval.ms = 1000",
   ];
   const path = join(harness.directory, "mm2.properties");
   await Bun.write(path, settings + forThisTest.join("\n"));
@@ -69,13 +70,22 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await harness.until("the group has offsets, which are about to be stale", async () => (await harness.lagsOf("billing")).length > 0);
   await writeTopic(kafka.address, "orders", numbered(30_000, 545));
   await consume(kafka.address);
-  const comparison = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
+  const check = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
     .replace("kafka.example.com:9092", kafka.address)
     .replace("pico.example.com:9092", harness.address);
-  await harness.until("the last records are copied", async () => (await runProgram(["bash", "-c", `${comparison}true`])) === "copied\n");
+  const isCopied = async (topic: string) => (await runProgram(["bash", "-c", `${check.replaceAll("orders", topic)}true`])) === "copied\n";
+  for (const topic of Object.keys(CONFIGS)) await harness.until(`the last records of ${topic} are copied`, () => isCopied(topic));
   await harness.until("the group has no lag", async () => Bun.deepEquals(await harness.lagsOf("billing"), [0, 0, 0]));
   await writeTopic(kafka.address, "orders", ["key:after the switch"]);
   await awaitSame("orders", distinctValues);
   expect(await consume(harness.address)).toBe("after the switch\n");
   expect(mirrorMaker.output).not.toMatch(/ ERROR .*Mirror(Source|Checkpoint)/);
+
+  // Keys in Protobuf have newlines too.
+  const writeBinaryKey = () => runProgram(["bash", "-c", `printf '\\nid:value' | kcat -b ${kafka.address} -P -t orders -p 0 -K : -D ';'`]);
+  await writeBinaryKey();
+  await harness.until("the binary key is copied", () => isCopied("orders"));
+  await mirrorMaker.stop("SIGKILL");
+  await writeBinaryKey();
+  expect([await isCopied("orders"), await isCopied("mistyped"), await isCopied("images")]).toEqual([false, false, true]);
 }, 900_000);
