@@ -70,7 +70,10 @@ const VARIABLE_DECIMAL: ValueDecoder = {
 export function compileAvro({ text, references }: SchemaSource): CompiledSchema {
   const types = new AvroTypes();
   for (const reference of references) types.compile(JSON.parse(reference.text), "");
-  const decoder = types.compile(isJson(text) ? JSON.parse(text) : text, "");
+  const schema: unknown = isJson(text) ? JSON.parse(text) : text;
+  const definition: Definition = isObject(schema) ? schema : { type: schema };
+  // Confluent's serializers write no length if the whole schema is `bytes`, even with a logical type.
+  const decoder = definition.type === "bytes" ? binary(definition, (input) => input.rest()) : types.compile(schema, "");
   return () => decoder;
 }
 

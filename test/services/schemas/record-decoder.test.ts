@@ -57,6 +57,25 @@ describe("Avro", () => {
     expect(await decode(framed(registry.add(avroRecord("R", { a: type })), ...values))).toEqual([`{"a":${json}}`, `a:${column}`]);
   });
 
+  test.each([
+    ["bytes", [...Buffer.from("hello")], '"aGVsbG8="'],
+    ["bytes", [], '""'],
+    [{ type: "bytes" }, [...Buffer.from("\x06abc")], '"BmFiYw=="'],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [2, 0], "5.12"],
+  ])("a key or body whose whole schema is %j has no length before its bytes %j", async (schema, bytes, json) => {
+    const value = framed(registry.add(JSON.stringify(schema), { schemaType: "AVRO" }), bytes);
+    const record = { key: value, headers: [], body: value };
+    const parts = ["key", "body"] as const;
+    const both = new RecordDecoder(parts, schemas.lookUpFor(1));
+    await both.load([record]);
+    for (const part of parts) expect(both.decode(record, part)).toMatchObject({ json: new TextEncoder().encode(json) });
+  });
+
+  test("bytes in a union or a field have their length", async () => {
+    expect(await decode(framed(registry.add(["null", "bytes"]), 1, "abc"))).toContain('"YWJj"');
+    expect(await decode(framed(registry.add(avroRecord("R", { a: "bytes" })), "abc"))).toContain('{"a":"YWJj"}');
+  });
+
   test("a schema can use the types of others, and its own", async () => {
     const refer = (name: string) => ({ references: [{ name, subject: `a/${name}`, version: 1 }] });
     registry.add({ type: "fixed", name: "Id", namespace: "my-shop", size: 1 }, { subject: "a/id" });
