@@ -25,6 +25,7 @@ import {
   type TransactionRecord,
 } from "./record-format.ts";
 import * as rules from "./rules.ts";
+import type { SeenCommits } from "./seen-commits.ts";
 
 /** The `what` of `permission_denied`. */
 export const NOT_COVERED = "sources";
@@ -48,6 +49,7 @@ export interface CoordinatorDeps extends StateLogDeps {
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
   readonly idsMax: number;
   readonly counts: TransactionCounts;
+  readonly seenCommits: SeenCommits;
   readonly newProducerId: () => string;
   /** Resolves once every participant has durably applied the entry's decision, or `signal` has aborted. */
   readonly deliver: (entry: TransactionEntry, signal: AbortSignal) => Promise<void>;
@@ -149,15 +151,19 @@ export class Coordinator extends BaseCoordinator<TransactionRecord> {
    * Resolves, with the producer's next identity, once the decision is durable. Resolves with null if the request may be a delayed one
    * for an earlier transaction: in version 1 of the protocol, only its connection shows that.
    */
-  async endTransaction(request: rules.EndRequest, caller: Caller): Promise<Producer | null> {
+  async endTransaction(request: Omit<rules.EndRequest, "hasSeenCommit">, caller: Caller): Promise<Producer | null> {
     const { id, raisesEpoch } = request;
+    const { seenCommits } = this.deps;
     let isDelayed = false;
     const entry = await this.#change(id, caller, (known, context) => {
-      const next = rules.endTransaction(known, request, context);
+      const hasSeenCommit = known !== undefined && seenCommits.includes(known);
+      const next = rules.endTransaction(known, { ...request, hasSeenCommit }, context);
       isDelayed = !raisesEpoch && (caller.connectionNumber ?? Number.POSITIVE_INFINITY) < (this.#connections.get(id) ?? 0);
       if (isDelayed) return known ?? next;
-      if (request.isCommit && !raisesEpoch)
+      if (request.isCommit && !raisesEpoch) {
         this.#commitConnections.set(id, Math.max(this.#commitConnections.get(id) ?? 0, caller.connectionNumber ?? 0));
+        seenCommits.noteCommit(next, caller.connectionNumber ?? 0);
+      }
       return next;
     });
     return isDelayed ? null : rules.identityOf(entry);

@@ -48,6 +48,10 @@ export interface EndRequest extends ProducerRequest {
   readonly isCommit: boolean;
   /** True in version 2 of the protocol. */
   readonly raisesEpoch: boolean;
+  /** The client aborts even if no request has begun its transaction, and cannot recover if that is refused. */
+  readonly abortsBeforeBeginning?: boolean;
+  /** The producer is known to have received the response to the latest commit. */
+  readonly hasSeenCommit?: boolean;
 }
 
 export function checkTimeout(timeoutMs: number): void {
@@ -109,12 +113,15 @@ export function endTransaction(known: TransactionEntry | undefined, request: End
   if (known !== undefined && isSame(known.previous, request)) {
     const earlier = known.previous?.cause;
     if (earlier === cause || (earlier === "interrupt" && raisesEpoch && !isCommit)) return known;
-    // librdkafka also aborts after a commit whose response it has lost, so this must not pass for the abort of a later, empty transaction.
+    // This aborts the next transaction, which never began.
+    if (earlier === "commit" && request.hasSeenCommit === true) return known;
+    // librdkafka also aborts after a commit whose response it has lost, and that must not succeed.
     if (earlier === "commit" || earlier === "abort") throw invalidState(`the transaction has already ended with its ${earlier}`);
     if (earlier === "timeout" && isCommit && known.mayBeStray === true) throw fenced(known, request);
   }
   const entry = requireCurrent(known, request);
   if (entry.status === "open") return decide(entry, cause, raisesEpoch, context);
+  if (entry.status === "empty" && !isCommit && request.abortsBeforeBeginning === true) return entry;
   // In version 2, a producer aborts without knowing whether a batch has begun the transaction. The next epoch keeps that batch out.
   if (isCommit || !raisesEpoch) throw invalidState("the producer has no open transaction");
   if (entry.status === "ending") throw stillEnding(entry);
@@ -170,7 +177,7 @@ export function identityOf({ producerId, epoch }: Producer): Producer {
   return { producerId, epoch };
 }
 
-function isSame(left: Producer | null, right: Producer): boolean {
+export function isSame(left: Producer | null, right: Producer): boolean {
   return left?.producerId === right.producerId && left.epoch === right.epoch;
 }
 

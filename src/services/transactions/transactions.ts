@@ -28,6 +28,7 @@ import { COORDINATOR_STREAMS, coordinatorStreamOf, handToBrokers, type Placement
 import { Markers, type MarkersDeps } from "./markers.ts";
 import type { Participants, TransactionEntry } from "./record-format.ts";
 import { type ProducerRequest, unknownProducer } from "./rules.ts";
+import { SeenCommits } from "./seen-commits.ts";
 
 /** A participant asks the coordinator about each transaction that it has open in two consecutive rounds. */
 const OVERDUE_INTERVAL_MS = 5000;
@@ -81,6 +82,7 @@ export function newProducerId(random: Random): bigint {
 
 export class Transactions {
   readonly loops: readonly BackgroundLoop[];
+  readonly seenCommits = new SeenCommits();
   readonly #counts: TransactionCounts = { committed: 0, aborted: 0, timedOut: 0 };
   readonly #host: CoordinatorHost<Coordinator>;
   readonly #markers: Markers;
@@ -96,6 +98,7 @@ export class Transactions {
       ...deps,
       idsMax: TRANSACTIONAL_IDS_MAX / TRANSACTION_COORDINATORS,
       counts: this.#counts,
+      seenCommits: this.seenCommits,
       newProducerId: () => String(newProducerId(random)),
       deliver: (entry, signal) => this.#markers.deliver(entry, signal),
     };

@@ -8,6 +8,7 @@ import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { Coordinator, NOT_COVERED } from "../../../src/services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { type ProducerRequest, TIMED_OUT } from "../../../src/services/transactions/rules.ts";
+import { SeenCommits } from "../../../src/services/transactions/seen-commits.ts";
 import { quiet, settled } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
@@ -382,6 +383,7 @@ test("ids are limited in number and expire, and their stream is trimmed", async 
   const deps = {
     ...{ clock: nodes.clock, log: silentLog, streams: node.streams, idsMax: 5, counts: { committed: 0, aborted: 0, timedOut: 0 } },
     metadata: { view: node.metadata.view, databaseNowMs: () => nowMs },
+    seenCommits: new SeenCommits(),
     ...{ newProducerId: () => "7", deliver: async () => {}, onFatal: () => {} },
   };
   const first = await settled(Coordinator.load(deps, "state"));

@@ -14,6 +14,7 @@ import { rejectionOf, scopeOf, type TransactionCall } from "./transaction-call.t
 
 const { NONE, OPERATION_NOT_ATTEMPTED } = ERROR_CODES;
 const END_RAISES_EPOCH_VERSION_MIN = 5;
+const LIBRDKAFKA_END_VERSION_MAX = 1;
 
 /** Like Kafka, gives a new id to a producer without a transactional id that asks for its next epoch. */
 export async function initProducerId(
@@ -53,7 +54,11 @@ export async function addPartitionsToTxn(
     })),
   });
   try {
-    const [coordinator, request] = await call.open(body.v3AndBelowTransactionalId, body.v3AndBelowProducerId, body.v3AndBelowProducerEpoch);
+    const [coordinator, request] = await call.openToAdd(
+      body.v3AndBelowTransactionalId,
+      body.v3AndBelowProducerId,
+      body.v3AndBelowProducerEpoch,
+    );
     const topics = await resolvePartitions(asked, call, "append");
     const partitions = topics.flatMap((topic) => topic.partitions);
     if (partitions.some(({ errorCode }) => errorCode !== NONE)) return respond(topics, OPERATION_NOT_ATTEMPTED);
@@ -70,7 +75,7 @@ export async function addOffsetsToTxn(
   call: TransactionCall,
 ): Promise<ResponseBody<"AddOffsetsToTxn">> {
   try {
-    const [coordinator, request] = await call.open(body.transactionalId, body.producerId, body.producerEpoch);
+    const [coordinator, request] = await call.openToAdd(body.transactionalId, body.producerId, body.producerEpoch);
     const groups = [storedGroupOf(body.groupId, call)];
     await coordinator.add({ ...request, streamIds: [], groups, resumesAfterTimeout: isLibrdkafka(version, call) }, call.caller);
     return {};
@@ -104,7 +109,11 @@ export async function endTxn({ body, version }: KafkaRequest<"EndTxn">, call: Tr
   try {
     const [coordinator, request] = await call.open(body.transactionalId, body.producerId, body.producerEpoch);
     const raisesEpoch = version >= END_RAISES_EPOCH_VERSION_MIN;
-    const next = await coordinator.endTransaction({ ...request, isCommit: body.committed, raisesEpoch }, call.caller);
+    const abortsBeforeBeginning = version <= LIBRDKAFKA_END_VERSION_MAX && call.client.clientSoftware !== "";
+    const next = await coordinator.endTransaction(
+      { ...request, isCommit: body.committed, raisesEpoch, abortsBeforeBeginning },
+      call.caller,
+    );
     if (next !== null) return toResponse(next);
   } catch (error) {
     return { errorCode: call.errorCodeOf(error, version >= 2) };

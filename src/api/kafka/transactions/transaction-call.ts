@@ -96,6 +96,13 @@ export class TransactionCall {
     return [coordinator, request];
   }
 
+  /** Like `open`, for a request that adds participants. */
+  async openToAdd(transactionalId: string, producerId: number | bigint, epoch: number): Promise<[Coordinator, ProducerRequest]> {
+    const request = { id: this.authorize(transactionalId, "write"), producerId: String(producerId), epoch };
+    this.context.transactions.seenCommits.noteAdd(request, this.client.connectionNumber);
+    return this.open(transactionalId, producerId, epoch);
+  }
+
   /** Whatever is not a rejection may have taken effect. It gets an error that clients retry, never one that implies an abort. */
   errorCodeOf(error: unknown, knowsProducerFenced = false): number {
     if (isPicoError(error, "permission_denied") || isPicoError(error, "unauthenticated"))

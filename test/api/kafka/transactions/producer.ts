@@ -18,6 +18,8 @@ export class RawProducer {
   #sequences = new Map<number, number>();
   /** Of AddPartitionsToTxn and AddOffsetsToTxn. */
   addVersion = 3;
+  /** Of EndTxn in version 1 of the protocol. */
+  endVersion = 3;
 
   constructor(
     public coordinator: RawKafkaClient,
@@ -30,6 +32,7 @@ export class RawProducer {
     const copy = new RawProducer(this.coordinator, this.protocol, this.transactionalId);
     copy.#adopt(this);
     copy.addVersion = this.addVersion;
+    copy.endVersion = this.endVersion;
     copy.#sequences = new Map(this.#sequences);
     return copy;
   }
@@ -89,7 +92,7 @@ export class RawProducer {
 
   async end(outcome: "commit" | "abort"): Promise<KafkaErrorName> {
     const body = { ...this.identity, committed: outcome === "commit" };
-    const response = await this.coordinator.request("EndTxn", this.protocol === 2 ? 5 : 3, body);
+    const response = await this.coordinator.request("EndTxn", this.protocol === 2 ? 5 : this.endVersion, body);
     if (response.errorCode === 0 && this.protocol === 2) this.#adopt(response);
     return errorNameOf(response.errorCode);
   }
