@@ -11,7 +11,7 @@ import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy
 import { forEachTopic } from "./each-topic.ts";
 import { inertOptionsOf } from "./inert-configs.ts";
 import { authorizeChange, DESCRIBE_PERMISSIONS } from "./permissions.ts";
-import { readTableChange, withPresentValues } from "./table-configs.ts";
+import { readTableChange, tableConfigsOf, withPresentValues } from "./table-configs.ts";
 import type { TopicAdmin } from "./topic-admin.ts";
 import {
   BROKER_DEFAULTS,
@@ -60,7 +60,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const { compactRetention } = readCleanupPolicy(cleanupPolicyOf(settings));
     const values = { ...(isImplied && { compactRetention }), ...read(settings) };
     const change = toChange(values);
-    const table = readTableChange(values, settings);
+    const table = readTableChange(values);
     // First, so that a shorter retention removes no record that the table needs.
     if (!isDryRun && table !== null) await admin.configureTable(topic.name, table);
     if (!isDryRun) await admin.configure(topic, { ...change, options: { ...change.options, ...inertOptionsOf(values) } });
@@ -103,8 +103,9 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
       responses: await forEachTopic(context, body.resources, {
         identify,
         run: (resource) =>
-          alter(resource, grant, body.validateOnly, () => ({
+          alter(resource, grant, body.validateOnly, (current) => ({
             ...CONFIG_DEFAULTS,
+            ...readTopicConfigs(tableConfigsOf(current).map((name) => ({ name, value: null }))),
             ...readTopicConfigs(withValues(resource.configs, "INVALID_REQUEST")),
           })),
       }),

@@ -2,7 +2,7 @@
  * The topic configs for files, tables and schemas, which Kafka does not have.
  *
  * A topic has one only after it was set as a config. So a tool that replaces all configs does not end a table that was turned on in another
- * way, and does not copy these names to a Kafka cluster, which would reject them.
+ * way, and does not copy these names to a Kafka cluster, which would reject them. A request that deletes one by name always resets its setting.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
@@ -30,12 +30,14 @@ export interface TableChange extends Pick<SettingsChange, "files" | "options"> {
   readonly columns: readonly TypedColumn[] | undefined;
 }
 
+/** The ones that a topic has, because they were set as configs. */
+export function tableConfigsOf({ options = {} }: Partial<StoredSections>): string[] {
+  return TABLE_CONFIGS.filter((config) => INERT_PREFIX + config in options);
+}
+
 /** `values` are what `readTopicConfigs` has returned. Returns null if they change none of these configs. Throws `INVALID_CONFIG`. */
-export function readTableChange(values: Readonly<Record<string, SettingValue>>, current: Partial<StoredSections>): TableChange | null {
-  const given = (config: string): SettingValue | undefined => {
-    const text = values[INERT_PREFIX + config];
-    return text === null && current.options?.[INERT_PREFIX + config] === undefined ? undefined : text;
-  };
+export function readTableChange(values: Readonly<Record<string, SettingValue>>): TableChange | null {
+  const given = (config: string): SettingValue | undefined => values[INERT_PREFIX + config];
   if (TABLE_CONFIGS.every((config) => given(config) === undefined)) return null;
   const settings = byName(SETTINGS, ({ config, type, default: fallback }) => {
     const text = given(config);

@@ -87,11 +87,10 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
   return values;
 }
 
-/** The defaults of the settings that are topic configs, by name. */
+/** The defaults of the settings that are topic configs, by name, except for `TABLE_CONFIGS`. */
 export const CONFIG_DEFAULTS = {
   ...byName(STORED_CONFIGS, (setting) => setting.default),
   ...readCleanupPolicy(null),
-  ...readTopicConfigs(TABLE_CONFIGS.map((name) => ({ name, value: null }))),
   ...readTopicConfigs(INERT_CONFIGS.map(([name]) => ({ name, value: null }))),
 };
 

@@ -35,7 +35,7 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
           const values = readTopicConfigs(withValues(topic.configs, "INVALID_CONFIG"));
           const { retention, options } = toStored(values);
           const settings = { retention, options: withOptions({ options: options ?? {} }, inertOptionsOf(values)).options };
-          const table = readTableChange(values, {});
+          const table = readTableChange(values);
           const topicId = body.validateOnly ? ZERO_UUID : ids.uuidOf(await admin.create(name, numPartitions, settings));
           if (!body.validateOnly && table !== null) await admin.configureTable(name, table);
           const configs = describeTopicConfigs(settings).map((entry) => ({ ...entry, readOnly: false, isSensitive: false }));

@@ -223,3 +223,21 @@ test.each([1, 2])("topic configs turn the table of %i partitions on, and reset o
   await replace({ "retention.ms": "5000" });
   expect([await ok(null, url), await overridesOf(name)]).toMatchObject([isOn, ["retention.ms=5000"]]);
 });
+
+test.each([1, 2])("deleting a config resets a table of %i partitions that was not made through configs", async (numPartitions) => {
+  const name = `patched.${numPartitions}`;
+  const url = `${node.http.pico}/_streams/patched/${numPartitions}`;
+  const remove = async (config: string) => {
+    const resource = { resourceType: TOPIC, resourceName: name, configs: [{ name: config, configOperation: 1 }] };
+    return (await client.request("IncrementalAlterConfigs", 1, { resources: [resource] })).responses[0]?.errorCode;
+  };
+  await create({ name, numPartitions });
+  const settings = { "pico.columns": "columns", "pico.value.format": "valueFormat", "pico.files": "files" };
+  for (const config of [...Object.keys(settings), "pico.files.interval.ms"]) expect(await remove(config)).toBe(0);
+  await ok(null, url, { method: "PATCH", body: { files: "iceberg", columns: "id:long", valueFormat: "registry" } });
+  for (const [config, field] of Object.entries(settings)) {
+    expect((await ok(null, url))[field]).toBeTruthy();
+    expect(await remove(config)).toBe(0);
+    expect((await ok(null, url))[field]).toBeFalsy();
+  }
+});
