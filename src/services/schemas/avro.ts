@@ -72,8 +72,7 @@ export function compileAvro({ text, references }: SchemaSource): CompiledSchema 
   for (const reference of references) types.compile(JSON.parse(reference.text), "");
   const schema: unknown = isJson(text) ? JSON.parse(text) : text;
   const definition: Definition = isObject(schema) ? schema : { type: schema };
-  // Confluent's serializers write no length if the whole schema is `bytes`, even with a logical type.
-  const decoder = definition.type === "bytes" ? binary(definition, (input) => input.rest()) : types.compile(schema, "");
+  const decoder = definition.type === "bytes" ? binary(definition, readTopLevelBytes) : types.compile(schema, "");
   return () => decoder;
 }
 
@@ -241,6 +240,23 @@ function timestamp(digits: number, zone: "Z" | ""): ValueDecoder {
 
 function readBytes(input: BinaryInput): Uint8Array {
   return input.take(input.zigzag());
+}
+
+/**
+ * If the whole schema is `bytes`, even with a logical type, Confluent's serializers write no length, except Python's up to 2.12, which
+ * follows the specification. Nothing marks the form, so a leading integer counts as the length if exactly that many bytes follow it.
+ */
+function readTopLevelBytes(input: BinaryInput): Uint8Array {
+  const start = input.at;
+  try {
+    const length = input.zigzag();
+    if (length === input.end - input.at) return input.rest();
+  } catch (error) {
+    // Bytes without a length need not begin with a valid integer.
+    if (!(error instanceof Undecodable)) throw error;
+  }
+  input.at = start;
+  return input.rest();
 }
 
 function choose<T>(choices: readonly T[], index: number, what: string): T {

@@ -60,9 +60,18 @@ describe("Avro", () => {
   test.each([
     ["bytes", [...Buffer.from("hello")], '"aGVsbG8="'],
     ["bytes", [], '""'],
-    [{ type: "bytes" }, [...Buffer.from("\x06abc")], '"BmFiYw=="'],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [2, 0], "5.12"],
-  ])("a key or body whose whole schema is %j has no length before its bytes %j", async (schema, bytes, json) => {
+    ["bytes", [0], '""'],
+    ["bytes", [...Buffer.from("\x0ahello")], '"aGVsbG8="'],
+    ["bytes", [0x84, 0x01, ...Buffer.alloc(66)], `"${"A".repeat(88)}"`],
+    ["bytes", [...Buffer.alloc(12, 0xff)], `"${"/".repeat(16)}"`],
+    [{ type: "bytes" }, [...Buffer.from("\x04abc")], '"BGFiYw=="'],
+    [{ type: "bytes" }, [...Buffer.from("\x08abc")], '"CGFiYw=="'],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x04, 0xd2], "12.34"],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x04, 0x04, 0xd2], "12.34"],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x9c], "-1.00"],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x02, 0x9c], "-1.00"],
+    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0], "0.00"],
+  ])("a key or body whose whole schema is %j decodes with or without a length (case %#)", async (schema, bytes, json) => {
     const value = framed(registry.add(JSON.stringify(schema), { schemaType: "AVRO" }), bytes);
     const record = { key: value, headers: [], body: value };
     const parts = ["key", "body"] as const;
