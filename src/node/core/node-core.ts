@@ -421,8 +421,10 @@ export class NodeCore {
    * (`fenced_node`, `corrupt`, `incompatible`) or a stop.
    */
   async start(addresses: Addresses, onDegraded: () => void = () => {}): Promise<void> {
+    const mayLoseRecords = this.#context.settings.acceptsMissing === true && this.#start.previousIncarnations.names.length > 0;
     try {
       await this.#start.run(addresses, (self) => this.#serve(self), onDegraded);
+      if (mayLoseRecords) await this.#start.announceLoss(this.streams);
     } catch (error) {
       if (this.#stopping.signal.reason != null) await this.failed;
       throw error;

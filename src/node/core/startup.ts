@@ -22,6 +22,8 @@ import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../../lib/limits.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import type { Addresses } from "../../metadata/commands/command.ts";
+import { announceLoss } from "../../services/coordination/accepted-loss.ts";
+import type { StreamService } from "../../services/streams/stream-service.ts";
 import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
 import { PreviousIncarnations } from "./previous-incarnations.ts";
@@ -82,6 +84,15 @@ export class NodeStartup {
     await retry(policy, () => this.#tryOnce(addresses, serve)).catch((error: unknown) => {
       throw stopping.reason ?? error;
     });
+  }
+
+  /** Call it once the node is serving, if it has recovered a WAL with `--accept-missing`. */
+  async announceLoss(streams: Pick<StreamService, "create">): Promise<void> {
+    const { clock, random, metadata, stopping } = this.#deps;
+    const self = metadata.registration;
+    if (self === null) return;
+    const delayMs = [START_RETRY_MS_MIN, START_RETRY_MS_MAX] as const;
+    await retry({ clock, random, signal: stopping, delayMs, isRetryable: isTransientError }, () => announceLoss(streams, self));
   }
 
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {

@@ -4,13 +4,14 @@
  * Invariants:
  * - A stream has at most one coordinator here, loading or running.
  * - A coordinator starts only if this node has owned its stream throughout the load.
- * - It ends when its stream begins to leave, has moved or is deleted, and when the node stops.
+ * - It ends when its stream begins to leave, has moved or is deleted, when any node accepts a loss, and when this node stops.
  */
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamService } from "../streams/stream-service.ts";
+import { isLossNotice } from "./accepted-loss.ts";
 import type { BaseCoordinator } from "./base-coordinator.ts";
 import { changed } from "./state-log.ts";
 
@@ -38,6 +39,7 @@ export class CoordinatorHost<Coordinator extends Hosted> {
   readonly #running = new Map<number, Coordinator>();
   /** By stream id. */
   readonly running: ReadonlyMap<number, Coordinator> = this.#running;
+  #lossNoticeCount = 0;
 
   constructor(
     private readonly deps: HostDeps,
@@ -47,10 +49,16 @@ export class CoordinatorHost<Coordinator extends Hosted> {
       if (event.type === "stream_leaving" || event.type === "stream_lost") this.#running.get(event.entry.streamId)?.end();
       // A stream that is served here during its owner's recovery is not reported as lost.
       if (event.type === "stream_changed" && event.after === null) this.#running.get(event.streamId)?.end();
+      if (event.type === "stream_created" && isLossNotice(event.entry.name)) {
+        this.#lossNoticeCount += 1;
+        this.#endAll();
+      }
     });
-    deps.stopping.addEventListener("abort", () => {
-      for (const coordinator of this.#running.values()) coordinator.end();
-    });
+    deps.stopping.addEventListener("abort", () => this.#endAll());
+  }
+
+  #endAll(): void {
+    for (const coordinator of this.#running.values()) coordinator.end();
   }
 
   /** Includes those that are loading. */
@@ -82,7 +90,9 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     // This acquires the stream if necessary, so that its epoch is known before its records are read.
     const { streamId } = await streams.head(streamName);
     const streamEpoch = metadata.view.streamById(streamId)?.streamEpoch;
+    const lossNoticeCount = this.#lossNoticeCount;
     const coordinator = await this.options.load(streamName);
+    if (this.#lossNoticeCount !== lossNoticeCount) throw changed(streamName);
     if (stopping.aborted) throw unavailable("this node is stopping");
     // An event during the load found no coordinator to end. The stream may even have gone to another node, grown there and come back,
     // which only its epoch shows.

@@ -7,6 +7,8 @@
  * To the nodes, a restore looks like a crash of all of them, so the check runs after every such crash. New records may arrive long before
  * the reader is next loaded. It therefore compares times instead of tails: a reader cannot have read a record that was appended after
  * its position was stored.
+ *
+ * The check also runs after a node has accepted the loss of a part of its WAL, even if all other nodes have kept running.
  */
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { RESTORE_WAL } from "../../lib/identity/wal-identity.ts";
@@ -15,6 +17,7 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry, StreamEntry } from "../../metadata/state/entries.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
+import { isLossAcceptedSince } from "./accepted-loss.ts";
 
 /** Timestamps come from each node's estimate of the database's clock. The estimates differ by less than this, and a restore takes longer. */
 const CLOCK_MARGIN_MS = 2000;
@@ -40,7 +43,7 @@ export async function findRewinds(
 ): Promise<Position[]> {
   const { view } = deps.metadata;
   // The copy of a single WAL is consistent.
-  if (countCrashed(deps, reader.lastWrittenAtMs) < 2) return [];
+  if (!isLossAcceptedSince(view, reader.lastWrittenAtMs) && countCrashed(deps, reader.lastWrittenAtMs) < 2) return [];
   // Sorted, so that the highest of a stream's positions is checked.
   const sorted = [...positions].sort(([, left], [, right]) => left - right);
   const suspects = new Map(sorted.filter(([streamId, position]) => mayHaveLost(liveEntry(view, streamId), position)));
@@ -86,6 +89,7 @@ async function findChanged(deps: RestoreCheckDeps, positions: ReadonlyMap<number
 
 /** The streams' owners have just responded. One that was already running at the given time shows that no restore came between. */
 function hasKeptRunning({ metadata: { view } }: RestoreCheckDeps, streamIds: Iterable<number>, sinceMs: number): boolean {
+  if (isLossAcceptedSince(view, sinceMs)) return false;
   for (const streamId of streamIds) {
     const entry = view.streamById(streamId);
     const owner = entry === null ? undefined : view.ownerOf(entry)?.owner;

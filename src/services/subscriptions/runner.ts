@@ -135,7 +135,10 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     const collect = (record: SubscriptionRecord) => records.push(record);
     const log = await StateLog.open(deps, streamName, SUBSCRIPTION_RECORD_VERSION, collect, versionOfRecord);
     const config = records[0]?.config;
-    if (config === undefined) throw new PicoError("corrupt", `${streamName} does not begin with a configuration`, { where: streamName });
+    if (config === undefined) {
+      const message = `${streamName} does not begin with a configuration; if a part of the WAL is lost, delete it and create it again`;
+      throw new PicoError("corrupt", message, { where: streamName });
+    }
     const runner = new Runner(deps, log, config);
     for (const record of records) runner.#apply(record);
     const rewinds = await findRewinds(deps, log, runner.links.cursors());
