@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -144,4 +145,61 @@ test("once a receive has found a message gone, the dead-letter queue has it", as
   const received = receive("jobs").then(() => receive("failed"));
   await cluster.clock.advance(1000);
   expect((await received).messages).toHaveLength(1);
+});
+
+type Change = (queue: QueueRequests, failed: QueueRequests) => Promise<unknown>;
+
+const CHANGES_OF_SOURCE: [string, Change][] = [
+  ["the source gets a second queue", (queue) => createAnother(queue, "audit", { source: "/jobs" })],
+  ["the queue stops trimming", (queue) => queue.call("PATCH", "", { trim: false })],
+];
+const CHANGES: [string, Change][] = [
+  ...CHANGES_OF_SOURCE,
+  ["the dead-letter queue stops trimming", (_, failed) => failed.call("PATCH", "", { trim: false })],
+];
+
+test.each(CHANGES)("letters that were moved, cancelled or purged do not come back when %s", async (_, change) => {
+  await using cluster = new PayloadCluster();
+  let queue = await QueueRequests.create(cluster, { deadLetters: "/failed" });
+  const failed = await createAnother(queue, "failed");
+  const client = new PicoClient({ url: queue.node.url }).queue("jobs");
+  await kill(queue, "moved first");
+  await queue.call("POST", "/redrive");
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  await kill(queue, "leased", "purged");
+  const leased = await failed.receiveOne();
+  await queue.call("POST", "/purge", { dead: true });
+  await kill(queue, "moved");
+  await queue.call("POST", "/redrive");
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  await kill(queue, "retried", "cancelled");
+  const [retried, cancelled] = await Array.fromAsync(client.deadLetters());
+  await client.job(retried.ref).retry();
+  await client.job(cancelled.ref).cancel();
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  await failed.settle({ release: [leased.receipt] });
+
+  await change(queue, failed);
+  queue = await queue.restart();
+  expect(bodiesOf(await queue.dead())).toEqual(["leased"]);
+  expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 1 });
+  expect(bodiesOf(await queue.receive())).toEqual(["leased"]);
+  expect(await queue.describe()).toMatchObject({ dead: 0, lost: 0 });
+});
+
+test.each(CHANGES_OF_SOURCE)("letters that the dead-letter queue has settled do not come back when %s", async (_, change) => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { deadLetters: "/failed" });
+  const failed = await createAnother(queue, "failed");
+  const client = new PicoClient({ url: queue.node.url }).queue("jobs");
+  await kill(queue, "settled first", "waiting", "settled last");
+  const [{ ref }] = await Array.fromAsync(client.deadLetters());
+  const [first, waiting, last] = receiptsOf(await failed.receive());
+  await failed.settle({ ack: [first, last], release: [waiting] });
+
+  await change(queue, failed);
+  expect(bodiesOf(await queue.dead())).toEqual(["waiting"]);
+  expect(await client.job(ref).describe()).toMatchObject({ state: "done" });
+  expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 1 });
+  expect(bodiesOf(await queue.receive())).toEqual(["waiting"]);
 });

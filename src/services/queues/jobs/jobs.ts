@@ -17,14 +17,13 @@ import type { DeadLetters } from "../messages/dead-letters.ts";
 import type { Intake } from "../messages/intake.ts";
 import { noteMovedLetter } from "../messages/moved-jobs.ts";
 import { hasStoredResult, mayHaveResult, succeedWithResult } from "../messages/stored-result.ts";
+import { noteTakenLetters } from "../messages/taken-letters.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
 import { noteEnd } from "../state/endings.ts";
+import { MARKS_MAX } from "../state/marks.ts";
 import type { Mark } from "../state/record-format.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 import { LetterIndex, type Located } from "./letter-index.ts";
-
-/** For each stream. */
-const MARKS_MAX = 100_000;
 
 interface Held extends Located {
   readonly job: Job;
@@ -131,6 +130,7 @@ export class Jobs {
     await store();
     if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
     await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
+    noteTakenLetters(this.context, streamId, { from: record.offset, to: record.offset + 1, offsets: [record.offset] });
     if (action === "retry") noteMovedLetter(this.context, record);
     state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
   }
@@ -152,9 +152,12 @@ export class Jobs {
     const { queues } = this.deps;
     const found = await this.findLatest(origin);
     if (found === null) return null;
-    const holderId = found.job.deadAtMs === undefined ? null : await findDeadLetterQueue(this.context, queues);
-    const statuses = holderId === null ? null : await queues.statuses(holderId, [found.streamId, [found.record.offset]]);
-    return statuses === null || statuses.result[0] === "waiting" ? { ...found, holderId } : null;
+    const holder = found.job.deadAtMs === undefined ? null : await findDeadLetterQueue(this.context, queues);
+    if (holder === null) return { ...found, holderId: null };
+    const status = (await queues.statuses(holder.id, [found.streamId, [found.record.offset]]))?.result[0] ?? "waiting";
+    if (status === "settled") return null;
+    if (!holder.allowsMoves) return { ...found, holderId: null };
+    return status === "waiting" ? { ...found, holderId: holder.id } : null;
   }
 
   /** Finds the job as this queue left it, whatever a dead-letter queue has done with it since. */

@@ -11,21 +11,26 @@ import { queueStreamName } from "../queue-service.ts";
 import type { OtherQueues, QueueContext } from "./context.ts";
 import type { Intake } from "./intake.ts";
 
-/**
- * Returns the id of the queue that a redrive policy names, or else of one that trims the dead letters. The latter counts only if no one
- * else is expected to read this queue's source, because a redrive from a dead-letter queue appends to the source.
- */
+export interface DeadLetterQueue {
+  readonly id: number;
+  /** A move appends to the source. Without a redrive policy, it is allowed only if no one else is expected to read that. */
+  readonly allowsMoves: boolean;
+}
+
+/** Returns the queue that a redrive policy names, or else one that trims the dead letters. */
 export async function findDeadLetterQueue(
   { state, view }: QueueContext,
   queues: OtherQueues,
   settings: QueueSettings = state.config.settings,
-): Promise<number | null> {
+): Promise<DeadLetterQueue | null> {
   const { source, deadLetters, labels, trim } = settings;
   const readers = hasFeature(view, "deadLetterQueues") ? queuesOf(view, deadLetters) : [];
   const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
-  if (named !== undefined) return named.streamId;
-  if (!trim || queuesOf(view, source).length > 1) return null;
-  for (const { streamId } of readers) if ((await queues.info(streamId, []))?.result.settings.trim === true) return streamId;
+  if (named !== undefined) return { id: named.streamId, allowsMoves: true };
+  const allowsMoves = trim && queuesOf(view, source).length <= 1;
+  for (const { streamId } of readers) {
+    if ((await queues.info(streamId, []))?.result.settings.trim === true) return { id: streamId, allowsMoves };
+  }
   return null;
 }
 

@@ -21,11 +21,12 @@ import { fromDeadLetter, isDeadLetterOf, messageIdOf, originOf, toDeadLetter, to
 import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
 import { messageOfEntry, type OtherQueues, parsePageCursor, type QueueContext, removeMissing } from "./context.ts";
-import { checkDeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
+import { checkDeadLetterQueue, type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { noteMovedLetter } from "./moved-jobs.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
 import { hasStoredResult, mayHaveResult, succeedWithResult } from "./stored-result.ts";
+import { firstLetterOffset, noteTakenLetters } from "./taken-letters.ts";
 
 const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;
@@ -48,8 +49,9 @@ type Action = "redrive" | "purge";
 
 interface Letters {
   readonly letters: readonly StoredRecord[];
-  /** How many were left out because a worker of the dead-letter queue has them. */
-  readonly leasedCount: number;
+  /** The offsets of those that were left out because a worker of the dead-letter queue has them, or has settled them. */
+  readonly leased: readonly number[];
+  readonly settled: readonly number[];
   readonly next: number;
 }
 
@@ -236,7 +238,7 @@ export class DeadLetters {
     const { state, view, cluster } = this.context;
     const tails = await cluster.tails(state.totals.dead === 0 ? [] : streamsOf(view, this.#name).map(({ streamId }) => streamId));
     const sizes = Array.from(tails, ([streamId, tail]) =>
-      tail instanceof PicoError ? state.totals.dead : state.marks.countLeft(streamId, this.#startOf(streamId), tail),
+      tail instanceof PicoError ? state.totals.dead : state.marks.countLeft(streamId, firstLetterOffset(this.context, streamId), tail),
     );
     const size = sizes.reduce((sum, each) => sum + Math.max(0, each), 0);
     return Math.min(state.totals.dead, size);
@@ -245,17 +247,11 @@ export class DeadLetters {
   /** Counts the letters that the queue would have with these settings, because it has used their stream before. It reads that stream. */
   async countWith(settings: QueueSettings): Promise<number> {
     const { state, cluster } = this.context;
-    const holderId = await findDeadLetterQueue(this.context, this.queues, settings);
+    const holder = await findDeadLetterQueue(this.context, this.queues, settings);
     const tails = await cluster.requireTails(settings.deadLetters);
     let count = 0;
-    for await (const page of this.#readSince(state.config.createdAtMs, holderId, tails)) count += page.letters.length + page.leasedCount;
+    for await (const page of this.#readSince(state.config.createdAtMs, holder, tails)) count += page.letters.length + page.leased.length;
     return count;
-  }
-
-  /** The first offset that has not been redriven or purged. */
-  #startOf(streamId: number): number {
-    const { state, view } = this.context;
-    return Math.max(state.cursors.get(streamId)?.end ?? 0, view.streamById(streamId)?.startOffset ?? 0);
   }
 
   /** Redrives or purges the dead letters, and returns their number. */
@@ -266,8 +262,8 @@ export class DeadLetters {
     try {
       const left = await this.flush();
       const reason = this.failure ?? `an append to ${this.#name} is taking too long`;
-      const holderId = await findDeadLetterQueue(this.context, this.queues);
-      const count = await (holderId === null ? this.#takeFromStream(action) : this.#takeFromQueue(action, holderId));
+      const holder = await findDeadLetterQueue(this.context, this.queues);
+      const count = await (holder?.allowsMoves === true ? this.#takeFromQueue(action, holder) : this.#takeFromStream(action, holder));
       if (left === 0) return count;
       await this.context.store();
       throw unavailable(`the ${action} took ${count} dead letters, and must be repeated for ${left} that are not stored yet: ${reason}`);
@@ -277,57 +273,78 @@ export class DeadLetters {
     }
   }
 
-  async #takeFromQueue(action: Action, holderId: number): Promise<number> {
+  async #takeFromQueue(action: Action, holder: DeadLetterQueue): Promise<number> {
     const { state, cluster, store } = this.context;
     const name = this.#name;
     const counted = state.totals.dead;
     let taken = 0;
     let left = 0;
     for (const [streamId, tail] of [...(await cluster.requireTails(name))].sort(([first], [second]) => first - second)) {
-      for (let from = this.#startOf(streamId); from < tail; ) {
+      for (let from = firstLetterOffset(this.context, streamId); from < tail; ) {
         // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
         await store();
-        const { letters, leasedCount, next } = await this.#read(holderId, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+        const { letters, leased, settled, next } = await this.#read(holder, streamId, from, Math.min(tail, from + MOVE_RECORDS));
         const step = letters.some(({ isReference }) => isReference) ? BATCH_PAYLOADS_MAX : MOVE_RECORDS;
         for (let at = 0; at < letters.length; at += step) {
           const batch = letters.slice(at, at + step);
           const copies = batch.map((letter) => toRedriven(streamId, letter));
           if (action === "redrive") await this.context.cluster.appendCopies(state.config.settings.source, name, copies, null);
-          await this.queues.discard(holderId, [streamId, batch.map(({ offset }) => offset)]);
+          await this.queues.discard(holder.id, [streamId, batch.map(({ offset }) => offset)]);
           if (action === "redrive") for (const letter of batch) noteMovedLetter(this.context, letter);
           if (action === "purge") for (const sent of idsOf(batch)) state.ids.forgetOne(sent.id, sent.timestampMs);
         }
+        const offsets = [...settled, ...letters.map(({ offset }) => offset)];
+        noteTakenLetters(this.context, streamId, { from, to: leased[0] ?? next, offsets });
         taken += letters.length;
-        left += leasedCount;
+        left += leased.length;
         from = next;
       }
     }
+    // The repair after a restore takes a lower count in a record with marks for the change of a single letter.
+    await store();
     if (name === this.#name) state.setTotals({ dead: Math.max(0, state.totals.dead - counted) + left });
     return taken;
   }
 
-  /** Reads one page of this queue's dead letters. `holderId` is that of its dead-letter queue, or null if it has none. */
-  async #read(holderId: number | null, streamId: number, from: number, to: number): Promise<Letters> {
+  /** Reads one page of this queue's dead letters. */
+  async #read(holder: DeadLetterQueue | null, streamId: number, from: number, to: number): Promise<Letters> {
     const { cluster, queueId } = this.context;
     const page = await cluster.readRange(streamId, from, to);
     const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
     const marks = this.context.state.marks.of(streamId);
     const own = page.records.filter((record) => record.offset < to && !marks?.has(record.offset) && isDeadLetterOf(queueId, record));
-    if (holderId === null || own.length === 0) return { letters: own, leasedCount: 0, next };
-    const statuses = (await this.queues.statuses(holderId, [streamId, own.map(({ offset }) => offset)]))?.result ?? [];
-    const leasedCount = statuses.filter((status) => status === "leased").length;
-    return { letters: own.filter((_, at) => statuses[at] === "waiting"), leasedCount, next };
+    if (holder === null || own.length === 0) return { letters: own, leased: [], settled: [], next };
+    const offsets = own.map(({ offset }) => offset);
+    // If that queue has just been deleted, its letters are left for the next request.
+    const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
+    const settled = offsets.filter((_, at) => statuses[at] === "settled");
+    if (!holder.allowsMoves) return { letters: own.filter((_, at) => statuses[at] !== "settled"), leased: [], settled, next };
+    const leased = offsets.filter((_, at) => statuses[at] === "leased");
+    return { letters: own.filter((_, at) => statuses[at] === "waiting"), leased, settled, next };
   }
 
-  async #takeFromStream(action: Action): Promise<number> {
+  /** Keeps the cursor from taking the letters that the dead-letter queue has settled. */
+  async #skipSettled(holder: DeadLetterQueue, tails: ReadonlyMap<number, number>): Promise<void> {
+    for (const [streamId, tail] of tails) {
+      for (let from = firstLetterOffset(this.context, streamId); from < tail; ) {
+        const { letters, settled, next } = await this.#read(holder, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+        noteTakenLetters(this.context, streamId, { from, to: letters[0]?.offset ?? next, offsets: settled });
+        await this.context.store();
+        from = next;
+      }
+    }
+  }
+
+  async #takeFromStream(action: Action, holder: DeadLetterQueue | null): Promise<number> {
     const { state, cluster } = this.context;
     const name = this.#name;
     const counted = state.totals.dead;
     const tails = await cluster.requireTails(name);
+    if (holder !== null) await this.#skipSettled(holder, tails);
     const freedIds = action === "purge" ? await this.#recentIds(tails) : [];
     let size = 0;
     for (const [streamId, tail] of tails) {
-      const start = this.#startOf(streamId);
+      const start = firstLetterOffset(this.context, streamId);
       const { position = start, end = start } = state.cursors.get(streamId) ?? {};
       if (tail <= start || end === null) continue;
       // One cursor cannot skip the purged records and still take the earlier ones.
@@ -355,12 +372,12 @@ export class DeadLetters {
   }
 
   /** Reads the letters below `tails`, and skips those from well before `sinceMs`. */
-  async *#readSince(sinceMs: number, holderId: number | null, tails: ReadonlyMap<number, number>): AsyncGenerator<Letters> {
+  async *#readSince(sinceMs: number, holder: DeadLetterQueue | null, tails: ReadonlyMap<number, number>): AsyncGenerator<Letters> {
     const { cluster, clock } = this.context;
     const firstRecent = await cluster.knownTails([...tails.keys()], { sinceMs: Math.max(0, sinceMs - CLOCK_MARGIN_MS) });
     for (const [streamId, tail] of tails) {
-      for (let from = Math.max(this.#startOf(streamId), firstRecent.get(streamId) ?? 0); from < tail; ) {
-        const page = await this.#read(holderId, streamId, from, Math.min(tail, from + MOVE_RECORDS));
+      for (let from = Math.max(firstLetterOffset(this.context, streamId), firstRecent.get(streamId) ?? 0); from < tail; ) {
+        const page = await this.#read(holder, streamId, from, Math.min(tail, from + MOVE_RECORDS));
         yield page;
         from = page.next;
         // Reads from the cache never wait for I/O, so the loop would block other requests.
@@ -385,16 +402,16 @@ export class DeadLetters {
     const { cluster } = this.context;
     const [firstId, firstOffset] = parsePageCursor(cursor);
     await this.flush();
-    const holderId = await findDeadLetterQueue(this.context, this.queues);
+    const holder = await findDeadLetterQueue(this.context, this.queues);
     const messages: DeadLetter[] = [];
     let sizeBytes = 0;
     let readCount = 0;
     for (const [streamId, tail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
-      let from = streamId < firstId ? tail : Math.max(this.#startOf(streamId), streamId === firstId ? firstOffset : 0);
+      let from = streamId < firstId ? tail : Math.max(firstLetterOffset(this.context, streamId), streamId === firstId ? firstOffset : 0);
       while (from < tail) {
         if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)
           return { messages, next: `${streamId}-${from}` };
-        const page = await this.#read(holderId, streamId, from, Math.min(tail, from + limit - messages.length));
+        const page = await this.#read(holder, streamId, from, Math.min(tail, from + limit - messages.length));
         for (const record of page.letters) {
           messages.push(fromDeadLetter(record));
           sizeBytes += sizeOf(record);

@@ -1,6 +1,9 @@
 /** What has been done to single records beyond a cursor, until the cursor passes them. Pure. */
 import type { Mark, StoredMark } from "./record-format.ts";
 
+/** For each stream. */
+export const MARKS_MAX = 100_000;
+
 export class Marks {
   readonly #byStream = new Map<number, Map<number, Mark>>();
   readonly #changed: StoredMark[] = [];
