@@ -29,6 +29,24 @@ test.each(REMOVALS)("%s frees the ids of the lost jobs, but not of those that ha
   expect(bodiesOf(await queue.receive())).toEqual(["ready", "delayed"]);
 });
 
+test("a lost job does not free the id of one that had its offset in an earlier source", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { trim: false });
+  await queue.send("finished", { "pico-message-id": "finished" });
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  await queue.node.delete("/jobs");
+  await cluster.clock.advance(1000);
+  await queue.node.create("/jobs");
+  await queue.send("lost");
+  await queue.describe();
+
+  await queue.node.trim("/jobs", 1);
+  expect(await queue.describe()).toMatchObject({ lost: 1 });
+  await queue.send("duplicate", { "pico-message-id": "finished" });
+
+  expect(await queue.receive()).toEqual([]);
+});
+
 async function makeDeadLetters(queue: QueueRequests, bodies: readonly string[]): Promise<void> {
   await queue.sendAll(bodies);
   await queue.settle({ reject: receiptsOf(await queue.receive()).map((receipt) => ({ receipt })) });
@@ -69,8 +87,13 @@ test("a job that the source's retention would remove before it is due becomes a 
   expect((await fetch(`${queue.node.url}/_streams/jobs`, { method: "PATCH", headers, body })).status).toBe(200);
 
   await queue.send("in time", { "pico-delay-ms": String(3 * DAY_MS) });
-  await queue.send("too late", { "pico-delay-ms": String(10 * DAY_MS) });
+  const tooLate = { "pico-delay-ms": String(10 * DAY_MS), "pico-message-id": "late" };
+  await queue.send("too late", tooLate);
 
   expect(await queue.describe()).toMatchObject({ delayed: 1, dead: 1 });
   expect(await queue.dead()).toMatchObject([{ body: "too late", error: expect.stringContaining(`retention of ${4 * DAY_MS} ms`) }]);
+
+  await fetch(`${queue.node.url}/_streams/jobs`, { method: "PATCH", headers, body: JSON.stringify({ retentionMs: null }) });
+  await queue.send("sent again, as the error says", tooLate);
+  expect(await queue.describe()).toMatchObject({ delayed: 2 });
 });

@@ -38,8 +38,14 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
   const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentAtMs);
   if (holder === null) return false;
   // If the job that waits is cancelled, this one must be able to be sent again.
-  if (id !== null) ids.forgetOne(id, record.timestampMs);
+  freeId(state, record);
   const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
   if (hasOutput && holder.hasOutput) originals.share(origin, original);
   return drop(original);
+}
+
+/** Lets a later job have the id that this record has taken. */
+export function freeId({ ids }: QueueState, record: StoredRecord): void {
+  const id = messageIdOf(record);
+  if (id !== null) ids.forgetOne(id, record.timestampMs);
 }

@@ -22,7 +22,7 @@ import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
 import { noteMissing, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
-import { dropIfDuplicate } from "./duplicates.ts";
+import { dropIfDuplicate, freeId } from "./duplicates.ts";
 import { removeUnread } from "./followed-jobs.ts";
 import { noteIfMovedCopy } from "./moved-jobs.ts";
 
@@ -344,6 +344,8 @@ export class Intake {
       if (record.headers.length > 0 && dropIfDuplicate(state, stream, record, nowMs)) continue;
       noteIfMovedCopy(this.context, record);
       const due = mark === "now" ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
+      // Its sender is told to correct the cause, and to send it again.
+      if (typeof due === "string") freeId(state, record);
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
       const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
       if (isFar) state.blocks.add(streamId, record.offset, due);

@@ -69,11 +69,16 @@ export class MessageIds {
     }
   }
 
-  /** Forgets the ids of the jobs at these offsets. `segmentId` is null if it is no longer known, and then stands for any. */
-  forgetJobs(segmentId: number | null, offsets: ReadonlySet<number>): void {
-    this.forget((digest) => {
+  /**
+   * Forgets the ids of the jobs at these offsets. The times tell them from the jobs of an earlier source of the same name. A null segment
+   * and a time of 0 are unknown, and match any.
+   */
+  forgetJobs(segmentId: number | null, sentAtMsByOffset: ReadonlyMap<number, number>): void {
+    this.forget((digest, sentAtMs) => {
       const [, , ownSegmentId, offset] = this.#rows.get(digest) ?? [];
-      return offset !== undefined && offsets.has(offset) && (segmentId === null || ownSegmentId === segmentId);
+      if (offset === undefined || (segmentId !== null && ownSegmentId !== segmentId)) return false;
+      const jobSentAtMs = sentAtMsByOffset.get(offset);
+      return jobSentAtMs === 0 || jobSentAtMs === sentAtMs;
     });
   }
 

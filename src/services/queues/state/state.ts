@@ -165,15 +165,15 @@ export class QueueState {
 
   /** Like `discard`, for messages whose records are gone. It counts them as lost, and frees their ids so that they can be sent again. */
   lose(streamId: number, isLost: (offset: number, entry: Entry | null) => boolean): void {
-    const offsets = new Set<number>();
+    const sentAtMsByOffset = new Map<number, number>();
     const count = this.discard(streamId, (offset, entry) => {
       if (!isLost(offset, entry)) return false;
-      if (this.ids.size > 0) offsets.add(offset);
+      if (this.ids.size > 0) sentAtMsByOffset.set(offset, entry?.sentAtMs ?? 0);
       return true;
     });
     this.noteLost(count);
     const isSource = this.#cursors.get(streamId)?.end === null;
-    if (isSource && offsets.size > 0) this.ids.forgetJobs(this.segmentIdOf(streamId), offsets);
+    if (isSource && sentAtMsByOffset.size > 0) this.ids.forgetJobs(this.segmentIdOf(streamId), sentAtMsByOffset);
   }
 
   /** Counts the records below `offset` that the queue was still to take as lost. */
