@@ -6,12 +6,12 @@ import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts"
 import { byName, isNumberType, parseText } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import type { FilesCreateOptions } from "../core/files.ts";
-import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
+import { malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
 import { assertWholeStream } from "../core/stream-path.ts";
 import { parseJson } from "../core/values.ts";
-import { ifDenied } from "./denied.ts";
 import { readNumber, topicError } from "./headers.ts";
+import { requestRoute } from "./missing-route.ts";
 import { checkSetting, readFilesSettings, readSetting, type SettingsDocument } from "./setting-fields.ts";
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
@@ -64,15 +64,9 @@ export async function patchSettings(
 /** `request.path` is the stream's own path. */
 export async function requestSettings(transport: Transport, request: HttpRequest, query = ""): Promise<HttpResponse> {
   assertWholeStream(request.path, "settings");
-  try {
-    return await transport.request({ ...request, path: `/_streams${request.path}${query}` });
-  } catch (error) {
-    if (!isStreamError(error, "not_found") && !isStreamError(error, "method_not_allowed")) throw error;
-    // A server without the route also responds with 404. If it is the stream that is missing, this request reports that.
-    const head = transport.request({ method: "HEAD", path: request.path, isRepeatable: true, signal: request.signal });
-    await ifDenied(head, () => Promise.reject(error));
-    throw new StreamError("unsupported", "the server does not support stream settings; upgrade it", { cause: error });
-  }
+  const { path, signal } = request;
+  const send = () => transport.request({ ...request, path: `/_streams${path}${query}` });
+  return requestRoute(transport, { path, feature: "stream settings", signal }, send);
 }
 
 function readDocument({ body }: HttpResponse): SettingsDocument {

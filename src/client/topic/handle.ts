@@ -12,9 +12,9 @@ import type { Retention } from "../core/stream-handle.ts";
 import type { Compaction, RecordFormats } from "../core/stream-options.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
-import { ifDenied } from "../http/denied.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
 import { readFlag, readNumber, requireText } from "../http/headers.ts";
+import { requestRoute } from "../http/missing-route.ts";
 import { checkSettingsApplied, getSettings, patchSettings, readSettingHeaders, settingHeaders } from "../http/stream-settings.ts";
 import type { HttpRequest, Transport } from "../http/transport.ts";
 import { readLayout, type TopicLayout } from "./layout.ts";
@@ -200,16 +200,10 @@ export class TopicHandle {
     }
   }
 
-  async #requestLayout(request: HttpRequest): Promise<TopicLayout> {
-    try {
-      return await this.#transport.repeat(() => this.#transport.exchange(request, ({ body }) => readLayout(body)), request.signal);
-    } catch (error) {
-      if (request.method !== "GET" || !isStreamError(error, "not_found")) throw error;
-      // A server without the route also responds with 404. If it is the topic that is missing, this request reports that.
-      const head = this.#transport.request({ method: "HEAD", path: this.#path, isRepeatable: true, signal: request.signal });
-      await ifDenied(head, () => Promise.reject(error));
-      throw new StreamError("unsupported", "the server does not support topics; upgrade it", { cause: error });
-    }
+  #requestLayout(request: HttpRequest): Promise<TopicLayout> {
+    const { method, signal } = request;
+    const send = () => this.#transport.repeat(() => this.#transport.exchange(request, ({ body }) => readLayout(body)), signal);
+    return method === "GET" ? requestRoute(this.#transport, { path: this.#path, feature: "topics", signal }, send) : send();
   }
 }
 
