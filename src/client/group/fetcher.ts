@@ -4,16 +4,18 @@
  * - A unit has at most one page that is being read or is waiting, and all units together have at most `readsMax`.
  * - Units get their turn to read, and pages are taken, in FIFO order. A unit with a backlog therefore cannot starve the others.
  * - Units wait at the tail with long polls only if there is a permit for each. Otherwise an idle unit would block a busy one.
+ * - For the same reason, there are no long polls while the token is short of connections.
  */
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { Deadline } from "../core/deadline.ts";
-import { pause } from "../core/environment.ts";
+import { type ClientTimer, pause } from "../core/environment.ts";
 import { CLIENT_RETRY_MS_MIN } from "../core/limits.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
-import type { Transport } from "../http/transport.ts";
+import type { RequestGate, Transport } from "../http/transport.ts";
 import type { LiveSource } from "../live/live-reader.ts";
+import { ConnectionShare } from "./connection-share.ts";
 import type { HeldUnit } from "./held-unit.ts";
 import type { ConsumerSettings } from "./options.ts";
 import type { UnitLocation } from "./unit-name.ts";
@@ -22,6 +24,8 @@ import type { UnitLocation } from "./unit-name.ts";
 const POLL_MS_MAX = 1000;
 /** A deleted unit fails its reads until the coordinator revokes it. The error is reported only after this many reads. */
 const MISSING_READS_MAX = 10;
+/** How often a member with long polls checks that its token has a connection left. */
+const SPARE_CHECK_MS = 5000;
 
 export interface UnitPage<Item> extends Page<number> {
   readonly records: readonly Item[];
@@ -40,7 +44,7 @@ export interface FetchedPage<Item> {
 
 export interface FetcherDeps<Item> {
   readonly transport: Transport;
-  readonly openUnit: (location: UnitLocation) => UnitSource<Item>;
+  readonly openUnit: (location: UnitLocation, gate: RequestGate) => UnitSource<Item>;
   readonly onPage: () => void;
   /** Called when a unit has nothing more to read, and its last page has been taken. */
   readonly onDone: () => void;
@@ -66,12 +70,16 @@ export class Fetcher<Item> {
   readonly #reading = new Map<HeldUnit, AbortController>();
   /** In arrival order. `resume` lets the unit read on. */
   readonly #ready = new Map<HeldUnit, { readonly fetched: FetchedPage<Item>; readonly resume: () => void }>();
-  readonly #longPolls = new Set<Deadline>();
+  /** Each open long poll, with a read of its unit that returns at once, without records. */
+  readonly #longPolls = new Map<Deadline, () => Promise<unknown>>();
+  readonly #connections: ConnectionShare;
+  #spareCheck: ClientTimer | null = null;
 
   constructor(deps: FetcherDeps<Item>, settings: ConsumerSettings) {
     this.#deps = deps;
     this.#settings = settings;
     this.#permits = new Semaphore(settings.readsMax);
+    this.#connections = new ConnectionShare(deps.transport.seams.clock, () => this.#endLongPolls());
   }
 
   get hasPage(): boolean {
@@ -93,9 +101,10 @@ export class Fetcher<Item> {
     const stopping = new AbortController();
     const { signal } = stopping;
     this.#reading.set(unit, stopping);
-    if (this.#reading.size > this.#settings.readsMax) for (const poll of this.#longPolls) poll.end(true);
+    if (!this.#canLongPoll()) this.#endLongPolls();
     const { position, skipped } = unit;
-    this.#read({ unit, signal, source: openUnit(unit), from: position ?? "start", skipped, isAtTail: false, hasDelivered: false }).then(
+    const source = openUnit(unit, this.#connections);
+    this.#read({ unit, signal, source, from: position ?? "start", skipped, isAtTail: false, hasDelivered: false }).then(
       () => {
         this.#reading.delete(unit);
         onDone();
@@ -116,6 +125,8 @@ export class Fetcher<Item> {
 
   stopAll(): void {
     for (const unit of this.#reading.keys()) this.stop(unit);
+    this.#spareCheck?.cancel();
+    this.#spareCheck = null;
   }
 
   /** Removes and returns the page that has waited longest, or null if there is none. */
@@ -148,7 +159,7 @@ export class Fetcher<Item> {
         else if (++missingReads >= MISSING_READS_MAX) throw explainMissing(error, cursor);
         else {
           await pause(clock, POLL_MS_MAX, signal);
-          cursor.source = openUnit(unit);
+          cursor.source = openUnit(unit, this.#connections);
         }
         continue;
       }
@@ -202,13 +213,34 @@ export class Fetcher<Item> {
   }
 
   #canLongPoll(): boolean {
-    return this.#reading.size <= this.#settings.readsMax;
+    return this.#reading.size <= this.#settings.readsMax && !this.#connections.isLimited;
+  }
+
+  #endLongPolls(): void {
+    for (const poll of this.#longPolls.keys()) poll.end(true);
+  }
+
+  /**
+   * Long polls that take exactly all of the token's connections are never refused, but its other members and its appends are. One more
+   * read finds that out. Any other error of that read is ignored, because the long poll gets it too.
+   */
+  #checkForSpareConnection(): void {
+    this.#spareCheck = null;
+    const [read] = this.#longPolls.values();
+    if (read === undefined) return;
+    read().catch(() => {});
+    this.#scheduleSpareCheck();
+  }
+
+  #scheduleSpareCheck(): void {
+    this.#spareCheck ??= this.#deps.transport.seams.clock.schedule(SPARE_CHECK_MS, () => this.#checkForSpareConnection());
   }
 
   /** Returns null if the poll fails or is interrupted. The plain read that follows reports any lasting error. */
   async #longPoll(source: UnitSource<Item>, from: number, signal: AbortSignal): Promise<UnitPage<Item> | null> {
     const poll = new Deadline(this.#deps.transport.seams.clock, signal);
-    this.#longPolls.add(poll);
+    this.#longPolls.set(poll, () => source.readPage("tail", signal));
+    if (!signal.aborted) this.#scheduleSpareCheck();
     try {
       return await source.longPoll(from, poll.signal);
     } catch (error) {

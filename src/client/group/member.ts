@@ -10,7 +10,7 @@ import { unlessAborted } from "../core/abort.ts";
 import { Deadline } from "../core/deadline.ts";
 import type { ClientTimer } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { Transport } from "../http/transport.ts";
+import type { RequestGate, Transport } from "../http/transport.ts";
 import { Committer } from "./committer.ts";
 import type { AssignedUnit, Assignment, MemberClaim } from "./documents.ts";
 import { type FetchedPage, Fetcher, type UnitSource } from "./fetcher.ts";
@@ -28,7 +28,7 @@ const LEAVE_MS = 5000;
 export interface MemberDeps<Item> {
   readonly transport: Transport;
   readonly routes: GroupRoutes;
-  readonly openUnit: (location: UnitLocation) => UnitSource<Item>;
+  readonly openUnit: (location: UnitLocation, gate: RequestGate) => UnitSource<Item>;
 }
 
 export interface Joined {

@@ -52,9 +52,16 @@ export interface HttpRequest {
   readonly isUrgent?: boolean;
   /** The pauses at a limit of the token grow, because many such requests may wait there for a long time. @default false */
   readonly backsOffAtLimit?: boolean;
+  /** `attempt` sends the request through this, and does so again after each wait for a limit. */
+  readonly gate?: RequestGate | undefined;
   /** @default CLIENT_RESPONSE_BYTES_MAX */
   readonly responseBytesMax?: number;
   readonly signal?: AbortSignal | undefined;
+}
+
+/** Decides when a request is sent, and sees how it ends. */
+export interface RequestGate {
+  pass<T>(send: () => Promise<T>, signal: AbortSignal | undefined): Promise<T>;
 }
 
 /** A successful response with its complete body. */
@@ -194,7 +201,9 @@ export class Transport {
 
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   attempt(request: HttpRequest): Promise<HttpResponse> {
-    return waitingForLimits(this, request.signal, () => this.#attempt(request), request.backsOffAtLimit);
+    const { gate, signal, backsOffAtLimit } = request;
+    const send = () => this.#attempt(request);
+    return waitingForLimits(this, signal, gate === undefined ? send : () => gate.pass(send, signal), backsOffAtLimit);
   }
 
   /** Makes one attempt, and parses its response with `read`. A malformed one may be a gateway's, so a write's outcome is then unknown. */

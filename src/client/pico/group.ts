@@ -19,7 +19,7 @@ import {
 } from "../group/options.ts";
 import { GroupRoutes, type UnitCommit } from "../group/routes.ts";
 import { parseUnit, type UnitLocation } from "../group/unit-name.ts";
-import type { Transport } from "../http/transport.ts";
+import type { RequestGate, Transport } from "../http/transport.ts";
 import { findPositions, findUnitPosition } from "./group-positions.ts";
 import { PicoLiveSource } from "./live-source.ts";
 import type { PicoPageOptions } from "./page.ts";
@@ -96,8 +96,8 @@ export class PicoGroup {
     checkInteger("bytesMax", options.bytesMax ?? 0, 0);
     if (settings.from !== "start") for (const name of settings.names) await this.#initialize(name, settings.from, callOptions(options));
     // A plain stream is read as segment 0, which stays valid if the stream grows into a topic.
-    const openUnit = ({ name, segment }: UnitLocation) =>
-      new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), options);
+    const openUnit = ({ name, segment }: UnitLocation, gate: RequestGate) =>
+      new PicoLiveSource(transport, partPathOf(name, { segment: segment ?? 0 }), new StreamIdentity(name, null), options, gate);
     try {
       yield* consumeBatches({ transport, routes: this.#routes, openUnit }, settings);
     } catch (error) {

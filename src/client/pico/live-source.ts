@@ -9,7 +9,7 @@ import type { StreamIdentity } from "../core/stream-identity.ts";
 import { withQuery } from "../core/stream-path.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { readFlag, readNumber, requireNumber } from "../http/headers.ts";
-import type { HttpResponse, Transport } from "../http/transport.ts";
+import type { HttpResponse, RequestGate, Transport } from "../http/transport.ts";
 import type { LiveSource, PageEvents } from "../live/live-reader.ts";
 import { EVENT_STREAM, SsePages } from "../live/sse-pages.ts";
 import { type SseEvent, SseParser } from "../live/sse-parser.ts";
@@ -27,13 +27,15 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   readonly #options: PicoPageOptions;
   readonly #identity: StreamIdentity;
   readonly #format: PageFormat<PicoRecord>;
+  readonly #gate: RequestGate | undefined;
   #cursor: string | null = null;
 
-  constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions) {
+  constructor(transport: Transport, path: string, identity: StreamIdentity, options: PicoPageOptions, gate?: RequestGate) {
     this.#transport = transport;
     this.#path = path;
     this.#identity = identity;
     this.#options = options;
+    this.#gate = gate;
     this.#format = new PageFormat(readBinaryPage, readJsonPage, options);
   }
 
@@ -79,7 +81,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
     const { recordsMax, bytesMax } = this.#options;
     const { response, records } = await this.#format.read(async (format, decode) => {
       const path = withQuery(this.#path, { ...parameters, format, decode, count: recordsMax, bytes: bytesMax });
-      const received = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, signal });
+      const received = await this.#transport.attempt({ method: "GET", path, isRepeatable: true, gate: this.#gate, signal });
       this.#cursor = received.headers.get(NAMES.cursor) ?? this.#cursor;
       this.#identity.note(received.headers, format === "json" ? toBinaryTag : undefined);
       // Checked before the body is decoded, because the response for a topic or from another listener has none.
