@@ -1,6 +1,7 @@
 /** MirrorMaker 2 from a real Kafka broker, with the settings of the guide. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
+import { freePort } from "../../../../scripts/free-port.ts";
 import { startKafkaBroker } from "../../../api/kafka/support/broker.ts";
 import { jarsOf, LOGGER } from "../../../api/kafka/support/jars.ts";
 import { runProgram } from "../clients/drivers.ts";
@@ -71,7 +72,8 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await writeTopic(kafka.address, "orders", numbered(30_000, 545));
   await consume(kafka.address);
   const check = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
-    .replace("kafka.example.com:9092", kafka.address)
+    // The first bootstrap address is down.
+    .replace("kafka.example.com:9092", `127.0.0.1:${await freePort()},${kafka.address}`)
     .replace("pico.example.com:9092", harness.address);
   const isCopied = async (topic: string) => (await runProgram(["bash", "-c", `${check.replaceAll("orders", topic)}true`])) === "copied\n";
   for (const topic of Object.keys(CONFIGS)) await harness.until(`the last records of ${topic} are copied`, () => isCopied(topic));
@@ -88,4 +90,10 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await mirrorMaker.stop("SIGKILL");
   await writeBinaryKey();
   expect([await isCopied("orders"), await isCopied("mistyped"), await isCopied("images")]).toEqual([false, false, true]);
+
+  // The stored position outlives the copy.
+  expect((await fetch(`${harness.url}/images`, { method: "DELETE" })).ok).toBe(true);
+  expect(await isCopied("images")).toBe(false);
+  await createTopic(harness.port, "images", 3);
+  expect(await isCopied("images")).toBe(false);
 }, 900_000);
