@@ -35,7 +35,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
     defineFlag("--to", "DIR|URI", "destination: a directory or s3://BUCKET/PREFIX", null),
     defineCallFlag("--keep", "NUMBER", "generations to keep; the archive remembers the number", "as before, or 1"),
     defineCallFlag("--verify", null, "also read every copy, and replace damaged ones; with --list, only report them", null),
-    defineCallFlag("--force", null, "accept that the cluster has lost data, and back up the rest", null),
+    defineCallFlag("--force", null, "accept that the cluster has lost data; leaves out all of a WAL after a lost segment", null),
     defineCallFlag("--list", null, "only list the generations; exits with 1 if the newest lacks data. Needs no database", null),
     defineCallFlag("--max-age", "DURATION", "with --list, also exit with 1 if the newest generation is older, such as 26h", null),
     ...LOCATION_FLAGS,

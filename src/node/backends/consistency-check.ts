@@ -197,13 +197,13 @@ function hasLiveObject(view: View): boolean {
 }
 
 /** The error for a registration that wrote a local WAL of which no file exists at `location`. */
-export function missingWal({ name, wal }: RegistrationEntry, location: string, remedy = ""): PicoError {
-  const where = `WAL ${formatRegistration(name)}`;
-  return new PicoError(
-    "corrupt",
-    `${where} may hold acknowledged records, but it is missing from ${location} (it was written to ${wal.description}); check --data-dir, --storage and --wal, or restore a backup${remedy}`,
-    { where },
-  );
+export function missingWal(entry: RegistrationEntry, location: string, remedy = ""): PicoError {
+  const message = `${describeMissingWal(entry, location)}; check --data-dir, --storage and --wal, or restore a backup${remedy}`;
+  return new PicoError("corrupt", message, { where: `WAL ${formatRegistration(entry.name)}` });
+}
+
+export function describeMissingWal({ name, wal }: RegistrationEntry, location: string): string {
+  return `WAL ${formatRegistration(name)} may hold acknowledged records, but it is missing from ${location} (it was written to ${wal.description})`;
 }
 
 function walLocationChanged({ name, wal }: RegistrationEntry, { description }: ListedWal): PicoError {

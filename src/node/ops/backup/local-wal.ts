@@ -14,7 +14,7 @@ import type { View } from "../../../metadata/state/view.ts";
 import { hasUploaded, missingWal } from "../../backends/consistency-check.ts";
 import type { CopiedSegment } from "./archive-format.ts";
 import { type LoadedDump, positionOf, readLogAbove } from "./dump.ts";
-import { type CopiedWals, type Evidence, lostSegment, reportedNumberOf } from "./lost-records.ts";
+import { type CopiedWals, type Evidence, lostSegment, lostWal, reportedNumberOf } from "./lost-records.ts";
 import { type CopyDeps, unusableLocation } from "./setup.ts";
 import type { Source } from "./source.ts";
 import { WalSource } from "./wal-source.ts";
@@ -83,7 +83,8 @@ export class LocalWalCopy {
     }
     if (failure === null) return null;
     if (number <= entry.committedNumber) throw failure;
-    return { segments, losses: [lostSegment(name, number, failure.message)] };
+    if (isMissing) return { segments, losses: [lostWal(entry, number, files.description)] };
+    return { segments, losses: [lostSegment(name, number, failure.message, files.countAfter(number))] };
   }
 
   /**

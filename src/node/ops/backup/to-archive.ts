@@ -12,6 +12,7 @@ import { compareTableFile, forEachItem } from "./item-copy.ts";
 import { describeSibling, findLineage } from "./lineage.ts";
 import { statusOf } from "./list.ts";
 import { findLosses } from "./losses.ts";
+import { describeRefusal } from "./lost-records.ts";
 import { dataDirectoryAt, isInStore } from "./place.ts";
 import { type CopyReport, formatMoment, reportOf, summarize } from "./report.ts";
 import { type CopiedSetup, copyInRounds, type Destination, originalOf } from "./rounds.ts";
@@ -125,15 +126,15 @@ async function verifyCopies(deps: CopyDeps, source: Source, archive: Archive): P
 /** A generation without some of its records must not take the place of a whole one as the newest. */
 function assertRecordsCopied({ faultyItems, lostRecords }: CopiedSetup, losses: readonly Loss[]): void {
   const accepted = new Set(losses.filter(({ state }) => state === "accepted").map(({ key }) => key));
+  const uncopiedRecords = lostRecords.filter(({ key }) => !accepted.has(key));
   const uncopiedObjects = faultyItems
-    .filter(({ item, hasCopy }) => item.store === "objects" && !hasCopy)
+    .filter(({ item, hasCopy }) => item.store === "objects" && !hasCopy && !accepted.has(item.key))
     .map(({ item, fault }) => ({ key: item.key, message: fault.message }));
-  const uncopied = [...lostRecords, ...uncopiedObjects].filter(({ key }) => !accepted.has(key));
-  const [first] = uncopied;
+  const [first] = [...uncopiedRecords, ...uncopiedObjects];
   if (first === undefined) return;
-  const problem = summarize(uncopied.map(({ message }) => message));
-  const remedy = "put an intact copy in its place, or pass --force to back up the rest";
-  throw new PicoError("corrupt", `not backed up: ${problem}; ${remedy}`, { where: first.key });
+  const objectProblems = uncopiedObjects.map(({ message }) => message);
+  const refusal = describeRefusal(uncopiedRecords, objectProblems, "put an intact copy in its place");
+  throw new PicoError("corrupt", `not backed up: ${refusal}`, { where: first.key });
 }
 
 /** The new generation is complete even if the store refuses deletes, as a bucket with a retention lock does. */

@@ -48,6 +48,11 @@ export class WalSource {
     return registrations.some((name) => sameRegistration(name, this.#registration));
   }
 
+  /** Counts the listed segments after `number`. */
+  countAfter(number: number): number {
+    return [...this.#numbers].filter((later) => later > number).length;
+  }
+
   /** Returns the segment, or null if it is missing or corrupt. */
   async read(number: number): Promise<Uint8Array | null> {
     const bytes = this.#numbers.has(number) ? await this.#wal.read(this.#registration, number) : null;

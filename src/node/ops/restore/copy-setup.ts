@@ -10,7 +10,8 @@ import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
 import type { Item } from "../backup/archive-format.ts";
 import { bytesOf } from "../backup/item-copy.ts";
 import { describeLostPayload, findLostPayloads } from "../backup/lost-payloads.ts";
-import { type CopyReport, noteExportedFiles, reportOf, summarize } from "../backup/report.ts";
+import { describeRefusal } from "../backup/lost-records.ts";
+import { type CopyReport, noteExportedFiles, reportOf } from "../backup/report.ts";
 import { type CopiedSetup, copyInRounds, originalOf } from "../backup/rounds.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
 import { openSource } from "../backup/source.ts";
@@ -94,14 +95,14 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   const excusedTables = options.requiresTables === true ? [] : unreadableTables.filter(({ isAbsent }) => isAbsent);
   const brokenTables = unreadableTables.filter((table) => !excusedTables.includes(table));
   const { lost } = await findLostPayloads(deps, source, copied, (key) => destination.addressOfObject(key), null);
-  const problems = [
-    ...lostRecords.map(({ message }) => message),
+  const itemProblems = [
     ...uncopied.map(({ fault }) => fault.message),
     ...lost.map((item) => describeLostPayload(source, item)),
     ...brokenTables.map(({ message }) => message),
   ];
+  const problems = [...lostRecords.map(({ message }) => message), ...itemProblems];
   if (problems.length > 0 && !options.isForced) {
-    const message = `the copy is unfinished: ${summarize(problems)}; repair that and repeat the command, or add --force to copy the rest`;
+    const message = `the copy is unfinished: ${describeRefusal(lostRecords, itemProblems, "repair that")}`;
     throw new PicoError("corrupt", message, { where: source.objects.description });
   }
   for (const { item } of uncopied) await destination.salvage(item, originalOf(source, item));

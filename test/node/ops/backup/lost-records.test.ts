@@ -60,7 +60,10 @@ test("a local WAL that is lost before its first upload fails every copy, until a
   expect(await site.backUp("--keep", "1")).toStartWith("0 ");
   for (const path of filesIn(site.data, "wal/*.wal")) fs.rmSync(path);
 
-  await expectRefusals(site, /may hold acknowledged records, but it is missing/);
+  await expectRefusals(
+    site,
+    /may hold acknowledged records, but it is missing from [^;]+; check --data-dir, --storage and --wal, or, if it is lost, start node 1 once with --accept-missing\. Then repeat/,
+  );
   expect(await site.readRestored((restored) => restored.bodies("/s"))).toEqual(["acknowledged"]);
   await acceptMissing(site);
   expect(await site.backUp()).toStartWith("0 ");
@@ -70,7 +73,7 @@ test("--force backs up a WAL as far as its first damaged segment, and later back
   await using site = await makeSite();
   await using node = await FileNode.start(site.data);
   await node.create("/s");
-  for (const body of ["before", "needle", "after"]) await node.write("/s", body);
+  for (const body of ["before", "needle", "after", "last"]) await node.write("/s", body);
   for (const path of filesIn(site.data, "wal/*.wal")) {
     const at = fs.readFileSync(path).indexOf("needle");
     if (at === -1) continue;
@@ -78,8 +81,16 @@ test("--force backs up a WAL as far as its first damaged segment, and later back
     fs.writeSync(file, "x", at);
     fs.closeSync(file);
   }
-  expect(await site.backUp("--keep", "1")).toMatch(/^1 .*is missing or corrupt/);
-  expect(await site.backUp("--keep", "1", "--force")).toMatch(/^0 .*is missing or corrupt/s);
+  const cost = "--force leaves out all later segments of that WAL (2 segments), so keep the original";
+  for (const refused of [await site.backUp("--keep", "1"), await site.backUp("--to", site.newPath())]) {
+    expect(refused).toMatch(/^1 .*is missing or corrupt.*; restore the segment, or start node 1 once with --accept-missing/);
+    expect(refused).toContain(cost);
+    expect(refused).not.toContain("the rest");
+  }
+  for (const forced of [await site.backUp("--keep", "1", "--force"), await site.backUp("--to", site.newPath(), "--force")]) {
+    expect(forced).toMatch(/^0 .*is missing or corrupt/s);
+    expect(forced).toContain(cost);
+  }
   expect(await site.backUp()).toStartWith("0 ");
   expect(await site.readRestored((restored) => restored.bodies("/s"))).toEqual(["before"]);
 });
@@ -91,7 +102,10 @@ test("a database that is older than a marker fails every copy, until a node acce
   await site.run((node) => node.write("/s", "two"));
   rollBack();
 
-  await expectRefusals(site, /the database .* lacks commands \d+ to \d+/);
+  await expectRefusals(
+    site,
+    /lacks commands \d+ to \d+[^;]+; restore the newest database, or start each node once with --accept-missing\. Then/,
+  );
   expect(await site.restore(site.newPath(), "--from", site.data, "--force")).toMatch(/^0 .*lacks commands/s);
   await acceptMissing(site);
   expect(await site.backUp()).toStartWith("0 ");
@@ -108,7 +122,7 @@ test("a database that does not know the writer of a WAL fails every copy, until 
   rollBack();
   for (const path of filesIn(site.data, "**/marker/*")) if (!markers.has(path)) fs.rmSync(path);
 
-  await expectRefusals(site, /does not know the registration/);
+  await expectRefusals(site, /does not know the registration[^;]+; restore the newest database/);
   await acceptMissing(site);
   expect(await site.backUp()).toStartWith("0 ");
 });
@@ -135,7 +149,13 @@ test("a WAL in a bucket that ends before its writer's heartbeat fails the backup
   bucket.objects.delete(key);
   expect(await backUp()).toMatch(/^1 .*WAL segment \d+ of \S+ was durable, but it is missing.*--force/);
   expect(await site.readRestored((restored) => restored.bodies("/s"))).toEqual(["first", "last"]);
+  expect(await backUp()).not.toContain("later segments");
   bucket.objects.set(key, lastSegment);
+
+  const [earlierKey, earlierSegment] = segments.at(-2) ?? expect.unreachable();
+  bucket.objects.delete(earlierKey);
+  expect(await backUp()).toMatch(/^1 .*all later segments of that WAL \(1 segment\), so keep the original.*; restore the segment/);
+  bucket.objects.set(earlierKey, earlierSegment);
   expect(await backUp()).toStartWith("0 ");
 
   bucket.objects.delete(key);
