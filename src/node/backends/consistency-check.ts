@@ -22,6 +22,7 @@
 import { findLostMarkers } from "../../engine/gc/lost-markers.ts";
 import { highestMarker, listMarkers, markerKey, markerPrefix, type StoreMarker } from "../../engine/gc/markers.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
+import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
@@ -32,12 +33,14 @@ import type { View } from "../../metadata/state/view.ts";
 import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
 import { FIRST_MARKER_INDEX, storeTakenError } from "./first-marker.ts";
 import { findMissingObjects, missingObjectsError } from "./missing-objects.ts";
+import { assertNotStoreOfOriginal } from "./restored-database.ts";
 
 /** What the checks use of a WAL. None of it needs the WAL's lock. */
 export type ListedWal = Pick<WalStore, "kind" | "description" | "registrations">;
 
 export interface ConsistencyCheckDeps {
   readonly metadata: Pick<Metadata, "view" | "catchUp" | "rowIdAt">;
+  readonly sql: Pick<SqlStore, "readLog">;
   readonly wal: ListedWal;
   readonly store: ObjectStore;
   readonly clusterId: string;
@@ -133,7 +136,10 @@ async function checkMarkers(cluster: ConsistencyCheckDeps): Promise<string | nul
   await metadata.catchUp();
   // Check every marker: a node that did not notice the loss may have continued and written a higher one.
   const [found] = await findLostMarkers(cluster, await listMarkers(store, clusterId));
-  if (found === undefined) return null;
+  if (found === undefined) {
+    if (acceptsMissing !== true) await assertNotStoreOfOriginal(cluster, marker);
+    return null;
+  }
   if (acceptsMissing === true) return found.lost;
   throw mismatch(`its command log lacks ${found.lost}, recorded by ${describeMarker(found.index)}`, ACCEPT_LOSS_REMEDY);
 }

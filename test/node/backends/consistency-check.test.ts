@@ -16,6 +16,7 @@ function setUp() {
   const clock = new ManualClock();
   const stores = {
     metadata: new DirectMetadata(clock),
+    sql: { readLog: () => expect.unreachable("only the log of a restored database is read") },
     wal: new MemoryWal(),
     store: new MemoryObjectStore(clock),
     clusterId: "picomq",

@@ -69,6 +69,7 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
   if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
   const lostHistory = await assertDatabaseFitsStores({
     metadata,
+    sql,
     store,
     wal,
     clusterId,

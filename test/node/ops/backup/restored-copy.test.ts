@@ -1,6 +1,12 @@
-/** A cluster and its restored copy back up to the same archive. */
+/** A cluster and its restored copy use the same archive, or the same store. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { FileNode, makeFilledSite } from "./site.ts";
+import fs from "node:fs";
+import { basename, join } from "node:path";
+import { decodeMarker, encodeMarker, markerKey } from "../../../../src/engine/gc/markers.ts";
+import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../../src/node/backends/first-marker.ts";
+import { nodeMarkerKey } from "../../../../src/node/core/shared-store-check.ts";
+import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
+import { FileNode, filesIn, makeFilledSite, pico } from "./site.ts";
 
 setDefaultTimeout(120_000);
 
@@ -35,4 +41,55 @@ test("after --force, the other's generations expire, and its backups are refused
   expect(await site.backUp()).toMatch(/^1 .*comes from an older copy/);
   expect(await site.backUpCopy("--keep", "1")).not.toContain("another copy");
   expect(await site.times()).toHaveLength(1);
+});
+
+test("a restored database is refused on the original's store, and both then start on their own", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp("--keep", "1");
+  const copy = site.newPath();
+  await site.restore(copy);
+  const { storage } = setupIn(site.data, "picomq");
+  const refusal = "was restored into another store";
+  await expect(FileNode.start(copy, { storage })).rejects.toThrow(refusal);
+  const listeners = ["--listen", "--ds-listen", "--admin-listen", "--kafka-listen"].map((flag) => `${flag}=127.0.0.1:0`);
+  const locations = [`--data-dir=${copy}`, `--storage=1@file://${join(site.data, "objects")}`];
+  expect(await pico("doctor", ...locations, ...listeners)).toContain(refusal);
+
+  await site.run((node) => node.write("/s", "of the original"));
+  // Until node 1 starts, its last registration is still that of the restore.
+  for (const nodeId of [2, 3, 1]) {
+    await using node = await FileNode.start(copy, { nodeId });
+    await node.write("/s", `of node ${nodeId}`);
+  }
+});
+
+test("a restored database starts on a copy of its store, and on the original's only with --accept-missing", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp("--keep", "1");
+  const restored = site.newPath();
+  const moved = site.newPath();
+  await site.restore(restored);
+  fs.cpSync(restored, moved, { recursive: true });
+  const { storage } = setupIn(site.data, "picomq");
+  await using onCopy = await FileNode.start(moved);
+  expect(await onCopy.bodies("/s")).toEqual(["one"]);
+  await using onOriginal = await FileNode.start(restored, { storage, acceptsMissing: true });
+  expect(await onOriginal.bodies("/s")).toEqual(["one"]);
+});
+
+test("a restored database starts after a first start that crashed before it registered", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp("--keep", "1");
+  const copy = site.newPath();
+  await site.restore(copy);
+  const originalPath = filesIn(site.data, "**/marker/*").at(-1) ?? expect.unreachable();
+  const original = decodeMarker(fs.readFileSync(originalPath), "picomq", Number(basename(originalPath)));
+  const marker = { ...original, index: FIRST_MARKER_INDEX, rowId: FIRST_MARKER_ROW_ID };
+  const leftovers = new Map([
+    [markerKey("picomq", marker.index), encodeMarker(marker)],
+    [nodeMarkerKey("picomq", 1), new Uint8Array(1)],
+  ]);
+  for (const [key, bytes] of leftovers) await Bun.write(join(copy, "objects", key), bytes);
+  await using node = await FileNode.start(copy);
+  expect(await node.bodies("/s")).toEqual(["one"]);
 });
