@@ -28,8 +28,8 @@
  * A record's create time is the timestamp that a Kafka producer gave it, and otherwise its append time. Without bit 2, no earlier
  * record has a create time above the batch's first timestamp. So the running maximum of create times is known at every record.
  *
- * A sparse batch states that some of its offsets have no record, so a gap is never mistaken for a lost object. Only data objects
- * have such batches. `sparse-batch-writer.ts` writes them.
+ * A sparse batch states that some of its offsets have no record, so a gap is never mistaken for a lost object. In a WAL, such a
+ * batch has no records at all. `sparse-batch-writer.ts` writes them.
  *
  * A wrapped batch holds a Kafka record batch, compressed or not, in place of the bodies. Its records share one timestamp, and have no
  * items in the meta section, so only `kafka-batch/wrapping.ts` can read them. The meta section is:

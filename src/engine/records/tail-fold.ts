@@ -21,6 +21,7 @@ import {
   type TransactionChange,
   type TransactionState,
   unlessEmpty,
+  withGaps,
 } from "./transactions.ts";
 
 /** The fields of an entry that change a tail state. A decoded `WalEntry` satisfies it. */
@@ -37,6 +38,8 @@ export interface TailChange {
   readonly maxCreateTimeMs?: number | undefined;
   readonly kafkaStamp?: KafkaStamp | undefined;
   readonly transaction?: TransactionChange | undefined;
+  /** The entry takes offsets, but has no records. */
+  readonly isGap?: boolean | undefined;
 }
 
 export class TailFold {
@@ -159,6 +162,7 @@ export class TailFold {
       this.#lastTimestampMs = change.timestampMs;
       this.#maxCreateTimeMs = Math.max(this.#maxCreateTimeMs, change.maxCreateTimeMs ?? change.timestampMs);
     }
+    if (change.isGap === true) this.#transactions = withGaps(this.#transactions, [change.baseOffset, change.nextOffset]);
     if (change.streamSeq !== null) this.#streamSeq = change.streamSeq;
     if (change.closes) {
       this.#isClosed = true;

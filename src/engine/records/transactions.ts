@@ -74,6 +74,12 @@ export function unlessEmpty(state: TransactionState): TransactionState | undefin
   return state.open.length > 0 || mayHaveAborted(state) ? state : undefined;
 }
 
+/** Offsets that have no records count as aborted, which tells readers that the stream has gaps. */
+export function withGaps(state: TransactionState | undefined, gaps: OffsetRanges): TransactionState {
+  const before = state ?? NO_TRANSACTIONS;
+  return { ...before, aborted: mergeRanges(before.aborted, rangesFrom(gaps, before.pagedOffset)) };
+}
+
 export function openTransactionOf(state: TransactionState | undefined, producerId: bigint): OpenTransaction | undefined {
   return state?.open.find((open) => open.producerId === producerId);
 }

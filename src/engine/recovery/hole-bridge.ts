@@ -9,7 +9,8 @@
  * - A loss is logged before the upload that makes it final.
  * - Each stream starts from its uploaded tail state, so a replay can resume after any commit.
  *
- * Known limit: nothing shows what a stream has lost after its last surviving entry. It assigns those offsets again.
+ * Known limit: nothing shows what a stream has lost after its last surviving entry. It assigns those offsets again, unless they
+ * were exported.
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
@@ -19,12 +20,12 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
-import { mergeRanges, type OffsetRanges, rangesFrom } from "../records/offset-ranges.ts";
+import type { OffsetRanges } from "../records/offset-ranges.ts";
 import { gapBatch } from "../records/sparse-batch-writer.ts";
 import { TailFold } from "../records/tail-fold.ts";
 import type { TailState } from "../records/tail-state.ts";
 import { emptyTailState } from "../records/tail-state-format.ts";
-import { NO_TRANSACTIONS, openTransactionOf } from "../records/transactions.ts";
+import { openTransactionOf, withGaps } from "../records/transactions.ts";
 import { decodeWalEntries, decodeWalEntry, encodeWalEntry, type WalEntry } from "../wal/entry.ts";
 import { describeSegment, reserveSegmentHeader } from "../wal/segment-format.ts";
 import type { ReplayedSegment, WalHole } from "./wal-takeover.ts";
@@ -173,7 +174,5 @@ export class HoleBridge {
 
 function withAborted(state: TailState, ranges: OffsetRanges): TailState {
   if (ranges.length === 0) return state;
-  const { transactions = NO_TRANSACTIONS } = state;
-  const aborted = mergeRanges(transactions.aborted, rangesFrom(ranges, transactions.pagedOffset));
-  return { ...state, transactions: { ...transactions, aborted } };
+  return { ...state, transactions: withGaps(state.transactions, ranges) };
 }

@@ -17,6 +17,7 @@ import {
 } from "../records/packed-records.ts";
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
+import { gapBatch } from "../records/sparse-batch-writer.ts";
 import type { TailFold } from "../records/tail-fold.ts";
 import type { ProducerStamp } from "../records/tail-state.ts";
 import type { TransactionChange } from "../records/transactions.ts";
@@ -39,12 +40,14 @@ export interface StreamAppend {
   readonly purpose?: WritePurpose;
   readonly kafkaStamp?: KafkaStamp | undefined;
   readonly transaction?: TransactionChange | undefined;
+  /** Moves the tail to this offset and leaves a gap. The append must change nothing else. Needs the feature `walGaps`. */
+  readonly gapEnd?: number;
 }
 
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
-  if (append.transaction !== undefined || tail.isTransactional) return 5;
+  if (append.transaction !== undefined || append.gapEnd !== undefined || tail.isTransactional) return 5;
   if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
   const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
   if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
@@ -77,7 +80,8 @@ export interface EncodedEntry {
 
 /** Writes the entries that follow `tail`, which is left unchanged. */
 export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, needsBase: boolean, append: StreamAppend): EncodedEntry[] {
-  const { records, timestampMs } = append;
+  const { records, timestampMs, gapEnd } = append;
+  if (gapEnd !== undefined) return [encodeGap(out, streamId, tail, needsBase, { gapEnd, timestampMs })];
   const origin = out.length;
   const batches = batchesOf(records);
   if (records instanceof PackedRecords) out.reserve(records.metaBytes + records.bodyBytes + batches.length * ENTRY_HEADER_BYTES);
@@ -107,6 +111,30 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
     earlierMaxMs = Math.max(earlierMaxMs, head.maxCreateTimeMs ?? timestampMs);
     return { head, start, end: out.length - origin, batchStart: batchAt < 0 ? null : batchAt - origin };
   });
+}
+
+function encodeGap(
+  out: ByteWriter,
+  streamId: number,
+  tail: TailFold,
+  needsBase: boolean,
+  { gapEnd, timestampMs }: { readonly gapEnd: number; readonly timestampMs: number },
+): EncodedEntry {
+  const origin = out.length;
+  const head = {
+    streamId,
+    changeNumber: tail.changeNumber + 1,
+    baseOffset: tail.nextOffset,
+    nextOffset: gapEnd,
+    timestampMs,
+    base: needsBase ? tail.state() : null,
+    producer: null,
+    streamSeq: null,
+    closes: false,
+    isGap: true,
+  };
+  const batchAt = encodeWalEntry(out, head, gapBatch(tail.nextOffset, gapEnd, { timestampMs, maxCreateTimeMs: tail.maxCreateTimeMs }));
+  return { head, start: 0, end: out.length - origin, batchStart: batchAt - origin };
 }
 
 /** Never empty: an append without records still needs an entry. */

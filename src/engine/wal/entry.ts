@@ -70,6 +70,8 @@ export interface WalEntryHead {
   readonly kafkaStamp?: KafkaStamp | undefined;
   /** Never together with `producer`. */
   readonly transaction?: TransactionChange | undefined;
+  /** Its batch is sparse and has no records. */
+  readonly isGap?: boolean | undefined;
 }
 
 /** A decoded entry. Its batch shares memory with the segment's body. */
@@ -195,6 +197,7 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
     maxCreateTimeMs,
     kafkaStamp,
     transaction,
+    isGap: batch?.recordCount === 0 ? true : undefined,
     start,
     end,
     baseOffset: batch?.baseOffset ?? nextOffset,

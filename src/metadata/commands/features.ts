@@ -62,6 +62,7 @@ const FEATURES = {
   fullBackfill: { version: 11, label: "a backfill that takes every value from the body again" },
   typePaths: { version: 11, label: "@type for the records of a schema" },
   webhookChange: { version: 11, label: "changing a webhook's URL" },
+  walGaps: { version: 11, label: "continuing a stream after exported records that it has lost" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
   outboxStatus: { version: 11, label: "asking another node about the outbox" },
 } as const satisfies Record<string, { version: number; label: string }>;

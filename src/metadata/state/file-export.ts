@@ -43,6 +43,15 @@ export function newFileExport(format: ExportFormat | null, intervalMs: number): 
   return { format, intervalMs, ...NO_PROGRESS, flushIndex: 0, flushedIndex: 0, error: null };
 }
 
+/** The offset from which no record is or may be in a file, of either kind. Every offset below it was durable once. */
+export function exportedEndOf({ files, otherFiles }: { readonly files?: FileExport; readonly otherFiles?: OtherFiles }): number {
+  return Math.max(plannedEndOf(files), plannedEndOf(otherFiles));
+}
+
+function plannedEndOf(progress: FileExport | OtherFiles | undefined): number {
+  return progress?.plan?.to ?? progress?.exportedOffset ?? 0;
+}
+
 /** The first offset that the stream itself still needs. Trimmed records are needed until they are exported. */
 export function firstNeededOffset({ startOffset, files }: { readonly startOffset: number; readonly files?: FileExport }): number {
   return files === undefined || files.format === null ? startOffset : Math.min(startOffset, files.exportedOffset);

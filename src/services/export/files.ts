@@ -234,9 +234,11 @@ export class Files implements FileService {
     if (format === null) return null;
     const table = format === "iceberg" ? this.#tableOf(name) : null;
     const tails = await cluster.knownTails(streams.flatMap(({ streamId, segment }) => (segment?.seal ? [] : [streamId])));
-    const lags = streams.map(
-      ({ streamId, segment, files }) => (segment?.seal?.finalOffset ?? tails.get(streamId) ?? Number.NaN) - files.exportedOffset,
-    );
+    const lags = streams.map(({ streamId, segment, files }) => {
+      const tail = segment?.seal?.finalOffset ?? tails.get(streamId) ?? Number.NaN;
+      // A stream that has lost exported records ends below its watermark until its next append.
+      return Math.max(0, tail - files.exportedOffset);
+    });
     const waitingRecords = table?.pointer.waiting.map(({ recordCount }) => recordCount) ?? [];
     const lagRecords = [...lags, ...waitingRecords].reduce((sum, lag) => sum + lag, 0);
     const columns = format === "jsonl" ? [] : this.#storedColumnsOf(name);

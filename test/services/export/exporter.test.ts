@@ -10,6 +10,7 @@ import { hideRecords } from "../../support/hidden-records.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
 import { TransactionWriter } from "../../support/transaction-writer.ts";
+import { bodies } from "../ownership/node-group.ts";
 
 const INTERVAL_MS = 300_000;
 const STREAM = { contentType: "text/plain", ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork: null };
@@ -77,6 +78,14 @@ async function setUp({ fileBytes = 1_000_000, wallMs = Date.UTC(2030, 0, 1, 12) 
     async restart() {
       await stage.wait(stage.core.stop(), 100);
       stage.core = await startMemoryCore(clock, deps);
+    },
+    async crash({ losesWal }: { readonly losesWal: boolean }) {
+      stage.core.abandon();
+      const page = await settled(deps.store.list("", { after: null, limit: 1000 }));
+      const walKeys = page.objects.map(({ key }) => key).filter((key) => key.includes("/wal/"));
+      if (losesWal) await settled(deps.store.delete(walKeys));
+      const restarted = { ...deps, settings: { ...deps.settings, acceptsMissing: losesWal } };
+      stage.core = await startMemoryCore(clock, restarted);
     },
     async registerOlderNode() {
       const node = { nodeId: 2, nodeEpoch: 1 };
@@ -420,4 +429,59 @@ test("a flush does not report success if the export was off when its command was
     return { ...flushed, outcome: turnedOn.outcome.then(() => flushed.outcome) };
   };
   await expect(stage.flush()).rejects.toThrow("turned off during the flush");
+});
+
+test.each(["a", ""])("new records are exported after the loss of exported ones that follow %p", async (uploaded) => {
+  const stage = await setUp();
+  if (uploaded !== "") await stage.append(uploaded);
+  await stage.restart();
+  await stage.append("xyz");
+  await stage.flush();
+  await stage.crash({ losesWal: true });
+  await stage.flush();
+  const statusAfterLoss = await stage.status();
+  await stage.append("bc");
+  await stage.flush();
+  expect(stage.store.files()).toEqual([`${uploaded}xyz`, "bc"]);
+  expect(statusAfterLoss).toMatchObject({ lagRecords: 0, error: null });
+
+  // The gap is read from the log cache, from a replayed WAL, and from a data object.
+  for (const next of [async () => {}, () => stage.crash({ losesWal: false }), () => stage.restart()]) {
+    await next();
+    expect(await bodies(stage.core, "/s")).toEqual([...uploaded, "b", "c"]);
+    expect(await stage.wait(Promise.resolve(stage.core.streams.head("/s")))).toMatchObject({
+      nextOffset: uploaded.length + 5,
+      mayHaveGaps: true,
+    });
+  }
+});
+
+test.each([
+  ["before", ["a", "b"]],
+  ["after", ["axy", "b"]],
+] as const)("new records are exported after the loss of planned ones, with a fault %s the file's write", async (fault, files) => {
+  const stage = await setUp();
+  await stage.append("a");
+  await stage.restart();
+  await stage.append("xy");
+  stage.store.fault = fault;
+  await expect(stage.flush()).rejects.toThrow("is failing");
+  await stage.crash({ losesWal: true });
+  stage.store.fault = null;
+  await stage.clock.advance(5000);
+  await stage.append("b");
+  await stage.flush();
+  expect(stage.store.files()).toEqual([...files]);
+});
+
+test("exported offsets are not assigned again while the export is off", async () => {
+  const stage = await setUp();
+  await stage.append("xy");
+  await stage.flush();
+  await stage.configure({ format: null });
+  await stage.crash({ losesWal: true });
+  await stage.append("a");
+  await stage.configure({ format: "jsonl" });
+  await stage.flush();
+  expect(stage.store.files()).toEqual(["xy", "a"]);
 });

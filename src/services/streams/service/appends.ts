@@ -3,8 +3,12 @@ import type { Engine } from "../../../engine/engine.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
+import { exportedEndOf } from "../../../metadata/state/file-export.ts";
 import { scopeIdOf } from "../../../metadata/state/payload-scope.ts";
 import type { RetentionTrimmer } from "../retention/trimmer.ts";
 import { decideAppend } from "../sessions/append-decision.ts";
@@ -19,6 +23,7 @@ import type { StreamTransactions } from "./stream-transactions.ts";
 
 export interface StreamAppendsDeps {
   readonly clock: Clock;
+  readonly log: Logger;
   readonly metadata: Metadata;
   readonly engine: Engine;
   readonly access: SessionAccess;
@@ -43,7 +48,7 @@ export class StreamAppends {
     if (kafka?.transaction === undefined) return this.#useForAppend(request, submit);
     const { transaction } = kafka;
     this.deps.transactions.requireFormats();
-    return this.deps.access.use(request.name, (session): MaybePromise<SubmittedAppend> => {
+    return this.#useForAppend(request, (session): MaybePromise<SubmittedAppend> => {
       // A batch that will not be written must not begin a transaction.
       if (!needsEnlisting(session.tail, kafka) || decideAppend(session, request).kind !== "write") return submit(session);
       const { streamId } = session;
@@ -56,13 +61,39 @@ export class StreamAppends {
     });
   }
 
-  /** Catches up first if the topic may have got the type of the append on another node. */
   #useForAppend<T>(request: AppendRequest, use: (session: StreamSession) => T): T | Promise<Awaited<T>>;
   #useForAppend<T>({ name, mimeType }: AppendRequest, use: (session: StreamSession) => T): unknown {
     return this.deps.access.use(name, (session) => {
-      const refreshed = session.mayHaveNewType(mimeType) ? refreshView(this.deps.metadata) : null;
-      return refreshed === null ? use(session) : refreshed.then(() => this.deps.access.use(name, use));
+      const prepared = this.#prepare(session, mimeType);
+      return prepared === null ? use(session) : prepared.then(() => this.deps.access.use(name, use));
     });
+  }
+
+  /** Returns null if the append need not wait. */
+  #prepare(session: StreamSession, mimeType: string | null): Promise<unknown> | null {
+    const { clock, metadata } = this.deps;
+    const enabled = this.#hasLostExported(session) ? enableFeature(metadata, "walGaps", clock) : null;
+    // The topic may have got the type of the append on another node.
+    return enabled ?? (session.mayHaveNewType(mimeType) ? refreshView(metadata) : null);
+  }
+
+  /** Only a lost WAL leaves the tail below exported offsets. But a tail that was loaded before the engine started proves nothing. */
+  #hasLostExported(session: StreamSession): boolean {
+    return session.nextOffset < exportedEndOf(session.entry) && !session.isClosed && this.deps.engine.isStarted;
+  }
+
+  /**
+   * The export would never see a record at an offset that it has passed. The gap waits for an append, because after a rollback of the
+   * database, a stream must not be written to until every node's WAL is read.
+   */
+  #skipLostExported(session: StreamSession): void {
+    const { log, metadata } = this.deps;
+    if (!supports(metadata.view, "walGaps")) throw unavailable(`stream ${session.entry.name} is waiting for the database`);
+    const firstLostOffset = session.nextOffset;
+    const resumesAtOffset = exportedEndOf(session.entry);
+    session.skipTo(resumesAtOffset);
+    const fields = { stream: session.entry.name, firstLostOffset, resumesAtOffset };
+    log.error("a stream has lost records that were exported; it continues after their offsets", fields);
   }
 
   #append(session: StreamSession, request: AppendRequest, startedMs: number): Promise<AppendResult> {
@@ -72,6 +103,7 @@ export class StreamAppends {
     // Duplicates are rejected as well: until this node can write, the state that it has read may not be durable.
     this.deps.engine.space.checkStart();
     if (!this.deps.engine.isStarted) throw unavailable("this node cannot accept appends yet");
+    if (this.#hasLostExported(session)) this.#skipLostExported(session);
     const scope = request.payloads === undefined ? null : this.deps.metadata.view.payloadScope(scopeIdOf(session.entry));
     const size = measureRecords(request.records);
     const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));

@@ -167,6 +167,7 @@ export class Streams implements StreamService {
     this.#retention = new RetentionTrimmer({ clock, log, metadata, engine, table, isOurs });
     this.#appends = new StreamAppends({
       clock,
+      log,
       metadata,
       engine,
       access: this.#access,

@@ -265,6 +265,14 @@ export class StreamSession implements AppendState {
     return this.#write(request, this.engine.nextTimestampMs(this.tail), transaction, undefined);
   }
 
+  /** Moves the tail to `gapEnd`, past offsets that get no records. Throws at once if the WAL refuses it. */
+  skipTo(gapEnd: number): void {
+    const { engine, log, tail } = this;
+    const timestampMs = tail.lastTimestampMs > 0 ? tail.lastTimestampMs : engine.nextTimestampMs(tail);
+    const gap = { records: [], timestampMs, producer: null, streamSeq: null, closes: false, gapEnd };
+    engine.append(log, tail, gap, (error) => (error === null ? this.#wake() : this.#failWaits(error)));
+  }
+
   /** Rejects with an error that depends on the assigned state, once that state is durable. */
   async reject(error: PicoError): Promise<never> {
     await this.#whenSafeToRespond();
