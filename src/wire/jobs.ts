@@ -17,6 +17,15 @@ export const JOB_HEADERS = { attemptsMax: "pico-attempts-max", output: "pico-out
 /** A job that is moved back from a dead-letter queue is a new record. These have its reference from the send, and that before this move. */
 export const MOVE_HEADERS = { firstRef: "pico-first-ref", previousRef: "pico-previous-ref" } as const;
 
+/** The id of a record's copy in another queue. It follows from the record's position, so a second copy is dropped. */
+export function formatCopyId(streamId: number, offset: number, timestampMs: number): string {
+  return `moved-${streamId}-${offset}-${timestampMs}`;
+}
+
+export function isCopyId(id: string): boolean {
+  return /^moved-\d+-\d+-\d+$/.test(id);
+}
+
 /** Names the queue that an append is meant for. It is not a header, because a browser could not send an unknown one to an older node. */
 export const QUEUE_PARAMETER = "queue";
 

@@ -6,7 +6,7 @@ import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
 import { normalizeName } from "../core/stream-path.ts";
 import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../pico/outbox-statement.ts";
-import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders } from "./send-options.ts";
+import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders, withoutMoveHeaders } from "./send-options.ts";
 
 /** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */
 export interface OutboxJobOptions extends OutboxRecordFields, Omit<SendOptions, "key" | "headers" | "signal"> {
@@ -33,7 +33,7 @@ export function toJobRow(source: string, value: unknown, options: OutboxJobOptio
   const body = utf8Decoder.decode(encodeJson(value));
   const { key = null, headers = [] } = options;
   const steering = steeringHeaders(options, nowMs);
-  return toRow(source, { key, headers: Array.isArray(headers) ? [...headers, ...steering] : headers, body }, subject);
+  return toRow(source, { key, headers: Array.isArray(headers) ? [...withoutMoveHeaders(headers), ...steering] : headers, body }, subject);
 }
 
 export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: number): OutboxRow[] {

@@ -1,8 +1,8 @@
 /** Turns the arguments of `send` into a record. */
 
 import type { NewRecord } from "../../engine/records/record.ts";
-import { utf8Encoder } from "../../lib/bytes.ts";
-import { JOB_HEADERS } from "../../wire/jobs.ts";
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../wire/jobs.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
@@ -45,7 +45,29 @@ export function toMessageRecord(value: unknown, options: SendOptions, nowMs: num
   const body = binaryOf(value, "the message") ?? encodeJson(value);
   const { key = null, headers = [] } = options;
   const steering = steeringHeaders(options, nowMs);
-  return toNewRecord({ key, headers: Array.isArray(headers) ? [...headers, ...steering] : headers, body }, "the message");
+  return toNewRecord(
+    { key, headers: Array.isArray(headers) ? [...withoutMoveHeaders(headers), ...steering] : headers, body },
+    "the message",
+  );
+}
+
+/**
+ * Leaves out what a move from a dead-letter queue adds to a job. A handler may pass its job's headers on, and the new jobs would then be
+ * duplicates of each other, with the first reference of their parent. Malformed headers are kept, so that the caller reports them.
+ */
+export function withoutMoveHeaders<Header extends PicoHeaderInput>(headers: readonly Header[]): Header[] {
+  const isIdOfCopy = (header: Header) => header?.name === MESSAGE_HEADERS.messageId && isCopyId(textOf(header));
+  const isMoved = headers.some(isIdOfCopy);
+  return Array.from(headers).filter((header) => {
+    if (header?.name === MOVE_HEADERS.firstRef || header?.name === MOVE_HEADERS.previousRef) return false;
+    if (header?.name === MESSAGE_HEADERS.deliverAt) return !isMoved || textOf(header) !== "0";
+    return !isIdOfCopy(header);
+  });
+}
+
+function textOf({ value }: PicoHeaderInput): string {
+  if (typeof value === "string") return value;
+  return value instanceof Uint8Array ? (decodeUtf8(value) ?? "") : "";
 }
 
 /** Throws `bad_request`. */

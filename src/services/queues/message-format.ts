@@ -5,7 +5,7 @@ import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { firstRefOf, formatRef, JOB_HEADERS, type JobOrigin, MOVE_HEADERS, parseRef, refPrefixOf } from "../../wire/jobs.ts";
+import { firstRefOf, formatCopyId, formatRef, JOB_HEADERS, type JobOrigin, MOVE_HEADERS, parseRef, refPrefixOf } from "../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS, TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
@@ -135,9 +135,8 @@ export function isDeadLetterOf(queueId: number, record: NewRecord): boolean {
   return headerText(record, DEAD_LETTER_HEADERS.queueId) === String(queueId);
 }
 
-/** The id of the copy of a record that is moved to another queue. It follows from the record's position, so a second copy is dropped. */
 export function copyIdHeader(streamId: number, { offset, timestampMs }: StoredRecord): RecordHeader {
-  return textHeader(MESSAGE_HEADERS.messageId, `moved-${streamId}-${offset}-${timestampMs}`);
+  return textHeader(MESSAGE_HEADERS.messageId, formatCopyId(streamId, offset, timestampMs));
 }
 
 /** Returns the record's headers, with the references that its copy needs if it is a dead letter. They replace those of an earlier move. */
