@@ -5,7 +5,17 @@ import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
-import { firstRefOf, formatCopyId, formatRef, JOB_HEADERS, type JobOrigin, MOVE_HEADERS, parseRef, refPrefixOf } from "../../wire/jobs.ts";
+import {
+  firstRefOf,
+  formatCopyId,
+  formatRef,
+  isCopyId,
+  JOB_HEADERS,
+  type JobOrigin,
+  MOVE_HEADERS,
+  parseRef,
+  refPrefixOf,
+} from "../../wire/jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_SETTINGS, TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import type { DeadLetter, SentMessage } from "./queue-service.ts";
@@ -153,9 +163,18 @@ export function withMoveHeaders(letter: StoredRecord): readonly RecordHeader[] {
 
 /** Returns the job of this queue that the record says it is the moved copy of, or null. Any sender can set that header. */
 export function previousOriginOf(queue: string, record: NewRecord): JobOrigin | null {
-  const ref = headerText(record, MOVE_HEADERS.previousRef);
-  const previous = ref === null ? null : parseRef(ref);
-  return previous !== null && previous.prefix === refPrefixOf(queue) ? previous : null;
+  return originInHeader(queue, record, MOVE_HEADERS.previousRef);
+}
+
+/** Returns where a moved job of this queue was first sent, or null. A job that has only inherited that header has another kind of id. */
+export function firstOriginOf(queue: string, record: NewRecord): JobOrigin | null {
+  return isCopyId(headerText(record, MESSAGE_HEADERS.messageId) ?? "") ? originInHeader(queue, record, MOVE_HEADERS.firstRef) : null;
+}
+
+function originInHeader(queue: string, record: NewRecord, name: string): JobOrigin | null {
+  const ref = headerText(record, name);
+  const origin = ref === null ? null : parseRef(ref);
+  return origin !== null && origin.prefix === refPrefixOf(queue) ? origin : null;
 }
 
 /** Returns the record that brings a dead letter of this stream back to its source, with no delay. */

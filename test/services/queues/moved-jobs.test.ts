@@ -78,3 +78,27 @@ test("a record that wrongly claims to be a moved job leaves that job's output op
   await cluster.clock.advance(1000);
   expect(await Promise.all(streams.map((stream) => http.eventsOf(stream)))).toMatchObject([[{ type: "dead" }], []]);
 });
+
+test.each(["cancel", "cancel of its letter", "purge of its letter", "purge of its letter from the stream"])(
+  "a %s frees the id with which a moved job was sent, and no other",
+  async (action) => {
+    await using cluster = new PayloadCluster();
+    const http = await JobRequests.create(cluster, { deadLetters: "/failed" });
+    const client = new PicoClient({ url: http.node.url });
+    const queue = client.queue("jobs");
+    await client.queue("failed").create();
+    await queue.send("first", { id: "a" });
+    await queue.send("other", { id: "b" });
+    const [first, other] = await http.receive();
+    await http.settle({ reject: [{ receipt: first.receipt }], ack: [other.receipt] });
+    await queue.redrive();
+    const [moved] = await queue.receive();
+    if (action !== "cancel") await http.settle({ reject: [{ receipt: moved.receipt }] });
+    if (action.endsWith("stream")) await client.queue("failed").updateSettings({ trim: false });
+    await (action.startsWith("cancel") ? queue.job(moved.ref).cancel() : queue.purge({ dead: true }));
+
+    await queue.send("again", { id: "a" });
+    await queue.send("duplicate", { id: "b" });
+    expect(await http.receive()).toMatchObject([{ body: '"again"' }]);
+  },
+);

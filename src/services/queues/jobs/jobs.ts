@@ -10,10 +10,11 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type JobOrigin, type JobState, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { messageIdOf, originOf, toRedriven, wantsOutput } from "../message-format.ts";
+import { originOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import { findDeadLetterQueue } from "../messages/dead-letter-queue.ts";
 import type { DeadLetters } from "../messages/dead-letters.ts";
+import { freeIds, idsOf } from "../messages/freed-ids.ts";
 import type { Intake } from "../messages/intake.ts";
 import { noteMovedLetter } from "../messages/moved-jobs.ts";
 import { hasStoredResult, mayHaveResult, succeedWithResult } from "../messages/stored-result.ts";
@@ -83,12 +84,10 @@ export class Jobs {
     }
   }
 
-  /** The job's id is free again, so that its sender can correct it and send it once more. */
   #noteCancel(job: Job): void {
     const { state, nowMs } = this.context;
     const { record, attempts } = job;
-    const id = messageIdOf(record);
-    if (id !== null) state.ids.forgetOne(id, record.timestampMs);
+    freeIds(this.context, idsOf(this.context, [record]));
     const origin = originOf(job);
     noteEnd(state, { origin, outcome: "cancelled", endedAtMs: nowMs(), attempts, duplicateOf: null, owesEvent: wantsOutput(record) });
   }

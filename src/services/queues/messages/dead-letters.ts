@@ -17,11 +17,12 @@ import { toRejection } from "../../../wire/error-table.ts";
 import type { QueueSettings } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { fromDeadLetter, isDeadLetterOf, messageIdOf, originOf, toDeadLetter, toRedriven, wantsOutput } from "../message-format.ts";
+import { fromDeadLetter, isDeadLetterOf, originOf, toDeadLetter, toRedriven, wantsOutput } from "../message-format.ts";
 import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
 import { messageOfEntry, type OtherQueues, parsePageCursor, type QueueContext, removeMissing } from "./context.ts";
 import { checkDeadLetterQueue, type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
+import { freeIds, idsOf, type SentId } from "./freed-ids.ts";
 import { noteMovedLetter } from "./moved-jobs.ts";
 import { noteDeadLetters } from "./owned-streams.ts";
 import type { Found } from "./records.ts";
@@ -55,18 +56,9 @@ interface Letters {
   readonly next: number;
 }
 
-interface SentId {
-  readonly id: Uint8Array;
-  readonly timestampMs: number;
-}
-
-/** Each id is a copy, so that it does not keep its page in memory. */
-function idsOf(letters: readonly StoredRecord[]): SentId[] {
-  return letters.flatMap((letter) => {
-    const { record } = fromDeadLetter(letter);
-    const id = messageIdOf(record);
-    return id === null ? [] : [{ id: Uint8Array.from(id), timestampMs: record.timestampMs }];
-  });
+function idsOfLetters(context: QueueContext, letters: readonly StoredRecord[]): SentId[] {
+  const records = letters.map((letter) => fromDeadLetter(letter).record);
+  return idsOf(context, records);
 }
 
 export class DeadLetters {
@@ -291,7 +283,7 @@ export class DeadLetters {
           if (action === "redrive") await this.context.cluster.appendCopies(state.config.settings.source, name, copies, null);
           await this.queues.discard(holder.id, [streamId, batch.map(({ offset }) => offset)]);
           if (action === "redrive") for (const letter of batch) noteMovedLetter(this.context, letter);
-          if (action === "purge") for (const sent of idsOf(batch)) state.ids.forgetOne(sent.id, sent.timestampMs);
+          if (action === "purge") freeIds(this.context, idsOfLetters(this.context, batch));
         }
         const offsets = [...settled, ...letters.map(({ offset }) => offset)];
         noteTakenLetters(this.context, streamId, { from, to: leased[0] ?? next, offsets });
@@ -357,7 +349,7 @@ export class DeadLetters {
       state.moveCursor(streamId, action === "purge" ? tail : firstToTake, tail);
     }
     if (name === this.#name) state.setTotals({ dead: Math.max(0, state.totals.dead - counted) });
-    for (const { id, timestampMs } of freedIds) state.ids.forgetOne(id, timestampMs);
+    freeIds(this.context, freedIds);
     return Math.min(counted, size);
   }
 
@@ -367,7 +359,7 @@ export class DeadLetters {
     if (state.ids.size === 0) return [];
     const sinceMs = nowMs() - state.config.settings.deduplicationMs;
     const ids: SentId[] = [];
-    for await (const { letters } of this.#readSince(sinceMs, null, tails)) ids.push(...idsOf(letters));
+    for await (const { letters } of this.#readSince(sinceMs, null, tails)) ids.push(...idsOfLetters(this.context, letters));
     return ids;
   }
 

@@ -1,5 +1,5 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
@@ -79,6 +79,18 @@ export class MessageIds {
       if (offset === undefined || (segmentId !== null && ownSegmentId !== segmentId)) return false;
       const jobSentAtMs = sentAtMsByOffset.get(offset);
       return jobSentAtMs === 0 || jobSentAtMs === sentAtMs;
+    });
+  }
+
+  /** Forgets the ids of these jobs. Unless there are none, it looks at every id. */
+  forgetOrigins(origins: readonly JobOrigin[]): void {
+    if (origins.length === 0) return;
+    const times = new Set(origins.map(({ timestampMs }) => timestampMs));
+    const refs = new Set(origins.map((origin) => formatRef("", origin)));
+    this.forget((digest, timestampMs) => {
+      if (!times.has(timestampMs)) return false;
+      const [, , segmentId, offset] = this.#rows.get(digest) ?? [];
+      return segmentId !== undefined && offset !== undefined && refs.has(formatRef("", { segmentId, offset, timestampMs }));
     });
   }
 
