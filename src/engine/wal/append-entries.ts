@@ -47,7 +47,8 @@ export interface StreamAppend {
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
-  if (append.transaction !== undefined || append.gapEnd !== undefined || tail.isTransactional) return 5;
+  if (append.gapEnd !== undefined) return 6;
+  if (append.transaction !== undefined || tail.isTransactional) return 5;
   if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
   const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
   if (hasCreateTimes || append.kafkaStamp !== undefined || tail.maxCreateTimeMs > append.timestampMs) return 4;
