@@ -43,6 +43,14 @@ export const RELEASES = [
     directoryBackupOmits: ["tables", "exactColumns"],
     hasClusterBackup: true,
   },
+  {
+    name: "0.5.0",
+    commit: "22541b7e",
+    adds: ["changedWebhooks", "lastRuns", "mixedGroups", "queueHistory", "sharedPatterns"],
+    directoryBackupOmits: [],
+    isDirectoryBackupRestored: true,
+    hasClusterBackup: true,
+  },
 ] as const satisfies readonly Release[];
 
 const FIRST_RELEASE = RELEASES[0].commit;
