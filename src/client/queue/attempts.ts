@@ -2,6 +2,7 @@
  * Takes each delivery from the start of its handler to its outcome.
  *
  * Invariants:
+ * - A handler whose signal has aborted has failed, even if it returns. One that never asked for its signal cannot have obeyed it.
  * - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
  * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
@@ -92,9 +93,8 @@ export class Attempts {
         if (timeoutMs === undefined) runHandler();
         else if (!(await endsWithin(clock, timeoutMs, runHandler))) throw timeOut(message, timeoutMs);
         const result = await running;
+        if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
         if (output === null) this.#succeed(message);
-        // The handler may have returned early, and what it returned is then not the job's result.
-        else if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
         else await this.#succeedWith(result, message, output);
       }
     } catch (error) {

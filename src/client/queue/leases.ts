@@ -88,7 +88,7 @@ export class Leases {
     const lease = this.#byReceipt.get(message.receipt);
     if (lease === undefined) return;
     this.#moveTo(lease, "settling");
-    if (isSuccess && !QueueMessage.isInterrupted(message)) this.#successes.set(identityOf(message), message.attempt);
+    if (isSuccess) this.#successes.set(identityOf(message), message.attempt);
   }
 
   /** Call it if the server has refused the job's output because of its receipt. */

@@ -66,7 +66,10 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     super(record, segment);
   }
 
-  /** In `work`, aborts if the lease is lost or the handler times out. Another worker may then get the message. */
+  /**
+   * In `work`, aborts if the lease is lost or the handler times out. Another worker may then get the message. If the handler has read this
+   * property, the abort fails its attempt even if it returns.
+   */
   get signal(): AbortSignal {
     this.#lease ??= new AbortController();
     if (this.#abortReason !== null) this.#lease.abort(this.#abortReason);

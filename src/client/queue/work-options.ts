@@ -12,7 +12,7 @@ export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */
 const RETRY_PAUSE_MS_MAX = 1000;
 
-/** Returning acknowledges the message, and throwing fails the attempt. */
+/** Returning acknowledges the message, unless the handler has a `message.signal` that has aborted. Throwing fails the attempt. */
 export type QueueHandler<Value = unknown> = (message: QueueMessage<Value>) => unknown;
 
 export interface WorkOptions<Value = unknown> {
