@@ -35,6 +35,8 @@ export class MessageCommand {
   readonly #running = new Map<Child, Promise<number | string>>();
   /** The commands that have had SIGTERM, but not yet SIGKILL. */
   readonly #ending = new WeakSet<Child>();
+  /** The commands that got SIGTERM before they exited. Many programs then exit with 0, although their work is not done. */
+  readonly #interrupted = new WeakSet<Child>();
 
   constructor(
     private readonly self: ProgramProcess,
@@ -47,7 +49,7 @@ export class MessageCommand {
     return this.#running.size;
   }
 
-  /** Returns the job's result. Rejects unless the command exits with 0, and with a `PicoError` if it cannot be started. */
+  /** Returns the job's result. Rejects unless the command exits with 0 by itself, and with a `PicoError` if it cannot be started. */
   async run(message: QueueMessage, queue: string, client: PicoClient): Promise<string | null> {
     const child = await this.#start(message, queue);
     let lastLine: string | null = null;
@@ -70,6 +72,7 @@ export class MessageCommand {
       this.#signal(child, "SIGKILL");
     });
     const exit = await exited;
+    if (exit === 0 && this.#interrupted.has(child)) throw errorWithoutStack("exit code 0 after SIGTERM, so the work may be incomplete");
     if (exit === 0) return lastLine;
     if (exit === EXIT_CODE_SNOOZE && this.snoozeMs !== null) throw new SnoozeError(this.snoozeMs);
     const text = `${typeof exit === "number" ? `exit code ${exit}` : `ended by ${exit}`}${errorTail.trim() === "" ? "" : `: ${errorTail.trim()}`}`;
@@ -142,6 +145,7 @@ export class MessageCommand {
   }
 
   #end(child: Child): void {
+    if (child.exitCode === null) this.#interrupted.add(child);
     this.#signal(child, "SIGTERM");
     this.#ending.add(child);
     const timer = this.self.clock.schedule(END_GRACE_MS, () => {
