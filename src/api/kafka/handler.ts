@@ -67,7 +67,7 @@ export interface KafkaContext extends FailureReporter {
   readonly metadata: Metadata;
   readonly streams: StreamService & Pick<Streams, "sizeOf" | "transactions">;
   /** Asks a transaction's coordinator to admit the partition, and returns the transaction's number. A `KafkaError` reaches the client. */
-  readonly enlist: (request: EnlistRequest, grant: Grant | null) => Promise<number>;
+  readonly enlist: (request: EnlistRequest, call: Pick<Call, "grant" | "signal">) => Promise<number>;
   readonly topics: TopicService;
   readonly groups: GroupService;
   readonly files: FileService;

@@ -61,8 +61,10 @@ export interface Queue extends QueueInfo {
 
 export class Call {
   readonly grant: Grant | null;
-  /** Checks the token. */
+  /** Checks the token, and begins nothing once the client has gone. */
   readonly queues: QueueService;
+  /** Checks only the token. It is for the rest of an action that has had an effect, and for a task that outlives its request. */
+  readonly detachedQueues: QueueService;
   /** On the monotonic clock. */
   readonly startedMs: number;
 
@@ -73,7 +75,8 @@ export class Call {
     readonly requestId: string,
   ) {
     this.grant = exchange.grant;
-    this.queues = context.queues.authorizedBy(exchange.grant);
+    this.detachedQueues = context.queues.authorizedBy(exchange.grant);
+    this.queues = this.detachedQueues.forClient(exchange.request.signal);
     this.startedMs = context.clock.monotonicMs();
   }
 
@@ -123,9 +126,10 @@ export class Call {
     return this.queues.send(storedName, stampSubject(records, this.grant?.subject ?? null));
   }
 
-  /** Like `send`, for records that the server has read from a queue. */
+  /** Like `send`, for records that a move task has read from a queue. */
   sendCopies(storedName: string, records: readonly NewRecord[]): Promise<Sent> {
-    return this.grant?.mayCopySubjects === false ? this.send(storedName, records) : this.queues.send(storedName, records);
+    const copies = this.grant?.mayCopySubjects === false ? stampSubject(records, this.grant.subject) : records;
+    return this.detachedQueues.send(storedName, copies);
   }
 
   /** Call it after changing or deleting a queue. */

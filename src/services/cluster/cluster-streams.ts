@@ -15,6 +15,7 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { requireClient } from "../ownership/client-gone.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
@@ -296,6 +297,7 @@ export class ClusterStreams {
     producer: Producer | null = null,
     payloads?: PayloadTerms,
     terms?: Append["terms"],
+    clientGone?: AbortSignal,
   ): Promise<Sent> {
     const { metadata } = this.deps;
     const isViewBehind = !this.exists(name) || (producer?.partitionCount ?? 1) > this.partitionCountOf(name);
@@ -303,13 +305,24 @@ export class ClusterStreams {
     const [first] = streamsOf(metadata.view, name);
     if (first === undefined) throw notFound(name);
     if (first.segment === undefined) {
-      const done = await this.#appendAtOwner(first.streamId, { items: records.map((record) => ({ record })), producer, payloads, terms });
+      const append = { items: records.map((record) => ({ record })), producer, payloads, terms };
+      const done = await this.#appendAtOwner(first.streamId, append, undefined, clientGone);
       if (done !== null && done.result !== "partitioned") return done.result;
       if (done !== null) await requireCurrentView(metadata);
-      return this.append(name, records, producer, payloads, terms);
+      return this.append(name, records, producer, payloads, terms, clientGone);
     }
+    requireClient(clientGone);
     const listener = listenerOf(metadata.view, first.streamId);
-    const request = { name, records, producer: stampOf(producer), mimeType: null, payloads, listener, mayRedirect: false };
+    const request = {
+      name,
+      records,
+      producer: stampOf(producer),
+      mimeType: null,
+      payloads,
+      listener,
+      mayRedirect: false,
+      signal: clientGone,
+    };
     try {
       return await this.#appendToTopic({ ...request, partitionCount: this.#usableCount(name, producer?.partitionCount) });
     } catch (error) {

@@ -1,4 +1,9 @@
-/** Runs a function on the owner of a stream, which may be this node. It follows a stream that has moved. */
+/**
+ * Runs a function on the owner of a stream, which may be this node. It follows a stream that has moved.
+ *
+ * A call for a client does not begin once that has gone, whether it has waited for a failover, a move or the load of a coordinator. A call
+ * that has begun is not disturbed, so its caller learns the result and can finish the request.
+ */
 
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -6,12 +11,16 @@ import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { requireClient } from "../ownership/client-gone.ts";
 import { errorOfRoute } from "../ownership/owner-down.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { PeerChannel } from "../ownership/peer-channel.ts";
 import type { RequestHolds } from "../ownership/request-holds.ts";
 import { Reroutes } from "../ownership/reroutes.ts";
 import type { Router } from "../ownership/router.ts";
+
+/** Only the sender knows whether the client is still there. So a call that has waited longer than this at the owner goes back to it. */
+const OWNER_WAIT_MS_MAX = 100;
 
 export interface OwnerCallsDeps {
   readonly clock: Clock;
@@ -23,11 +32,15 @@ export interface OwnerCallsDeps {
   readonly stopping: AbortSignal;
 }
 
-/** Requests and results are JSON values, in which a member named `record` may be a record. Resolves with null if the stream is gone. */
+/**
+ * Requests and results are JSON values, in which a member named `record` may be a record. Resolves with null if the stream is gone.
+ * `signal` interrupts a call that waits for something, such as a receive. `clientGone` only keeps a call from beginning.
+ */
 export type OwnerCall<Request, Result> = (
   streamId: number,
   request: Request,
   signal?: AbortSignal,
+  clientGone?: AbortSignal,
 ) => Promise<{ readonly result: Result } | null>;
 
 /** The peer format gives some names of members a meaning, and users' texts may have them, so a value travels as a string. */
@@ -40,25 +53,43 @@ interface Packed {
 interface PeerRequest extends Packed {
   readonly streamId: number;
   readonly index: number;
+  /** An older node neither sends nor reads it. */
+  readonly hasClient?: boolean;
 }
 
-/** Has neither a value nor an error if the stream is not there. */
+/** Has neither a value nor an error if the call has not begun, and must be routed again. */
 interface PeerReply extends Partial<Packed> {
   readonly error?: PicoError;
   readonly index: number;
 }
 
 export function defineOwnerCall<Request, Result>(
-  { clock, metadata, router, peers, stopping }: OwnerCallsDeps,
+  deps: OwnerCallsDeps,
   type: string,
   handle: (entry: StreamEntry, request: Request, signal: AbortSignal) => Promise<Result>,
 ): OwnerCall<Request, Result> {
+  return defineTargetCall(deps, type, async (entry) => entry, handle);
+}
+
+/** For a call on something that the owner may first have to load, such as the stream's coordinator. It begins after the load. */
+export function defineTargetCall<Target, Request, Result>(
+  { clock, metadata, router, peers, stopping }: OwnerCallsDeps,
+  type: string,
+  targetOf: (entry: StreamEntry) => Promise<Target>,
+  handle: (target: Target, request: Request, signal: AbortSignal) => Promise<Result>,
+): OwnerCall<Request, Result> {
   const { view } = metadata;
 
-  /** Returns null if another node has the stream after all, or if it is gone. */
-  const runHere = async (entry: StreamEntry, request: Request, signal: AbortSignal): Promise<{ readonly result: Result } | null> => {
+  /** Returns null if another node has the stream after all, if it is gone, or if the call may no longer begin. */
+  const runHere = async (
+    entry: StreamEntry,
+    request: Request,
+    signal: AbortSignal,
+    mayBegin: () => boolean,
+  ): Promise<{ readonly result: Result } | null> => {
     try {
-      return { result: await handle(entry, request, signal) };
+      const target = await targetOf(entry);
+      return mayBegin() ? { result: await handle(target, request, signal) } : null;
     } catch (error) {
       if (!isPicoError(error)) throw error;
       const isRenamed = error.code === "not_found" && liveEntry(view, entry.streamId)?.name !== entry.name;
@@ -69,35 +100,38 @@ export function defineOwnerCall<Request, Result>(
     }
   };
 
-  const serve = async (message: PeerRequest, signal: AbortSignal, mayCatchUp = true): Promise<PeerReply> => {
+  const serve = async (message: PeerRequest, signal: AbortSignal, arrivedMs: number, mayCatchUp = true): Promise<PeerReply> => {
     const entry = liveEntry(view, message.streamId);
     const isHere = entry !== null && (await router.route(entry.name, listenerOf(view, entry.streamId))).kind === "here";
     if (!isHere && mayCatchUp && message.index > view.appliedIndex) {
       await metadata.catchUp();
-      return serve(message, signal, false);
+      return serve(message, signal, arrivedMs, false);
     }
+    const mayBegin = (): boolean => message.hasClient !== true || clock.monotonicMs() - arrivedMs <= OWNER_WAIT_MS_MAX;
     try {
-      const done = isHere ? await runHere(entry, unpack(message), signal) : null;
+      const done = isHere ? await runHere(entry, unpack(message), signal, mayBegin) : null;
       return { ...(done !== null && pack(done)), index: view.appliedIndex };
     } catch (error) {
       if (!isPicoError(error)) throw error;
       return { error, index: view.appliedIndex };
     }
   };
-  const send = peers.define<PeerRequest, PeerReply>(type, (message, signal) => serve(message, signal));
+  const send = peers.define<PeerRequest, PeerReply>(type, (message, signal) => serve(message, signal, clock.monotonicMs()));
 
-  return async (streamId, request, signal) => {
+  return async (streamId, request, signal, clientGone) => {
     for (const reroutes = new Reroutes(clock); ; ) {
       const entry = liveEntry(view, streamId);
       if (entry === null) return null;
       const route = await router.route(entry.name, listenerOf(view, streamId));
+      requireClient(clientGone);
       if (route.kind === "unavailable") throw errorOfRoute(route);
       if (route.kind === "here") {
-        const done = await runHere(entry, request, signal ?? stopping);
+        const done = await runHere(entry, request, signal ?? stopping, () => clientGone?.aborted !== true);
         if (done !== null) return done;
       } else {
         if (signal?.aborted === true) throw unavailable("the request was interrupted");
-        const { error, json, records = [], index } = await send(route, { ...pack(request), streamId, index: view.appliedIndex }, signal);
+        const message = { ...pack(request), streamId, index: view.appliedIndex, hasClient: clientGone !== undefined };
+        const { error, json, records = [], index } = await send(route, message, signal);
         if (error !== undefined) throw error;
         if (json !== undefined) return unpack({ json, records });
         if (index > view.appliedIndex) await metadata.catchUp();
@@ -109,11 +143,12 @@ export function defineOwnerCall<Request, Result>(
 
 /** Makes a call wait for a failover if the owner is down. It does not suit a caller that asks many owners, and can do without one. */
 export function withHold<Request, Result>(holds: OwnerCallsDeps["holds"], call: OwnerCall<Request, Result>): OwnerCall<Request, Result> {
-  return async (streamId, request, signal) => {
-    const hold = holds.begin(signal);
+  return async (streamId, request, signal, clientGone) => {
+    // A caller that can interrupt its call also does that when its client leaves.
+    const hold = holds.begin(signal ?? clientGone);
     for (;;) {
       try {
-        return await call(streamId, request, signal);
+        return await call(streamId, request, signal, clientGone);
       } catch (error) {
         if (!(await hold.untilServed(error))) throw error;
       }
@@ -134,15 +169,15 @@ export function defineOwnerMethods<Target>(
   targetOf: (entry: StreamEntry) => Promise<Target>,
 ): DefineOwnerMethod<Target> {
   const handlers = new Map<string, (target: Target, values: never, signal: AbortSignal) => Promise<unknown>>();
-  const call = defineOwnerCall(deps, type, async (entry, { method, values }: { method: string; values: unknown }, signal) => {
+  const call = defineTargetCall(deps, type, targetOf, async (target, { method, values }: { method: string; values: unknown }, signal) => {
     const handle = handlers.get(method);
     if (handle === undefined) throw new PicoError("incompatible", `another node called ${type} ${method}; upgrade PicoMQ`, { type });
     // Both casts hold because one definition gives a method its caller and its handler.
-    return handle(await targetOf(entry), values as never, signal) as Promise<never>;
+    return handle(target, values as never, signal) as Promise<never>;
   });
   return (method, handle) => {
     handlers.set(method, handle);
-    return (streamId, values, signal) => call(streamId, { method, values }, signal);
+    return (streamId, values, signal, clientGone) => call(streamId, { method, values }, signal, clientGone);
   };
 }
 

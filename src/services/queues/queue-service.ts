@@ -246,6 +246,11 @@ export interface QueueService {
    * stored, so the caller applies a token's automatic prefix. `queue-access.ts` has the rules.
    */
   authorizedBy(grant: Grant | null): QueueService;
+  /**
+   * Returns the same service for one request. Once `clientGone` aborts, a call that has not begun throws `unavailable`, even if it is
+   * waiting for a failover. One that has begun runs to its end.
+   */
+  forClient(clientGone: AbortSignal): QueueService;
   /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`, unless it `updates` them. */
   create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<QueueInfo & { readonly isNew: boolean }>;
   /** Throws `conflict` for a change of a fixed setting. */

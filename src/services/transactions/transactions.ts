@@ -9,7 +9,8 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
-import { defineOwnerCall, type OwnerCall, withHold } from "../cluster/owner-calls.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { defineOwnerCall, defineTargetCall, type OwnerCall, withHold } from "../cluster/owner-calls.ts";
 import { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import { EagerLoader, type EagerLoaderDeps } from "../coordination/eager-loader.ts";
 import type { OpenTransactionInfo } from "../streams/partition-transactions.ts";
@@ -113,13 +114,13 @@ export class Transactions {
       afterRound: () => handToBrokers(deps, [...host.running.keys()]),
     });
     this.#host = host;
-    const enlist = defineOwnerCall(deps, "transaction enlist", async ({ name }, { scope, ...request }: Enlistment) => {
-      const coordinator = await host.get(name);
-      return request.adds ? coordinator.add(request, { scope }) : coordinator.verify(request, { scope });
-    });
+    const coordinatorOf = ({ name }: StreamEntry): Promise<Coordinator> => host.get(name);
+    const enlist = defineTargetCall(deps, "transaction enlist", coordinatorOf, async (coordinator, { scope, ...request }: Enlistment) =>
+      request.adds ? coordinator.add(request, { scope }) : coordinator.verify(request, { scope }),
+    );
     this.#enlist = withHold(deps.holds, enlist);
-    this.#ask = defineOwnerCall(deps, "transaction outcome", async ({ name }, question: Question) =>
-      (await host.get(name)).outcomeOf(question, question.abortsOpen),
+    this.#ask = defineTargetCall(deps, "transaction outcome", coordinatorOf, async (coordinator, question: Question) =>
+      coordinator.outcomeOf(question, question.abortsOpen),
     );
     this.#listUnfinished = defineOwnerCall(deps, "transaction list", async ({ name }) =>
       (await host.get(name)).unfinished().map((entry) => this.#summarize(entry)),
@@ -144,8 +145,8 @@ export class Transactions {
   }
 
   /** Returns the transaction's number, once the participants are durably part of it. */
-  async enlist(request: Enlistment): Promise<number> {
-    const reply = await this.#call(this.#enlist, request.id, request);
+  async enlist(request: Enlistment, clientGone?: AbortSignal): Promise<number> {
+    const reply = await this.#call(this.#enlist, request.id, request, clientGone);
     if (reply === null) throw unknownProducer(request);
     return reply;
   }
@@ -154,8 +155,8 @@ export class Transactions {
    * Ends a transaction that a stream of this node has open. It goes through the coordinator, so that all participants get the same
    * outcome. That is a commit if one has been decided already.
    */
-  forceAbort(open: OpenTransactionInfo): Promise<Outcome> {
-    return this.#resolve(heldIn(open), true);
+  forceAbort(open: OpenTransactionInfo, clientGone?: AbortSignal): Promise<Outcome> {
+    return this.#resolve(heldIn(open), true, clientGone);
   }
 
   get stats(): TransactionStats {
@@ -206,13 +207,18 @@ export class Transactions {
   }
 
   /** Returns null if the id's coordinator has never been used. */
-  async #call<Request, Result>(call: OwnerCall<Request, Result>, id: string, request: Request): Promise<Result | null> {
+  async #call<Request, Result>(
+    call: OwnerCall<Request, Result>,
+    id: string,
+    request: Request,
+    clientGone: AbortSignal | undefined,
+  ): Promise<Result | null> {
     const streamId = await this.#streamIdOf(coordinatorStreamOf(id));
-    return streamId === null ? null : ((await call(streamId, request))?.result ?? null);
+    return streamId === null ? null : ((await call(streamId, request, undefined, clientGone))?.result ?? null);
   }
 
-  async #resolve({ participant, epoch, ...name }: Held, abortsOpen: boolean): Promise<Outcome> {
-    const outcome = (await this.#call(this.#ask, name.id, { ...name, abortsOpen })) ?? "abort";
+  async #resolve({ participant, epoch, ...name }: Held, abortsOpen: boolean, clientGone?: AbortSignal): Promise<Outcome> {
+    const outcome = (await this.#call(this.#ask, name.id, { ...name, abortsOpen }, clientGone)) ?? "abort";
     if (outcome === "pending") return outcome;
     // The coordinator's own marker is ignored if this one comes first. Later batches are refused all the same, by their number.
     await this.#markers.send(participant, { producerId: name.producerId, epoch, number: name.number, isCommit: outcome === "commit" });

@@ -20,11 +20,32 @@ test("a move task whose node stops during a receive is not reported as completed
     return receive(...values);
   };
   const context: Json = { clock: cluster.clock, log: silentLog, queues, holds, recentSettings: new Map(), stopping: stop.signal };
-  const exchange: Json = { grant: null, headers: {} };
+  const exchange: Json = { grant: null, headers: {}, request: { signal: new AbortController().signal } };
   const call = new Call(context, exchange, new Input({ SourceArn: "arn:aws:sqs:us-east-1:000000000000:jobs" }), "task");
   await startMessageMoveTask(call);
   const latest = async () => ((await listMessageMoveTasks(call)) as Json).Results[0];
   await eventually("the task has ended", async () => (await latest()).Status !== "RUNNING");
   expect(await latest()).toMatchObject({ Status: "FAILED", FailureReason: expect.stringContaining("has stopped") });
   expect(await queue.describe()).toMatchObject({ ready: 1 });
+});
+
+test("a move task goes on after the client that started it has gone", async () => {
+  await using cluster = new PayloadCluster();
+  const source = await QueueRequests.create(cluster);
+  const destination = new QueueRequests(cluster, source.node, "other");
+  await destination.call("PUT", "");
+  await source.send("a");
+  const { queues, holds } = source.node.core;
+  const leaving = new AbortController();
+  const stopping = new AbortController().signal;
+  const context: Json = { clock: cluster.clock, log: silentLog, queues, holds, recentSettings: new Map(), stopping };
+  const exchange: Json = { grant: null, headers: {}, request: { signal: leaving.signal } };
+  const arn = "arn:aws:sqs:us-east-1:000000000000";
+  const call = new Call(context, exchange, new Input({ SourceArn: `${arn}:jobs`, DestinationArn: `${arn}:other` }), "task");
+  await startMessageMoveTask(call);
+  leaving.abort();
+  const latest = async () => ((await listMessageMoveTasks(call)) as Json).Results[0];
+  await eventually("the task has ended", async () => (await latest()).Status !== "RUNNING");
+  expect(await latest()).toMatchObject({ Status: "COMPLETED", ApproximateNumberOfMessagesMoved: 1 });
+  expect(await destination.describe()).toMatchObject({ ready: 1 });
 });

@@ -9,6 +9,7 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type Feature, olderNodeError, supports } from "../../../metadata/commands/features.ts";
+import { requireClient } from "../../../services/ownership/client-gone.ts";
 import { errorOfRoute, OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { Hold, RequestHolds } from "../../../services/ownership/request-holds.ts";
 import type { ListenerKind, Route, RouteElsewhere, Router } from "../../../services/ownership/router.ts";
@@ -144,9 +145,12 @@ export class OwnerRouting {
   /** Throws `error` unless the owner is back or has been replaced in time. */
   async #holdAndRoute(error: PicoError, request: RoutedRequest): Promise<Response> {
     const { router, holds, listener } = this.deps;
-    const hold = request.hold ?? holds?.begin(request.exchange.request.signal);
+    const { signal } = request.exchange.request;
+    const hold = request.hold ?? holds?.begin(signal);
     if (hold === undefined || !(await hold.untilServed(error))) throw error;
-    return this.#follow(await router.route(request.name, listener), { ...request, hold });
+    const route = await router.route(request.name, listener);
+    requireClient(signal);
+    return this.#follow(route, { ...request, hold });
   }
 
   #rejectNewerFeatures(exchange: Exchange, { node, olderVersion }: RouteElsewhere): void {

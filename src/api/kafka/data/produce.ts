@@ -297,7 +297,7 @@ export class Producing {
     };
     return {
       transactionalId,
-      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call.grant).catch(fail),
+      enlist: (streamId) => enlist({ transactionalId, producerId, producerEpoch, streamId, addsPartition }, call).catch(fail),
     };
   }
 

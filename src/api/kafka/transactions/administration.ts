@@ -162,7 +162,7 @@ export async function writeTxnMarkers(
       const open = producers.find(({ producerId }) => producerId === BigInt(marker.producerId))?.open ?? null;
       if (open === null) return { partitionIndex };
       if (open.producerEpoch !== marker.producerEpoch) return { partitionIndex, errorCode: ERROR_CODES.INVALID_PRODUCER_EPOCH };
-      const outcome = await call.context.transactions.forceAbort(open);
+      const outcome = await call.context.transactions.forceAbort(open, call.client.signal);
       return { partitionIndex, errorCode: outcome === "commit" ? ERROR_CODES.INVALID_TXN_STATE : ERROR_CODES.NONE };
     } catch (error) {
       return { partitionIndex, errorCode: toKafkaError(call.context, error).errorCode };

@@ -29,7 +29,7 @@ export async function txnOffsetCommit(
     );
     if (offsets.length === 0) return { topics };
     const enlistment = { ...producer, epoch: body.producerEpoch, streamIds: [], groups: [group], adds: version >= ADDS_GROUP_VERSION_MIN };
-    const staged = { ...producer, offsets, enlist: () => enlist(context.transactions, enlistment, client.grant) };
+    const staged = { ...producer, offsets, enlist: () => enlist(context.transactions, enlistment, client) };
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
     await groupCall.groups.transactional.stage(group, staged, claim, client.startNext);
     return { topics };

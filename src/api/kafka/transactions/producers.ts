@@ -1,13 +1,13 @@
 /** The requests with which a producer begins and ends its transactions, in both versions of the protocol (KIP-890). */
 import { isPicoError } from "../../../lib/errors.ts";
-import type { Grant } from "../../../services/auth/grant.ts";
 import { isGroupName } from "../../../services/groups/group-access.ts";
+import { requireClient } from "../../../services/ownership/client-gone.ts";
 import type { Producer } from "../../../services/transactions/record-format.ts";
 import { TIMED_OUT } from "../../../services/transactions/rules.ts";
 import { type Enlistment, newProducerId, type Transactions } from "../../../services/transactions/transactions.ts";
 import { GroupCall } from "../groups/group-call.ts";
 import { resolvePartitions, type Topic } from "../groups/offsets.ts";
-import type { KafkaContext } from "../handler.ts";
+import type { Call, KafkaContext } from "../handler.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import { rejectionOf, scopeOf, type TransactionCall } from "./transaction-call.ts";
@@ -32,6 +32,7 @@ export async function initProducerId(
       throw new KafkaError("INVALID_REQUEST", "a producer id and an epoch must be given together");
     const producer = body.producerId === -1 ? null : { producerId: String(body.producerId), epoch: body.producerEpoch };
     const coordinator = await context.transactions.create(await call.requireCoordinator(id));
+    requireClient(client.signal);
     return toResponse(await coordinator.init({ id, timeoutMs: body.transactionTimeoutMs, producer }, call.caller));
   } catch (error) {
     return { errorCode: call.errorCodeOf(error, version >= 4), producerEpoch: -1 };
@@ -128,13 +129,17 @@ function toResponse({ producerId, epoch }: Producer): { readonly producerId: big
 
 /** Implements `KafkaContext.enlist`. */
 export function partitionEnlister(transactions: Transactions): KafkaContext["enlist"] {
-  return ({ transactionalId: id, producerId, producerEpoch: epoch, streamId, addsPartition: adds }, grant) =>
-    enlist(transactions, { id, producerId: String(producerId), epoch, streamIds: [streamId], groups: [], adds }, grant);
+  return ({ transactionalId: id, producerId, producerEpoch: epoch, streamId, addsPartition: adds }, call) =>
+    enlist(transactions, { id, producerId: String(producerId), epoch, streamIds: [streamId], groups: [], adds }, call);
 }
 
 /** Rejects with a `KafkaError` only if a retry cannot succeed. */
-export function enlist(transactions: Transactions, request: Enlistment, grant: Grant | null): Promise<number> {
-  return transactions.enlist({ ...request, scope: scopeOf(grant) }).catch((error: unknown) => {
+export function enlist(
+  transactions: Transactions,
+  request: Enlistment,
+  { grant, signal }: Pick<Call, "grant" | "signal">,
+): Promise<number> {
+  return transactions.enlist({ ...request, scope: scopeOf(grant) }, signal).catch((error: unknown) => {
     throw isPicoError(error, "unavailable") ? error : (rejectionOf(error) ?? error);
   });
 }

@@ -3,6 +3,7 @@ import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { requireClient } from "../../../services/ownership/client-gone.ts";
 import { TRANSACTION_STATE } from "../../../services/streams/sessions/transaction-rule.ts";
 import { type Caller, type Coordinator, NOT_COVERED } from "../../../services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../services/transactions/coordinator-table.ts";
@@ -92,6 +93,7 @@ export class TransactionCall {
   async open(transactionalId: string, producerId: number | bigint, epoch: number): Promise<[Coordinator, ProducerRequest]> {
     const request = { id: this.authorize(transactionalId, "write"), producerId: String(producerId), epoch };
     const coordinator = await this.context.transactions.find(await this.requireCoordinator(request.id));
+    requireClient(this.client.signal);
     if (coordinator === null) throw unknownProducer(request);
     return [coordinator, request];
   }

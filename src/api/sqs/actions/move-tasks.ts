@@ -62,7 +62,7 @@ export const startMessageMoveTask: Action = async (call) => {
   const progress = { status: "RUNNING", moved: 0, total: ready, startedAtMs: nowMs, reportedAtMs: nowMs } as const;
   const task: Task = { id: call.requestId, destination: destination?.name ?? null, rate, ...progress };
   const removed = Object.fromEntries(earlier.slice(TASKS_KEPT - 1).map(({ id }) => [TASK_LABEL_PREFIX + id, null]));
-  await call.context.queues.update(source.storedName, { labels: { ...removed, [TASK_LABEL_PREFIX + task.id]: JSON.stringify(task) } });
+  await storeLabels(call, source, { ...removed, [TASK_LABEL_PREFIX + task.id]: JSON.stringify(task) });
   run(call, source, task).catch((error: unknown) => {
     // The queue has been deleted, and its tasks with it.
     if (isPicoError(error, "not_found")) return;
@@ -98,9 +98,14 @@ export const cancelMessageMoveTask: Action = async (call) => {
   const task = tasksOf(call, source).find((each) => each.id === id);
   if (task === undefined) throw new SqsError("ResourceNotFoundException", "Task does not exist.");
   if (!isActive(task)) throw new SqsError("ResourceNotFoundException", `The task is no longer running: its status is ${task.status}.`);
-  await call.context.queues.update(source.storedName, { labels: { [CANCEL_LABEL]: task.id } });
+  await storeLabels(call, source, { [CANCEL_LABEL]: task.id });
   return { ApproximateNumberOfMessagesMoved: task.moved };
 };
+
+/** A token that may move messages need not be allowed to change the queue's settings. */
+async function storeLabels({ context, exchange }: Call, source: Queue, labels: Record<string, string | null>): Promise<void> {
+  await context.queues.forClient(exchange.request.signal).update(source.storedName, { labels });
+}
 
 function requireMove({ grant }: Call): void {
   grant?.require("read");
@@ -166,7 +171,7 @@ async function run(call: Call, source: Queue, started: Task): Promise<void> {
 
 /** Returns the number of messages moved. */
 async function moveSome(call: Call, source: Queue, destination: string | null, max: number): Promise<number> {
-  const { context, queues, grant } = call;
+  const { context, detachedQueues: queues, grant } = call;
   grant?.checkValid();
   const request = { max, waitMs: 0, leaseMs: LEASE_MS, keyRuns: true };
   const { messages } = await rideOutOutage(context, () => queues.receive(source.storedName, request, context.stopping));

@@ -70,7 +70,7 @@ async function create(call: Call, name: string, isFifo: boolean, { settings }: A
 }
 
 /** A stream that the queue did not create, or does not trim, has other readers. The retention period never removes its records. */
-async function applyRetention({ context: { topics, metadata }, queues }: Call, queue: Queue): Promise<void> {
+async function applyRetention({ context: { topics, metadata }, detachedQueues }: Call, queue: Queue): Promise<void> {
   const { source, trim } = queue.settings;
   if (!queue.hasCreatedSource || !trim || !hasAttribute(queue, RETENTION)) return;
   const retention = { ms: Number(attributeOf(queue, RETENTION)) * 1000 };
@@ -79,7 +79,7 @@ async function applyRetention({ context: { topics, metadata }, queues }: Call, q
     return;
   }
   // A create that was interrupted, or is still running, has not made the stream yet.
-  if (metadata.view.streamByName(source) === null) await queues.create(queue.storedName, {});
+  if (metadata.view.streamByName(source) === null) await detachedQueues.create(queue.storedName, {});
   const stream = metadata.view.streamByName(source);
   if (stream === null) throw unavailable(`the stream ${source} of the queue was not found`);
   if (stream.settings.retention?.ms !== retention.ms) await topics.changeStream(stream.streamId, { kind: "retention", retention });

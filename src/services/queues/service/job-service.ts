@@ -70,6 +70,7 @@ export class QueueJobs implements JobService {
     private readonly access: QueueAccess,
     private readonly queue: string,
     private readonly findQueue: (action: QueueAction) => Promise<StreamEntry>,
+    private readonly clientGone: AbortSignal | undefined,
   ) {}
 
   list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage> {
@@ -171,7 +172,7 @@ export class QueueJobs implements JobService {
   ): Promise<Result> {
     const { streamId } = await this.findQueue(action);
     requireFeature(this.deps.metadata.view, "singleJobs");
-    const done = await call(streamId, values, signal);
+    const done = await call(streamId, values, signal, this.clientGone);
     return done === null ? this.#call(action, call, values, signal) : done.result;
   }
 }

@@ -22,6 +22,7 @@ import type { Sent } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
+import { requireClient } from "../../ownership/client-gone.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
 import { textHeader } from "../message-format.ts";
@@ -54,6 +55,7 @@ export class Queues implements QueueService {
     private readonly deps: ClusterQueuesDeps,
     private readonly calls = hostQueues(deps),
     private readonly access = new QueueAccess(null),
+    private readonly clientGone?: AbortSignal,
   ) {}
 
   /** Loads the queues that have schedules. */
@@ -62,7 +64,11 @@ export class Queues implements QueueService {
   }
 
   authorizedBy(grant: Grant | null): QueueService {
-    return grant === null ? this : new Queues(this.deps, this.calls, new QueueAccess(grant));
+    return grant === null ? this : new Queues(this.deps, this.calls, new QueueAccess(grant), this.clientGone);
+  }
+
+  forClient(clientGone: AbortSignal): QueueService {
+    return new Queues(this.deps, this.calls, this.access, clientGone);
   }
 
   async create(queue: string, input: QueueSettingsInput, updates = false): Promise<QueueInfo & { readonly isNew: boolean }> {
@@ -70,7 +76,9 @@ export class Queues implements QueueService {
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
-    let info = await this.#call(queue, "consume", this.calls.info, []);
+    // A queue must get its source even if the client leaves now.
+    const detached = new Queues(this.deps, this.calls, this.access);
+    let info = await (isNew ? detached : this).#call(queue, "consume", this.calls.info, []);
     // A queue that an older version created lacks the later settings.
     const current = { ...ADDED_DEFAULTS, ...info.settings };
     if (updates && !Bun.deepEquals(changedSettings(queue, current, input), current)) info = await this.update(queue, input);
@@ -79,7 +87,7 @@ export class Queues implements QueueService {
     const { source } = info.settings;
     if (!cluster.exists(source)) this.access.require("create", source);
     const sourceId = await cluster.ensure(source);
-    return { ...(sourceId === null ? info : await this.#call(queue, "consume", this.calls.adoptSource, [sourceId])), isNew };
+    return { ...(sourceId === null ? info : await detached.#call(queue, "consume", this.calls.adoptSource, [sourceId])), isNew };
   }
 
   /** Returns false if another request has created the queue first. */
@@ -102,6 +110,7 @@ export class Queues implements QueueService {
       cursors: positions.map(([streamId, position]) => [streamId, position, null]),
     };
     const records = [{ key: null, headers: [], body: encodeStateRecord(versionOfRecord(first), first) }];
+    requireClient(this.clientGone);
     try {
       return (await streams.create({ ...STATE_STREAM, name, contentType: queueStreamType(source), records })).isNew;
     } catch (error) {
@@ -114,7 +123,7 @@ export class Queues implements QueueService {
     const { queueId, settings } = await this.#call(queue, "configure", this.calls.info, []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.deps.cluster.exists(name));
     await this.#enableSettings(input);
-    const done = await this.calls.update(queueId, [input]);
+    const done = await this.calls.update(queueId, [input], undefined, this.clientGone);
     if (done === null) throw noSuchQueue(queue);
     return done.result;
   }
@@ -175,7 +184,8 @@ export class Queues implements QueueService {
   }
 
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {
-    return this.deps.cluster.append(sourceOfQueue(await this.#find(queue, "send")), records);
+    const source = sourceOfQueue(await this.#find(queue, "send"));
+    return this.deps.cluster.append(source, records, null, undefined, undefined, this.clientGone);
   }
 
   async receive(queue: string, request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
@@ -201,7 +211,7 @@ export class Queues implements QueueService {
   }
 
   jobs(queue: string): QueueJobs {
-    return new QueueJobs(this.deps, this.calls.jobs, this.access, queue, (action) => this.#find(queue, action));
+    return new QueueJobs(this.deps, this.calls.jobs, this.access, queue, (action) => this.#find(queue, action), this.clientGone);
   }
 
   deadLetters(queue: string, cursor: string | null, limit: number): Promise<DeadLetterPage> {
@@ -225,6 +235,7 @@ export class Queues implements QueueService {
     const owned = keepsSource ? [] : await noneIfCorrupt(this.#call(queue, "consume", this.calls.ownedStreams, []));
     for (const name of owned) this.access.require("delete", name);
     const followed = await this.#followedOutputs(queue, source, streamId);
+    requireClient(this.clientGone);
     // The streams come first, so that a delete that is repeated after a crash still finds them. The source may then be gone already.
     const removesOutput = owned.includes(source) || (!keepsSource && !cluster.exists(source));
     if (removesOutput) {
@@ -300,7 +311,7 @@ export class Queues implements QueueService {
   ): Promise<Result> {
     // A queue that turns out to be gone may have been created again.
     for (;;) {
-      const done = await call((await this.#find(queue, action)).streamId, values, signal);
+      const done = await call((await this.#find(queue, action)).streamId, values, signal, this.clientGone);
       if (done !== null) return done.result;
     }
   }

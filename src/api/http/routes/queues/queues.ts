@@ -132,7 +132,7 @@ type AnyCall = Pick<Call<unknown>, "context" | "exchange" | "protocol">;
 export type QueueCall = AnyCall & { readonly params: { readonly queue: string } };
 
 export function queuesOf({ context, exchange }: AnyCall): QueueService {
-  return context.queues.authorizedBy(exchange.grant);
+  return context.queues.authorizedBy(exchange.grant).forClient(exchange.request.signal);
 }
 
 export function jobsOf(call: QueueCall): JobService {
@@ -317,8 +317,9 @@ const receive = route({
     try {
       return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
     } catch (error) {
-      // The node has no memory for the response now, which must not cost the messages an attempt.
-      await queuesOf(call).settle(call.params.queue, { release: messages.map(({ receipt }) => receipt) });
+      // The node has no memory for the response now, which must not cost the messages an attempt, even if the client has gone.
+      const queues = call.context.queues.authorizedBy(call.exchange.grant);
+      await queues.settle(call.params.queue, { release: messages.map(({ receipt }) => receipt) });
       throw error;
     }
   },
