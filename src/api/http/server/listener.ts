@@ -8,6 +8,7 @@ import type { Server } from "bun";
 import { Elysia } from "elysia";
 import type { CertificatePair } from "../../../io/tls/certificate-pair.ts";
 import type { ListenerTls } from "../../../io/tls/sources.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
@@ -49,6 +50,8 @@ export interface ListenOptions {
 export interface HttpListener {
   /** Starts listening and returns the URL, without a trailing slash. Throws `settings` if the address cannot be bound. */
   listen(options: ListenOptions): { readonly address: string };
+  /** Serves one request without a socket. */
+  serve(request: Request): MaybePromise<Response>;
   /** The number of requests in flight. */
   readonly pendingRequests: number;
   /** Resolves once no request is in flight, or after `deadlineMs`. The listener keeps accepting requests. */
@@ -111,6 +114,7 @@ export function createHttpListener(
       const host = hostname.includes(":") ? `[${hostname}]` : hostname;
       return { address: `${tls === null ? "http" : "https"}://${host}:${running.port}` };
     },
+    serve: (request) => handle(openExchange(request, null)),
     get pendingRequests() {
       return pendingRequests();
     },

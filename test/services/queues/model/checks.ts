@@ -1,0 +1,89 @@
+/** Compares all that a queue shows with the model: its counts, its lists, each job's lookup, and what a job's followers see. */
+import { expectEqual, fail } from "./difference.ts";
+import { ENDS } from "./rules.ts";
+
+const LISTED = ["ready", "leased", "delayed", "dead"];
+
+export async function checkCounts(api, queue) {
+  const description = await api.call("GET", "");
+  expectEqual("a queue is not stalled", queue.name, description.stalled, null);
+  for (const state of LISTED) expectEqual(`the count of ${state}`, queue.name, description[state], queue.inState(state).length);
+  for (const [total, count] of Object.entries(queue.totals)) expectEqual(`the total of ${total}`, queue.name, description[total], count);
+}
+
+export async function checkList(api, queue, state) {
+  const listed = (await api.list(state)).map(({ ref }) => queue.jobs.find((job) => job.ref === ref)?.name ?? ref);
+  const isRemembered = ({ end }) => end !== null && ENDS[end].outcome !== null && end !== "purged";
+  const jobs = state === "done" ? queue.jobs.filter(isRemembered) : queue.inState(state);
+  expectEqual(`the list of ${state}`, queue.name, listed.sort(), jobs.map(({ name }) => name).sort());
+}
+
+export async function checkLookup(api, queue, job) {
+  const found = await api.call("GET", `/messages/${job.ref}`);
+  const subject = `${job.name} in "${queue.name}"`;
+  const state = queue.stateOf(job);
+  expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcomeOf(job)]);
+  if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
+  if (job.duplicateOf !== undefined) expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
+}
+
+/** What `result()` of the client gets. */
+export async function checkWaiter(api, queue, job) {
+  const { end } = await api.call("GET", `/messages/${job.ref}/output`);
+  if (hasLeftAsLetter(queue, job.original ?? job) && end?.type === "dead") return;
+  expectEqual(`the waiter of a ${job.end ?? job.state} job`, `${job.name} in "${queue.name}"`, end?.type ?? null, endOf(queue, job));
+}
+
+/** What a page gets that reads the job's output stream, which does not involve the queue. */
+export async function checkPage(api, queue, job) {
+  const { status, body, headers } = await api.node.request("GET", job.followedAt);
+  // A page also ends if its stream is deleted.
+  if (status === 404 && queue.isDeleted) return;
+  const last = body.length === 0 ? null : JSON.parse(body.at(-1).body);
+  const subject = `${job.name} in "${queue.name}"`;
+  const law = `the page of a ${queue.isDeleted ? "deleted queue's" : (job.end ?? job.state)} job`;
+  const expected = endOf(queue, job);
+  const isClosed = headers.get("pico-closed") === "true";
+  const followed = job.original ?? job;
+  if (expected === null) {
+    if (isClosed) fail(law, `${subject} has not ended, but its stream is closed with ${JSON.stringify(last)}`);
+  } else if (followed.state === "dead" && !queue.isDeleted) {
+    // Even a letter that is hidden may come back, so the stream must stay open.
+    expectEqual(law, subject, last?.type, "dead");
+  } else if (followed.end === "vanished" || followed.state === "dead") {
+    // Its letter has gone with the stream or the queue.
+    if (last?.type !== "dead") expectEqual(law, subject, last?.type, "removed");
+  } else {
+    expectEqual(law, subject, [last?.type, isClosed], [expected, true]);
+    if (last.type === "removed" && outcomeOf(followed) !== null) expectEqual(law, subject, last.outcome, outcomeOf(followed));
+  }
+}
+
+export async function checkEverything(api, queue) {
+  await checkCounts(api, queue);
+  await queue.world.observe();
+  for (const job of queue.jobs) if (job.state === "dead" && job.letter === null) fail("a dead job has a letter", job.name);
+  for (const job of queue.jobs) if (job.followedAt !== undefined) await checkPage(api, queue, job);
+  for (const state of [...LISTED, "done"]) await checkList(api, queue, state);
+  for (const job of queue.jobs) {
+    await checkLookup(api, queue, job);
+    if (job.hasOutput) await checkWaiter(api, queue, job);
+  }
+}
+
+/** That the job has died is then still the last that its queue knows of it. */
+function hasLeftAsLetter(queue, job) {
+  return job.end === "vanished" || (job.state === "dead" && queue.stateOf(job) === "done");
+}
+
+function outcomeOf({ end }) {
+  return end === null ? null : ENDS[end].outcome;
+}
+
+/** Returns the type of the event that ends a job's output, or null if it has not ended. */
+function endOf(queue, job) {
+  const followed = job.original ?? job;
+  if (followed.hasResult) return "result";
+  const state = queue.isDeleted ? "done" : queue.stateOf(followed);
+  return { dead: "dead", done: "removed" }[state] ?? null;
+}

@@ -1,0 +1,170 @@
+/** One node in memory, without sockets, on a clock that only the test advances. It can crash at any write of its WAL. */
+import { createPicoListener } from "../../../../src/api/http/pico/listener.ts";
+import { SqsStats } from "../../../../src/api/sqs/server/stats.ts";
+import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
+import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../../src/lib/limits.ts";
+import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
+import { NodeCore } from "../../../../src/node/core/node-core.ts";
+import { buildSqsListener } from "../../../../src/node/sqs.ts";
+import { MemoryDatabase, MemorySqlStore } from "../../../metadata/memory-sql-store.ts";
+import { WalStoreWrapper } from "../../../simulation/variants/wal-store-wrapper.ts";
+import { coreSettings, NO_ADDRESSES } from "../../../support/core-settings.ts";
+import { ManualClock, quiet } from "../../../support/manual-clock.ts";
+import { SeededRandom } from "../../../support/seeded-random.ts";
+import { silentLog } from "../../../support/silent-log.ts";
+import { testContext } from "../../../support/test-listener.ts";
+
+/** No request of the model waits on purpose, so one that takes this long is stuck. */
+const REQUEST_MS_MAX = 60_000;
+const START_MS = 100;
+
+/** Thrown by a request that a crash has left without a response. */
+export class Crashed extends Error {}
+
+/** Knows whether any work is waiting for the event loop. */
+class WatchedClock extends ManualClock {
+  pending = 0;
+
+  override soon(run) {
+    this.pending += 1;
+    setImmediate(() => {
+      this.pending -= 1;
+      run();
+    });
+  }
+}
+
+class CrashingWal extends WalStoreWrapper {
+  constructor(
+    inner,
+    private readonly onEdge: () => boolean,
+  ) {
+    super(inner);
+  }
+
+  override async create(registration, number, bytes) {
+    if (this.onEdge()) return new Promise(() => {});
+    const result = await this.inner.create(registration, number, bytes);
+    return this.onEdge() ? new Promise(() => {}) : result;
+  }
+}
+
+export class ModelNode {
+  readonly clock = new WatchedClock();
+  /** The node crashes at this many more edges of WAL writes. Each write has two: before it is stored, and after. */
+  crashesIn = Number.POSITIVE_INFINITY;
+  isDown = true;
+  readonly #store = new MemoryObjectStore(this.clock);
+  readonly #database = new MemoryDatabase(this.clock);
+  #starts = 0;
+  #edges = 0;
+  #core;
+  #listeners;
+  #stopping;
+  #failure = null;
+
+  async start() {
+    const { clock } = this;
+    this.crashesIn = Number.POSITIVE_INFINITY;
+    this.isDown = false;
+    this.#starts += 1;
+    clock.stall(START_MS);
+    this.#stopping = new AbortController();
+    const random = new SeededRandom(this.#starts);
+    const core = await NodeCore.open({
+      clock,
+      random,
+      log: silentLog,
+      sql: new MemorySqlStore(this.#database),
+      store: this.#store,
+      wal: new CrashingWal(new ObjectWal(this.#store, "c"), () => this.#passEdge()),
+      settings: coreSettings(),
+      incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
+    });
+    this.#core = core;
+    const fail = (error) => {
+      this.#failure ??= error;
+    };
+    void core.failed.then(fail);
+    const { topics, payloads, queues, files, router, holds, committed } = core;
+    const base = testContext(core.streams, this.#stopping.signal, { clock, router, committed });
+    const context = { ...base, random, topics, payloads, queues, files, holds, onInvariantBroken: fail };
+    this.#listeners = { pico: createPicoListener(context), sqs: buildSqsListener(core, context, REQUEST_BYTES_DEFAULT, new SqsStats()) };
+    await this.#finish(core.start(NO_ADDRESSES));
+  }
+
+  /** Changes whenever a stream may have. */
+  get version() {
+    return `${this.#edges} ${this.#core.metadata.view.appliedIndex}`;
+  }
+
+  async stop() {
+    this.#stopping.abort();
+    await this.#finish(this.#core.stop());
+    this.isDown = true;
+  }
+
+  crash() {
+    this.isDown = true;
+    this.#stopping.abort();
+    this.#core.abandon();
+  }
+
+  /** Returns the status, the headers, and the body if it is JSON. A body that is not a string is sent as JSON. */
+  async request(method, path, body = undefined, headers = {}, listener = "pico") {
+    if (this.isDown) throw new Crashed();
+    const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
+    const length = text === undefined ? {} : { "content-length": String(Buffer.byteLength(text)) };
+    const request = new Request(`http://127.0.0.1${path}`, { method, body: text, headers: { host: "127.0.0.1", ...length, ...headers } });
+    const serve = async () => {
+      const response = await this.#listeners[listener].serve(request);
+      const content = await response.text();
+      return { status: response.status, headers: response.headers, body: /^[[{]/.test(content) ? JSON.parse(content) : content };
+    };
+    return await this.#finish(serve());
+  }
+
+  /** Lets the node finish all that does not wait for time. */
+  async settle() {
+    do await quiet();
+    while (this.clock.pending > 0);
+    if (this.#failure !== null) throw new Error(`the node has failed: ${this.#failure.stack}`);
+  }
+
+  /** Lets time pass, and runs the timers in each second of it. Running each at its exact time would take ten times as long. */
+  async pass(durationMs) {
+    for (let leftMs = durationMs; leftMs > 0; leftMs -= 1000) await this.jump(Math.min(leftMs, 1000));
+  }
+
+  /** Lets time pass at once, and then runs the timers that are overdue. */
+  async jump(durationMs) {
+    this.clock.stall(durationMs);
+    await this.clock.advance(0);
+    await this.settle();
+  }
+
+  #passEdge() {
+    this.#edges += 1;
+    this.crashesIn -= 1;
+    if (this.crashesIn === 0) this.crash();
+    return this.crashesIn === 0;
+  }
+
+  /** Advances the clock only while the work waits for a timer. */
+  async #finish(work) {
+    let isOver = false;
+    const over = work.finally(() => {
+      isOver = true;
+    });
+    over.catch(() => {});
+    const startMs = this.clock.monotonicMs();
+    for (;;) {
+      await this.settle();
+      if (this.isDown) throw new Crashed();
+      if (isOver) return over;
+      if (this.clock.monotonicMs() - startMs > REQUEST_MS_MAX) throw new Error("the request got no response");
+      await this.jump(50);
+    }
+  }
+}

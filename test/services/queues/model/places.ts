@@ -1,0 +1,75 @@
+/**
+ * Every place in which a job can be, with every way to end it. Random steps seldom reach a rare place, and this table misses none.
+ *
+ * The job is "j", which has an id, a unique name, a key and output. The end of each sequence checks all that the queue shows, sends the id
+ * again, and finishes the jobs that are left.
+ */
+import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
+
+const job = "j";
+const SEND = { do: "send", name: job, id: "x", unique: "u", key: "a", output: true };
+const RECEIVE = { do: "receive", leaseMs: LONG_MS };
+const DIE = [SEND, RECEIVE, { do: "reject", job }];
+
+/** `job` is the name of the job in that place, if it is not "j". */
+export const PLACES = {
+  backlog: { steps: [SEND] },
+  ready: { steps: [SEND, { do: "describe" }] },
+  delayed: { steps: [{ ...SEND, delayMs: LONG_MS }, { do: "describe" }] },
+  leased: { steps: [SEND, RECEIVE] },
+  "leased, with a result": { steps: [SEND, RECEIVE, { do: "result", job }] },
+  "leased, with its record trimmed": { steps: [SEND, RECEIVE, { do: "trim", job }, { do: "describe" }] },
+  "in backoff": { steps: [SEND, RECEIVE, { do: "retry", job, forMs: LONG_MS }] },
+  dead: { steps: DIE },
+  "dead, in the previous stream": { steps: [...DIE, { do: "set", settings: { deadLetters: "/other-dead" } }] },
+  redriven: { steps: [...DIE, { do: "redrive" }] },
+  "redriven and leased": { steps: [...DIE, { do: "redrive" }, RECEIVE] },
+  "redriven alone": { steps: [{ do: "send", name: "earlier" }, RECEIVE, { do: "reject", job: "earlier" }, ...DIE, { do: "runNow", job }] },
+  moved: { steps: [...DIE, { do: "redrive" }], job: "j#2", needs: (setUp) => setUp.source === "own" && setUp.letters !== undefined },
+};
+
+export const ENDINGS = {
+  nothing: () => [],
+  ack: (job) => [RECEIVE, { do: "ack", job }],
+  reject: (job) => [RECEIVE, { do: "reject", job }],
+  retry: (job) => [RECEIVE, { do: "retry", job, forMs: SHORT_MS }],
+  "long snooze": (job) => [RECEIVE, { do: "snooze", job, forMs: VERY_LONG_MS }],
+  "expired leases": () => [RECEIVE, { do: "wait" }, { do: "wait" }, { do: "receive" }, { do: "wait" }],
+  cancel: (job) => [{ do: "cancel", job }],
+  purge: () => [{ do: "purge" }],
+  "purge of the dead": () => [{ do: "purgeDead" }],
+  trim: (job) => [{ do: "trim", job }],
+  "delete of the queue": () => [{ do: "recreate", keepSource: true }],
+  "change of deadLetters": () => [{ do: "set", settings: { deadLetters: "/other-dead" } }, { do: "crash" }],
+  "ack in the dead-letter queue": (job) => [{ do: "receive", queue: "letters" }, { do: "ack", queue: "letters", job }, { do: "idle" }],
+};
+
+export const SET_UPS = [
+  { source: "own" },
+  { source: "topic", ordered: true, retention: true },
+  { source: "stream", letters: "trims" },
+  { source: "own", letters: "policy" },
+];
+
+/** Yields each place with each ending, with and without a restart between them. */
+export function* placesAndEndings(setUp) {
+  for (const [placeName, place] of Object.entries(PLACES)) {
+    if (place.needs?.(setUp) === false) continue;
+    for (const [endingName, ending] of Object.entries(ENDINGS)) {
+      if (endingName.includes("dead-letter queue") && setUp.letters === undefined) continue;
+      for (const restart of [[], [{ do: "crash" }]]) {
+        const name = place.job ?? job;
+        // Following a job makes the queue read it.
+        const follow =
+          placeName === "backlog"
+            ? []
+            : [
+                { do: "follow", job },
+                { do: "follow", job: name },
+              ];
+        const steps = [...place.steps, ...follow, ...restart, ...ending(name)];
+        yield { name: `${placeName}, ${restart.length > 0 ? "a restart, " : ""}${endingName}`, steps };
+      }
+    }
+  }
+}

@@ -1,0 +1,176 @@
+/** Chooses the next step of a random sequence. It looks at the model, so that most steps meet a job in a state where they matter. */
+import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
+
+/** A job's output expires after a day, which the model leaves out. */
+const WAITS_MAX = 12;
+
+const WEIGHTS = {
+  send: 22,
+  receive: 16,
+  ack: 4,
+  reject: 10,
+  retry: 4,
+  release: 1,
+  snooze: 2,
+  extend: 1,
+  report: 1,
+  result: 3,
+  follow: 5,
+  cancel: 4,
+  runNow: 4,
+  redrive: 4,
+  purge: 2,
+  purgeDead: 2,
+  moveBack: 3,
+  trim: 3,
+  set: 3,
+  createLetterQueue: 2,
+  recreate: 1,
+  schedule: 0.5,
+  idle: 3,
+  wait: 4,
+  stop: 1,
+  crash: 4,
+  describe: 2,
+  list: 1,
+  lookUp: 1,
+  await: 1,
+  check: 1,
+};
+const WEIGHTS_SUM = Object.values(WEIGHTS).reduce((sum, weight) => sum + weight);
+
+const BAD_HEADERS = [
+  ["pico-deliver-at", "soon"],
+  ["pico-deliver-at", "99999999999999"],
+  ["pico-attempts-max", "many"],
+];
+
+const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "report", "result"];
+const OF_JOBS = ["follow", "cancel", "runNow", "trim", "lookUp", "await"];
+const MAY_CRASH = ["send", "receive", ...OF_DELIVERIES, "follow", "cancel", "runNow", "redrive", "purge", "purgeDead", "trim", "set"];
+
+export class RandomSteps {
+  #sent = 0;
+  #waits = 0;
+
+  constructor(
+    private readonly random,
+    private readonly session,
+  ) {}
+
+  next() {
+    for (;;) {
+      const step = this.#tryStep();
+      if (step === null) continue;
+      if (MAY_CRASH.includes(step.do) && this.#oneIn(12)) step.crashAt = 1 + this.random.below(6);
+      // Through JSON, the step loses the members that are undefined.
+      return JSON.parse(JSON.stringify(step));
+    }
+  }
+
+  #oneIn(count) {
+    return this.random.below(count) === 0;
+  }
+
+  #sometimes(count, ...values) {
+    return this.#oneIn(count) ? this.random.pick(values) : undefined;
+  }
+
+  #tryStep() {
+    const { random } = this;
+    let left = random.fraction() * WEIGHTS_SUM;
+    const kind = Object.keys(WEIGHTS).find((name) => {
+      left -= WEIGHTS[name];
+      return left < 0;
+    });
+    const { queues } = this.session.world;
+    const isOfMain = ["send", "schedule"].includes(kind) || !this.#oneIn(3);
+    const queue = isOfMain ? queues.get("jobs") : random.pick([...queues.values()]);
+    const members = this.#membersOf(kind, queue);
+    return members === null ? null : { do: kind, queue: queue.name === "jobs" ? undefined : queue.name, ...members };
+  }
+
+  #membersOf(kind, queue) {
+    const { random } = this;
+    const via = queue.settings.ordered ? undefined : this.#sometimes(8, "sqs");
+    if (OF_DELIVERIES.includes(kind)) return this.#settlement(kind, queue);
+    if (OF_JOBS.includes(kind)) {
+      const jobs = queue.jobs.filter((job) => (job.state !== "done" || this.#oneIn(4)) && (job.hasOutput || kind !== "follow"));
+      return jobs.length === 0 ? null : { job: random.pick(jobs).name };
+    }
+    switch (kind) {
+      case "send":
+        return this.#send(via);
+      case "receive":
+        return { max: this.#sometimes(2, 1, 2), leaseMs: this.#sometimes(4, LONG_MS, VERY_LONG_MS), via };
+      case "purge":
+        return { via };
+      case "set":
+        return { settings: this.#settings(queue) };
+      case "createLetterQueue":
+        return this.session.setUp.letters === "late" && !queue.world.queues.has("letters") ? {} : null;
+      case "moveBack":
+        return this.session.setUp.letters === "policy" ? {} : null;
+      case "recreate":
+        return { keepSource: this.#sometimes(2, true) };
+      case "schedule":
+        return { unique: this.#sometimes(2, "tick") };
+      case "list":
+        return { state: random.pick(["ready", "leased", "delayed", "dead", "done"]) };
+      case "wait":
+        this.#waits += 1;
+        return this.#waits > WAITS_MAX ? null : {};
+      default:
+        return {};
+    }
+  }
+
+  #send(via) {
+    this.#sent += 1;
+    const name = `j${this.#sent}`;
+    if (via !== undefined) return { name, via };
+    const id = this.#sometimes(2, "x", "y");
+    const unique = this.#sometimes(6, "u");
+    // In a topic, jobs that share an id or a name need the same key.
+    const needsKey = this.session.setUp.source === "topic" && (id ?? unique) !== undefined;
+    const header = this.#sometimes(12, ...BAD_HEADERS);
+    return {
+      name,
+      key: needsKey ? "a" : this.#sometimes(2, "a", "d"),
+      id,
+      unique,
+      header,
+      delayMs: header === undefined ? this.#sometimes(5, SHORT_MS, LONG_MS, VERY_LONG_MS) : undefined,
+      attemptsMax: header === undefined ? this.#sometimes(5, 1, 3) : undefined,
+      output: this.#sometimes(2, true),
+    };
+  }
+
+  #settlement(kind, queue) {
+    const needsOutput = kind === "report" || kind === "result";
+    const isLikely = (job) => job.state === "leased" || this.#oneIn(6);
+    const jobs = queue.jobs.filter((job) => job.deliveries.length > 0 && isLikely(job) && (job.hasOutput || !needsOutput));
+    if (jobs.length === 0) return null;
+    const durationsMs = { retry: [undefined, 0, LONG_MS, VERY_LONG_MS], snooze: [SHORT_MS, VERY_LONG_MS], extend: [LONG_MS] }[kind] ?? [
+      undefined,
+    ];
+    return {
+      job: this.random.pick(jobs).name,
+      forMs: durationsMs[this.random.below(durationsMs.length)],
+      stale: this.#sometimes(12, true),
+    };
+  }
+
+  #settings({ name, settings }) {
+    const usual = this.session.setUp.letters === "policy" ? "/letters" : "/jobs/dead";
+    const changes = [
+      { attemptsMax: this.random.pick([1, 2, 3]) },
+      { delayMs: settings.delayMs === 0 ? SHORT_MS : 0 },
+      { deduplicationMs: this.random.pick([SHORT_MS, LONG_MS, VERY_LONG_MS]) },
+      { trim: !settings.trim },
+      { paused: !settings.paused },
+    ];
+    const deadLetters = settings.deadLetters === usual ? "/other-dead" : usual;
+    return this.random.pick(name === "jobs" ? [...changes, { deadLetters }, { deadLetters }] : changes);
+  }
+}

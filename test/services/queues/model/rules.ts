@@ -1,0 +1,294 @@
+/**
+ * What the docs say that a queue does, as plainly as possible. It knows nothing of cursors, entries or restarts: a queue is a list of
+ * jobs, and it has always read every record of its source.
+ */
+import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
+
+const DELAY_MS_MAX = 30 * 86_400_000;
+
+/** How each kind of end shows. `outcome` is null if a lookup reports none. */
+export const ENDS = {
+  succeeded: { outcome: "succeeded", freesId: false, resultWins: false },
+  duplicate: { outcome: "duplicate", freesId: false, resultWins: false },
+  cancelled: { outcome: "cancelled", freesId: true, resultWins: true },
+  purged: { outcome: "purged", freesId: true, resultWins: true },
+  lost: { outcome: null, freesId: true, resultWins: true },
+  /** A dead letter was purged, or went back to the source as a new job. */
+  discarded: { outcome: null, freesId: true, resultWins: false },
+  moved: { outcome: null, freesId: false, resultWins: false },
+  /** The queue whose dead letter it is has taken it. */
+  withdrawn: { outcome: null, freesId: false, resultWins: false },
+  /** A dead letter was trimmed, or its dead-letter queue has finished it. */
+  vanished: { outcome: null, freesId: false, resultWins: false },
+};
+
+export class QueueModel {
+  /** In the order in which they entered the queue, which is the order of each key. A redrive moves a job to the end. */
+  jobs = [];
+  totals = { lost: 0, succeeded: 0, failed: 0 };
+  /** For each id, the job that has it. */
+  ids = new Map();
+
+  /** `world` has the time, the streams and the other queues. */
+  constructor(
+    readonly world,
+    readonly name,
+    public settings,
+  ) {}
+
+  /** A record of the source becomes a job. */
+  add(record) {
+    const { headers, timestamp } = record;
+    const namesakes = this.jobs.filter((job) => job.origin.body === record.body).length;
+    const job = {
+      name: namesakes === 0 ? record.body : `${record.body}#${namesakes + 1}`,
+      ref: formatRef(refPrefixOf(this.name), { segmentId: record.segment ?? 0, offset: record.offset, timestampMs: timestamp }),
+      origin: record,
+      /** Where its message is now: its record in the source or, after a redrive, its letter. */
+      record,
+      key: record.key ?? null,
+      id: headers["pico-message-id"] ?? null,
+      unique: headers["pico-unique"] ?? null,
+      hasOutput: headers["pico-output"] === "true",
+      /** In a queue that reads dead letters, their own limit does not apply. */
+      attemptsMax: "pico-attempts-max" in headers && !("pico-dead-queue" in headers) ? Number(headers["pico-attempts-max"]) : null,
+      state: "waiting",
+      dueAtMs: "pico-deliver-at" in headers ? Number(headers["pico-deliver-at"]) : timestamp + this.settings.delayMs,
+      attempts: 0,
+      deliveries: [],
+      /** The delivery that an `ack` may still use. */
+      delivery: null,
+      hasResult: false,
+      /** Whether it has ever ended or died. If it is a dead letter of another queue, that one then no longer shows it. */
+      isFinished: false,
+      letter: null,
+      end: null,
+    };
+    this.jobs.push(job);
+    const holder = this.ids.get(job.id);
+    const isIdTaken = holder !== undefined && timestamp - holder.origin.timestamp < this.settings.deduplicationMs;
+    const waiting = this.jobs.find((other) => other !== job && other.unique !== null && other.unique === job.unique);
+    if (!isIdTaken) this.ids.delete(job.id);
+    if (isIdTaken || waiting !== undefined) {
+      job.duplicateOf = isIdTaken ? holder : waiting;
+      job.original = job.hasOutput && job.duplicateOf.hasOutput ? job.duplicateOf : null;
+      this.#end(job, "duplicate");
+    } else if (!(job.dueAtMs <= timestamp + DELAY_MS_MAX) || Number.isNaN(job.attemptsMax) || this.#outlivesRecord(job)) {
+      Object.assign(job, { isInvalid: true, attemptsMax: null });
+      this.#die(job);
+    } else if (job.id !== null) {
+      this.ids.set(job.id, job);
+    }
+  }
+
+  /** A longer window does not bring back the ids that have expired. */
+  configure(settings) {
+    for (const [id, { origin }] of this.ids) {
+      if ("deduplicationMs" in settings && this.world.nowMs - origin.timestamp >= this.settings.deduplicationMs) this.ids.delete(id);
+    }
+    this.settings = { ...this.settings, ...settings };
+  }
+
+  /** Returns the state that a lookup shows. */
+  stateOf(job) {
+    if (job.state === "waiting") return job.dueAtMs > this.world.nowMs ? "delayed" : "ready";
+    return job.state === "dead" && !this.#isListed(job) ? "done" : job.state;
+  }
+
+  inState(state) {
+    return this.jobs.filter((job) => this.stateOf(job) === state);
+  }
+
+  get unfinished() {
+    return this.jobs.filter(({ state }) => state === "waiting" || state === "leased");
+  }
+
+  /** The jobs that a receive may return. */
+  get deliverable() {
+    if (this.settings.paused) return [];
+    const { unfinished } = this;
+    const isFirstOfKey = (job) => job.key === null || unfinished.find(({ key }) => key === job.key) === job;
+    return this.inState("ready").filter((job) => !this.settings.ordered || isFirstOfKey(job));
+  }
+
+  isLastAttempt(job, attempt = job.attempts) {
+    return attempt >= (job.attemptsMax ?? this.settings.attemptsMax);
+  }
+
+  deliver(job, delivery, leaseMs = this.settings.leaseMs) {
+    job.state = "leased";
+    job.dueAtMs = this.world.nowMs + leaseMs;
+    job.attempts += 1;
+    job.unique = null;
+    job.delivery = delivery;
+    job.deliveries.push(Object.assign(delivery, { record: job.record }));
+  }
+
+  /** Returns false if the delivery is stale. */
+  settle(job, delivery, action, durationMs) {
+    if (job.delivery !== delivery || (job.state !== "leased" && action !== "ack")) return false;
+    if (action === "ack") this.#end(job, "succeeded");
+    else if (action === "extend") job.dueAtMs = this.world.nowMs + durationMs;
+    else if (action === "retry") this.#fail(job, durationMs ?? this.settings.backoffMs);
+    else if (action === "reject") {
+      this.totals.failed += 1;
+      this.#die(job);
+    } else {
+      job.attempts -= 1;
+      this.#wait(job, action === "snooze" ? durationMs : 0);
+    }
+    return true;
+  }
+
+  /** Whether the job has been neither ended nor dead since this delivery. */
+  isOfCurrentRun(job, delivery) {
+    return job.delivery !== null && delivery.record === job.record;
+  }
+
+  /** Returns the status of the report. A result counts even if the job has been delivered again. */
+  report(job, delivery, isResult) {
+    if (isResult ? !this.isOfCurrentRun(job, delivery) : job.delivery !== delivery) return "stale";
+    job.hasResult ||= isResult;
+    return job.hasResult ? "finished" : "running";
+  }
+
+  expireLeases() {
+    for (const job of this.inState("leased")) {
+      if (job.dueAtMs > this.world.nowMs) continue;
+      job.isSuspect ||= this.isLastAttempt(job, job.attempts + 1);
+      this.#fail(job, 0);
+    }
+  }
+
+  /** An SQS move task receives each job of the dead-letter queue, sends it to the queue that it came from, and deletes it. */
+  moveBack() {
+    for (const job of this.deliverable) {
+      const queue = this.world.queues.get(job.origin.headers["pico-dead-queue"]);
+      this.world.expectRecord(queue.settings.source, job.origin.body);
+      this.deliver(job, {});
+      this.#end(job, "succeeded");
+      for (const dead of queue.jobs) if (dead.state === "dead" && dead.letter === job.origin) queue.#end(dead, "moved");
+    }
+  }
+
+  cancel(job) {
+    const state = this.stateOf(job);
+    if (state === "done") return;
+    if (state === "dead") this.#takeFromDeadLetterQueue(job);
+    this.#end(job, "cancelled");
+  }
+
+  runNow(job) {
+    if (this.stateOf(job) === "delayed") job.dueAtMs = this.world.nowMs;
+    else if (this.stateOf(job) === "dead") this.#redrive(job);
+  }
+
+  /** Returns the number of dead letters. */
+  redrive() {
+    this.#forgetFinishedLetters();
+    const dead = this.inState("dead").sort((left, right) => left.letter.offset - right.letter.offset);
+    for (const job of dead) this.#redrive(job);
+    return dead.length;
+  }
+
+  purge() {
+    const jobs = this.unfinished;
+    for (const job of jobs) this.#end(job, "purged");
+    this.ids.clear();
+    return jobs.filter(({ end }) => end === "purged").length;
+  }
+
+  purgeDead() {
+    this.#forgetFinishedLetters();
+    const dead = this.inState("dead");
+    for (const job of dead) {
+      this.#takeFromDeadLetterQueue(job);
+      this.#end(job, "discarded");
+    }
+    return dead.length;
+  }
+
+  /** Call when records have left their streams. A worker that has a job can still finish it. */
+  noteRemovals() {
+    for (const job of this.jobs) if (job.state === "waiting" && job.record.isRemoved) this.#end(job, "lost");
+    for (const job of this.jobs) if (job.state === "dead" && job.letter?.isRemoved) this.#end(job, "vanished");
+  }
+
+  /** The queue that a `RedrivePolicy` names, or that reads and trims the dead letters. */
+  get deadLetterQueue() {
+    const readers = [...this.world.queues.values()].filter(({ settings }) => settings.source === this.settings.deadLetters);
+    return readers.find((reader) => this.hasRedrivePolicy || reader.settings.trim) ?? null;
+  }
+
+  /** Whether a redrive moves letters from the dead-letter queue to the source. */
+  get movesLetters() {
+    const isShared = [...this.world.queues.values()].some((other) => other !== this && other.settings.source === this.settings.source);
+    return this.deadLetterQueue !== null && (this.hasRedrivePolicy || (this.settings.trim && !isShared));
+  }
+
+  /** Returns the job that the dead-letter queue has for a dead job's letter. */
+  copyOf(job) {
+    return this.deadLetterQueue?.jobs.find(({ origin }) => origin === job.letter);
+  }
+
+  #isListed(job) {
+    if (job.letter === null) return true;
+    if (job.letter.stream.name !== this.settings.deadLetters) return false;
+    const copy = this.copyOf(job);
+    return copy === undefined || (!copy.isFinished && (copy.state === "waiting" || !this.movesLetters));
+  }
+
+  /** Until a redrive or a purge, a letter that the dead-letter queue has finished is only hidden. */
+  #forgetFinishedLetters() {
+    for (const job of this.jobs) if (job.state === "dead" && this.copyOf(job)?.isFinished) this.#end(job, "vanished");
+  }
+
+  #takeFromDeadLetterQueue(job) {
+    const copy = this.copyOf(job);
+    if (copy !== undefined && this.movesLetters) this.deadLetterQueue.#end(copy, "withdrawn");
+  }
+
+  #redrive(job) {
+    if (this.movesLetters) {
+      this.#takeFromDeadLetterQueue(job);
+      this.world.expectRecord(this.settings.source, job.origin.body);
+      this.#end(job, "moved");
+      return;
+    }
+    Object.assign(job, { state: "waiting", dueAtMs: this.world.nowMs, attempts: 0, record: job.letter, letter: null });
+    this.jobs = [...this.jobs.filter((other) => other !== job), job];
+  }
+
+  #fail(job, delayMs) {
+    this.totals.failed += 1;
+    if (this.isLastAttempt(job)) this.#die(job);
+    else this.#wait(job, delayMs);
+  }
+
+  #wait(job, delayMs) {
+    job.state = "waiting";
+    job.dueAtMs = this.world.nowMs + delayMs;
+    if (job.record.isRemoved) this.#end(job, "lost");
+    else if (delayMs > 0 && this.#outlivesRecord(job)) this.#die(job);
+  }
+
+  #outlivesRecord({ record, dueAtMs }) {
+    return dueAtMs > record.timestamp + record.stream.retentionMs;
+  }
+
+  #die(job) {
+    if (job.hasResult) this.#end(job, "succeeded");
+    else if (job.record.isRemoved) this.#end(job, "lost");
+    else Object.assign(job, { state: "dead", isFinished: true, delivery: null, unique: null, letter: null });
+  }
+
+  #end(job, kind) {
+    const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;
+    Object.assign(job, { state: "done", isFinished: true, end, delivery: null, unique: null });
+    if (end in this.totals) this.totals[end] += 1;
+    if (!ENDS[end].freesId) return;
+    // A moved job has an id of its own. Only its record, which a lost job no longer has, leads to the id that it was first sent with.
+    const firstRef = job.record.isRemoved ? undefined : job.origin.headers["pico-first-ref"];
+    for (const [id, holder] of this.ids) if (holder === job || holder.ref === firstRef) this.ids.delete(id);
+  }
+}

@@ -1,0 +1,73 @@
+/** Runs sequences, and shortens one that finds a difference. */
+import { SeededRandom } from "../../../support/seeded-random.ts";
+import { Difference } from "./difference.ts";
+import { RandomSteps } from "./random-steps.ts";
+import { Session } from "./session.ts";
+import { randomSetUp } from "./set-ups.ts";
+
+const STEPS_PER_SEED = 30;
+
+/** Returns null, or the failure: the `setUp`, the `steps` up to it, the `law` that is broken and a `message`. */
+export function runSteps(setUp, steps) {
+  const left = [...steps];
+  return run(setUp, () => () => left.shift());
+}
+
+export function runSeed(seed) {
+  const random = new SeededRandom(seed);
+  return run(randomSetUp(random), (session) => {
+    const steps = new RandomSteps(random, session);
+    let count = 0;
+    return () => (count++ < STEPS_PER_SEED ? steps.next() : undefined);
+  });
+}
+
+async function run(setUp, sourceOf) {
+  const session = new Session(setUp);
+  const nextStep = sourceOf(session);
+  const steps = [];
+  try {
+    await session.start();
+    for (let step = nextStep(); step !== undefined; step = nextStep()) {
+      steps.push(step);
+      await session.run(step);
+    }
+    await session.finish();
+    return null;
+  } catch (error) {
+    const isDifference = error instanceof Difference;
+    return { setUp, steps, law: isDifference ? error.law : "an error", message: isDifference ? error.message : error.stack };
+  } finally {
+    session.node.crash();
+  }
+}
+
+/** Drops steps, their options and parts of the set-up, for as long as the same law is broken. */
+export async function shorten(failure) {
+  let shortest = failure;
+  const attempt = async (setUp, steps) => {
+    const found = await runSteps(setUp, steps);
+    if (found?.law === failure.law) shortest = found;
+  };
+  const without = (object, name) => Object.fromEntries(Object.entries(object).filter(([key]) => key !== name));
+  for (let before = null; before !== shortest; ) {
+    before = shortest;
+    for (let index = shortest.steps.length - 1; index >= 0; index--) {
+      if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.toSpliced(index, 1));
+    }
+  }
+  for (const name of Object.keys(without(shortest.setUp, "source"))) await attempt(without(shortest.setUp, name), shortest.steps);
+  for (let index = 0; index < shortest.steps.length; index++) {
+    const options = Object.keys(shortest.steps[index]).filter(
+      (name) => !["do", "name", "job", "settings", "state", "forMs"].includes(name),
+    );
+    for (const name of options) {
+      if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.with(index, without(shortest.steps[index], name)));
+    }
+  }
+  return shortest;
+}
+
+export function formatFailure({ setUp, steps, message }) {
+  return [message, `  set-up: ${JSON.stringify(setUp)}`, ...steps.map((step) => `  ${JSON.stringify(step)},`)].join("\n");
+}

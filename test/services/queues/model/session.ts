@@ -1,0 +1,121 @@
+/** Runs one sequence of steps on a new node and a new model. */
+import { QueueApi } from "./api.ts";
+import { checkEverything } from "./checks.ts";
+import { expectEqual } from "./difference.ts";
+import { Crashed, ModelNode } from "./node.ts";
+import { arrange, HOUR_MS } from "./set-ups.ts";
+import { STEPS } from "./steps.ts";
+import { World } from "./world.ts";
+
+/** The model must have seen a job's letter before these. */
+const STEPS_OF_LETTERS = ["cancel", "runNow", "redrive", "purgeDead", "set"];
+
+export class Session {
+  readonly node = new ModelNode();
+  readonly world = new World(this.node);
+  #crashAt;
+
+  constructor(readonly setUp) {}
+
+  async start() {
+    const { clock } = this.node;
+    clock.stepWall(HOUR_MS - (clock.nowMs() % HOUR_MS));
+    await this.node.start();
+    await arrange(this);
+  }
+
+  api(name) {
+    return new QueueApi(this.node, name);
+  }
+
+  async run(step) {
+    const { node, world } = this;
+    const queue = world.queues.get(step.queue ?? "jobs");
+    const job = queue?.jobs.find(({ name }) => name === step.job);
+    if (queue === undefined || (step.job !== undefined && job === undefined)) return;
+    // The second queue gets a letter only once the first has read the record.
+    if (queue.name === "letters" || STEPS_OF_LETTERS.includes(step.do)) await this.#readInvalidJobs();
+    if (queue.inState("leased").some(({ record }) => record.isRemoved)) await this.readWhatDependsOnReading();
+    // Two queues cannot change in one write. If the dead-letter queue has given a letter up, a repeat takes that for its own doing.
+    const changesTwoQueues = queue.movesLetters && ["cancel", "purgeDead", "runNow"].includes(step.do);
+    this.#crashAt = changesTwoQueues ? undefined : step.crashAt;
+    await STEPS[step.do](this, { api: this.api(queue.name), queue, job }, step);
+    await node.jump(1);
+    await world.observe();
+    expectEqual("a send or a move appends its record", "the missing records", world.expected, []);
+  }
+
+  /**
+   * Makes the step's request, during which the node crashes if the step says so. If that leaves the request without a response, this
+   * calls `recover` on the restarted node and returns null.
+   */
+  async send(request, recover = request) {
+    const { node } = this;
+    node.crashesIn = this.#crashAt ?? Number.POSITIVE_INFINITY;
+    try {
+      return await request();
+    } catch (error) {
+      if (!(error instanceof Crashed)) throw error;
+      await node.start();
+      await recover();
+      return null;
+    } finally {
+      node.crashesIn = Number.POSITIVE_INFINITY;
+    }
+  }
+
+  /**
+   * A queue cannot know what a record held that was removed before the queue could read it. That matters for a job that is invalid or a
+   * duplicate, and for the job that it duplicates. So a step that removes records has their queues read them first.
+   */
+  async readWhatDependsOnReading() {
+    await this.#read((job) => job.isInvalid || job.duplicateOf !== undefined);
+  }
+
+  /** Checks everything. Then it finishes all jobs, to see that each is delivered, and that nothing else is. */
+  async finish() {
+    const queues = [...this.world.queues.values()];
+    await this.#readInvalidJobs();
+    for (const queue of queues) await checkEverything(this.api(queue.name), queue);
+    for (const queue of queues) {
+      await this.#sendEachIdAgain(queue);
+      if (queue.settings.paused) await this.run({ do: "set", queue: queue.name, settings: { paused: false } });
+      for (const job of queue.inState("leased")) await this.run({ do: "cancel", queue: queue.name, job: job.name });
+      for (const job of queue.inState("delayed")) await this.run({ do: "runNow", queue: queue.name, job: job.name });
+      while (queue.unfinished.length > 0) {
+        await this.run({ do: "receive", queue: queue.name, max: 100 });
+        const leased = queue.inState("leased");
+        if (leased.length === 0) expectEqual("a job that waits is delivered", queue.name, queue.unfinished.length, 0);
+        for (const job of leased) await this.run({ do: "ack", queue: queue.name, job: job.name });
+      }
+      await this.run({ do: "receive", queue: queue.name });
+      await this.run({ do: "describe", queue: queue.name });
+    }
+  }
+
+  async #sendEachIdAgain(queue) {
+    if (queue.name !== "jobs") return;
+    const sent = queue.jobs.filter(({ id }) => id !== null && !id.startsWith("moved-"));
+    for (const [id, { key }] of new Map(sent.map((job) => [job.id, job]))) {
+      const name = `again-${id}`;
+      await this.run({ do: "send", name, id, key: key ?? undefined });
+      const job = queue.jobs.find((job) => job.name === name);
+      const { state } = await this.api(queue.name).call("GET", `/messages/${job.ref}`);
+      const { end, state: before } = sent.findLast((job) => job.id === id && job.end !== "duplicate") ?? {};
+      expectEqual(`the id of a ${end ?? before} job`, `whether ${id} is taken`, state === "done", job.state === "done");
+    }
+  }
+
+  #readInvalidJobs() {
+    return this.#read((job) => job.isInvalid);
+  }
+
+  async #read(isWanted) {
+    for (const queue of this.world.queues.values()) {
+      if (!queue.jobs.some((job) => isWanted(job) && !job.isKnownToBeRead)) continue;
+      await this.api(queue.name).call("GET", "");
+      for (const job of queue.jobs) job.isKnownToBeRead = true;
+      await this.world.observe();
+    }
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * The ways in which the model arranges queues. The queue under test is "jobs". "twin" shares its source, and "letters" reads its dead
+ * letters.
+ *
+ * Durations lie between the moments at which steps run, so that the few seconds of a restart never decide whether one has run out.
+ * Steps run shortly after a full hour. Leases, delays and windows end at a quarter past, and retention at a quarter to.
+ */
+import { succeeded } from "./api.ts";
+
+export const HOUR_MS = 3_600_000;
+export const SHORT_MS = 0.25 * HOUR_MS;
+export const LONG_MS = 1.25 * HOUR_MS;
+export const VERY_LONG_MS = 4.25 * HOUR_MS;
+const RETENTION_MS = 2.75 * HOUR_MS;
+
+const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_MS, deduplicationMs: LONG_MS, attemptsMax: 2 };
+
+/**
+ * - `source`: "own" if the queue creates it, or an existing "stream" or "topic".
+ * - `letters`: how "letters" reads the dead letters. It "trims" or "keeps" them, or a RedrivePolicy names it ("policy"). With "late", it
+ *   trims them too, but is only created by a step, with `start: "now"`.
+ */
+export function randomSetUp(random) {
+  const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
+  if (random.below(3) === 0) setUp.ordered = true;
+  if (random.below(5) === 0) setUp.twin = true;
+  if (random.below(5) === 0) setUp.retention = true;
+  if (random.below(2) === 0) setUp.letters = random.pick(["trims", "trims", "keeps", "policy", "late"]);
+  // SQS asks that both queues be of one kind.
+  if (setUp.letters === "policy") delete setUp.ordered;
+  return setUp;
+}
+
+export async function arrange(session) {
+  const { setUp, node, world } = session;
+  const partitions = setUp.source === "topic" ? 2 : null;
+  world.watch("/jobs", { partitions, retentionMs: setUp.retention ? RETENTION_MS : Number.POSITIVE_INFINITY });
+  if (setUp.letters !== undefined && setUp.letters !== "late") await createQueue(session, "letters");
+  await createQueue(session, "jobs");
+  if (setUp.twin) await createQueue(session, "twin");
+  await node.settle();
+}
+
+/** Also creates the source, unless the queue does that. */
+export async function createQueue(session, name) {
+  const { setUp, node, world } = session;
+  const api = session.api(name);
+  if (name === "jobs" && setUp.source !== "own") {
+    const kind = setUp.source === "topic" ? { "pico-partitions": "2" } : {};
+    const { status } = await node.request("HEAD", "/jobs");
+    if (status === 404) succeeded("create", await node.request("PUT", "/jobs", undefined, kind));
+  }
+  const queue = world.addQueue(name, await api.call("PUT", "", { ...SETTINGS, ...settingsOf(setUp, name) }));
+  if (name !== "jobs") return;
+  if (setUp.retention) succeeded("configure", await node.request("PATCH", "/_streams/jobs", { retentionMs: RETENTION_MS }));
+  if (setUp.letters === "policy") {
+    const RedrivePolicy = JSON.stringify({ deadLetterTargetArn: session.api("letters").arn, maxReceiveCount: SETTINGS.attemptsMax });
+    await api.sqs("SetQueueAttributes", { Attributes: { RedrivePolicy } });
+    queue.settings = await api.call("GET", "");
+    queue.hasRedrivePolicy = true;
+  }
+}
+
+function settingsOf(setUp, name) {
+  if (name === "jobs") return { ordered: setUp.ordered === true };
+  if (name === "twin") return { source: "/jobs", deadLetters: "/twin-dead" };
+  if (setUp.letters === "policy") return {};
+  return { source: "/jobs/dead", trim: setUp.letters !== "keeps", start: setUp.letters === "late" ? "now" : "oldest" };
+}

@@ -1,0 +1,241 @@
+/**
+ * What each step does to the node and to the model. A step is plain data, such as `{ do: "ack", queue: "jobs", job: "a" }`, so that a
+ * sequence can be printed, shortened and run again. A step whose job or queue does not exist does nothing.
+ *
+ * `session.send` returns null if the node crashed before it responded. It has then repeated the request, as a client would.
+ */
+import { succeeded } from "./api.ts";
+import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
+import { expectEqual, fail } from "./difference.ts";
+import { createQueue, HOUR_MS } from "./set-ups.ts";
+
+/** A queue does its upkeep, such as trimming, every 10 s. */
+const UPKEEP_MS = 11_000;
+
+export const STEPS = {
+  async send(session, { api, queue }, { name, via, header, ...options }) {
+    const { node, world } = session;
+    const headers = header === undefined ? [] : [{ name: header[0], value: header[1] }];
+    const { key, delayMs, id, unique, attemptsMax, output } = options;
+    const post = () => api.call("POST", "/messages", { body: name, headers, key, delayMs, id, unique, attemptsMax, output });
+    world.expectRecord(queue.settings.source, name);
+    const request = via === "sqs" ? () => api.sqs("SendMessage", { MessageBody: name }) : post;
+    await session.send(request, async () => {
+      await world.observe();
+      if (world.expected.length > 0) await request();
+    });
+    // A job that is sent less than a second before the first delivery of its name may run too.
+    if (unique !== undefined) await node.jump(1100);
+  },
+
+  async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
+    const { deliverable } = queue;
+    const find = (isIt) => deliverable.find(isIt) ?? fail("only jobs that wait are delivered", `"${queue.name}" delivered another`);
+    const bodies = deliverable.map(({ origin }) => origin.body);
+    // SQS has no references, so the body must tell which job it is.
+    const isSqs = via === "sqs" && new Set(bodies).size === bodies.length;
+    const receiveNatively = async () => {
+      const { messages } = await api.call("POST", "/receive", { max, leaseMs });
+      return messages.map(({ ref, receipt, attempt }) => ({ job: find((job) => job.ref === ref), receipt, attempt }));
+    };
+    const receiveThroughSqs = async () => {
+      const timeout = leaseMs === undefined ? {} : { VisibilityTimeout: leaseMs / 1000 };
+      const { Messages = [] } = await api.sqs("ReceiveMessage", { MaxNumberOfMessages: max, AttributeNames: ["All"], ...timeout });
+      return Messages.map(({ Body, ReceiptHandle, Attributes }) => ({
+        job: find(({ origin }) => origin.body === Body),
+        handle: ReceiptHandle,
+        attempt: Number(Attributes.ApproximateReceiveCount),
+      }));
+    };
+    const deliveries = await session.send(isSqs ? receiveThroughSqs : receiveNatively, async () => {
+      // The jobs of a lost response are leased, but their receipts are unknown.
+      const leased = (await api.list("leased")).map(({ ref }) => ref);
+      for (const job of deliverable) if (leased.includes(job.ref)) queue.deliver(job, {}, leaseMs);
+    });
+    if (deliveries === null) return;
+    const mayComeAlone = deliverable.some(({ isSuspect }) => isSuspect);
+    if (!mayComeAlone) expectEqual("a job that waits is delivered", queue.name, deliveries.length, Math.min(max, deliverable.length));
+    for (const delivery of deliveries) {
+      if (delivery.job.state !== "waiting") fail("only jobs that wait are delivered", `${delivery.job.name} came twice`);
+      queue.deliver(delivery.job, delivery, leaseMs);
+      // As in SQS, the receive count of a dead letter includes the receives in its first queue.
+      if (isSqs && queue.name === "letters") continue;
+      expectEqual("a delivery's attempt", delivery.job.name, delivery.attempt, delivery.job.attempts);
+    }
+  },
+
+  ack: settling("ack", (receipt) => receipt),
+  release: settling("release", (receipt) => receipt),
+  reject: settling("reject", (receipt) => ({ receipt, error: "rejected" })),
+  retry: settling("retry", (receipt, delayMs) => ({ receipt, delayMs, error: "failed" })),
+  snooze: settling("snooze", (receipt, delayMs) => ({ receipt, delayMs })),
+  extend: settling("extend", (receipt, leaseMs) => ({ receipt, leaseMs })),
+
+  report: reporting({ progress: [50] }),
+  result: reporting({ result: "done" }),
+
+  async follow(session, { api, job }) {
+    if (!job.hasOutput) return;
+    const open = async () => {
+      job.followedAt = (await api.call("PUT", `/messages/${job.ref}/output`)).stream;
+    };
+    await session.send(open);
+  },
+
+  async cancel(session, { api, queue, job }) {
+    const response = await session.send(() => api.call("DELETE", `/messages/${job.ref}`));
+    const state = job.hasResult ? "done" : queue.stateOf(job);
+    if (response !== null) expectEqual("the response to a cancel", job.name, response.previousState, state);
+    queue.cancel(job);
+  },
+
+  async runNow(session, { api, queue, job }) {
+    const response = await session.send(() => api.call("POST", `/messages/${job.ref}/retry`));
+    if (response !== null) expectEqual("the response to a retry", job.name, response.previousState, queue.stateOf(job));
+    queue.runNow(job);
+  },
+
+  async redrive(session, { api, queue }) {
+    const response = await session.send(() => api.call("POST", "/redrive"));
+    const count = queue.redrive();
+    if (response !== null) expectEqual("the response to a redrive", queue.name, response.redriven, count);
+  },
+
+  async purge(session, { api, queue }, { via }) {
+    const response = await session.send(() => (via === "sqs" ? api.sqs("PurgeQueue") : api.call("POST", "/purge")));
+    const count = queue.purge();
+    if (response !== null && via !== "sqs") expectEqual("the response to a purge", queue.name, response.purged, count);
+  },
+
+  async purgeDead(session, { api, queue }) {
+    const response = await session.send(() => api.call("POST", "/purge", { dead: true }));
+    const count = queue.purgeDead();
+    if (response !== null) expectEqual("the response to a purge of dead letters", queue.name, response.purged, count);
+  },
+
+  /** Trims the stream that holds a job's message or letter, up to and including that record. */
+  async trim(session, { job }) {
+    await session.readWhatDependsOnReading();
+    const last = job.state === "dead" ? job.letter : job.record;
+    if (last === null || last.isRemoved) return;
+    const path = `${last.stream.name}${last.segment === null ? "" : `?partition=${last.segment}`}`;
+    const headers = { "pico-trim-seq": String(last.offset + 1) };
+    await session.send(async () => succeeded("trim", await session.node.request("POST", path, undefined, headers)));
+    await session.world.observe(
+      ({ stream, segment, offset }) => stream === last.stream && segment === last.segment && offset <= last.offset,
+    );
+  },
+
+  async moveBack(session) {
+    const { node, world } = session;
+    const letters = world.queues.get("letters");
+    if (world.queues.get("jobs").deadLetterQueue !== letters || session.setUp.letters !== "policy") return;
+    await session.readWhatDependsOnReading();
+    await session.api("letters").sqs("StartMessageMoveTask", { SourceArn: session.api("letters").arn });
+    await node.pass(1000);
+    letters.moveBack();
+    session.hasMovedThroughSqs = true;
+    // The queue learns of the move from the copies.
+    await world.observe();
+    await session.api("jobs").call("GET", "");
+  },
+
+  async set(session, { api, queue }, { settings }) {
+    await session.send(() => api.call("PATCH", "", settings));
+    queue.configure(settings);
+    session.world.watch(queue.settings.deadLetters);
+  },
+
+  async createLetterQueue(session) {
+    if (session.setUp.letters !== "late" || session.world.queues.has("letters")) return;
+    await session.readWhatDependsOnReading();
+    await createQueue(session, "letters");
+  },
+
+  async recreate(session, { api, queue }, { keepSource = false }) {
+    const { world } = session;
+    // Only the dead-letter queue knows which letters SQS has moved, until it trims them.
+    if (session.hasMovedThroughSqs && queue.name === "letters") return;
+    await session.readWhatDependsOnReading();
+    await api.call("DELETE", `?keepSource=${keepSource}`);
+    world.queues.delete(queue.name);
+    queue.isDeleted = true;
+    // The letters in a dead-letter queue are its messages, and go with it.
+    const redriven = [...world.queues.values()].flatMap(({ unfinished }) => unfinished.map(({ record }) => record));
+    await world.observe((record) => !redriven.includes(record) && queue.jobs.some(({ origin }) => origin === record));
+    for (const job of queue.jobs) if (job.followedAt !== undefined) await checkPage(api, queue, job);
+    await createQueue(session, queue.name);
+  },
+
+  /** The first tick comes with the next `wait`, and no other within the hour. */
+  async schedule(session, { api }, { unique }) {
+    const headers = unique === undefined ? [] : [{ name: "pico-unique", value: unique }];
+    await session.send(() => api.call("PUT", "/schedules/hourly", { cron: "20 * * * *", body: "tick", headers }));
+  },
+
+  idle: (session) => session.node.pass(UPKEEP_MS),
+
+  /** Goes to the next full hour, in two halves so that leases end before retention trims. */
+  async wait(session) {
+    const { node, world } = session;
+    for (const _half of [1, 2]) {
+      if (session.setUp.retention) await session.readWhatDependsOnReading();
+      // After a restart, leases only run once their queue is loaded.
+      for (const queue of world.queues.values()) await session.api(queue.name).call("POST", "/settle", {});
+      await node.jump(HOUR_MS / 2 - (world.nowMs % (HOUR_MS / 2)));
+      await node.pass(4000);
+      for (const queue of world.queues.values()) queue.expireLeases();
+      await world.observe();
+    }
+  },
+
+  async stop({ node }) {
+    await node.stop();
+    await node.start();
+  },
+
+  async crash({ node }) {
+    node.crash();
+    await node.start();
+  },
+
+  describe: (_session, { api, queue }) => checkCounts(api, queue),
+  list: (_session, { api, queue }, { state }) => checkList(api, queue, state),
+  lookUp: (_session, { api, queue, job }) => checkLookup(api, queue, job),
+  await: (_session, { api, queue, job }) => (job.hasOutput ? checkWaiter(api, queue, job) : undefined),
+  check: (_session, { api, queue }) => checkEverything(api, queue),
+};
+
+/** With `stale`, the step uses the receipt of the delivery before the latest. */
+function deliveryOf(job, { stale }) {
+  return job.deliveries.at(stale ? -2 : -1) ?? {};
+}
+
+function settling(action, itemOf) {
+  return async (session, { api, queue, job }, step) => {
+    const delivery = deliveryOf(job, step);
+    const { receipt, handle } = delivery;
+    if (handle !== undefined && action === "ack") {
+      await session.send(() => api.sqs("DeleteMessage", { ReceiptHandle: handle }));
+      if (queue.isOfCurrentRun(job, delivery)) queue.settle(job, job.delivery, action);
+    } else if (handle !== undefined && job.delivery === delivery && job.state === "leased") {
+      const timeoutMs = action === "extend" ? step.forMs : 0;
+      await session.send(() => api.sqs("ChangeMessageVisibility", { ReceiptHandle: handle, VisibilityTimeout: timeoutMs / 1000 }));
+      queue.settle(job, delivery, action === "extend" ? action : "retry", timeoutMs);
+    } else if (receipt !== undefined) {
+      const response = await session.send(() => api.call("POST", "/settle", { [action]: [itemOf(receipt, step.forMs)] }));
+      const isApplied = queue.settle(job, delivery, action, step.forMs);
+      if (response !== null) expectEqual(`whether ${action} applies`, job.name, response.stale.length === 0, isApplied);
+    }
+  };
+}
+
+function reporting(members) {
+  return async (session, { api, queue, job }, step) => {
+    const delivery = deliveryOf(job, step);
+    if (!job.hasOutput || delivery.receipt === undefined) return;
+    const response = await session.send(() => api.call("POST", `/messages/${job.ref}/output`, { receipt: delivery.receipt, ...members }));
+    const status = queue.report(job, delivery, "result" in members);
+    if (response !== null) expectEqual("the status of a report", job.name, response.status, status);
+  };
+}

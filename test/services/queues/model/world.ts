@@ -1,0 +1,113 @@
+/**
+ * The queues of the model, and the streams that they read. The streams are not predicted but observed, with plain reads that involve no
+ * queue. Every new record must have a reason, though, and so must every trim.
+ */
+import { expectEqual, fail } from "./difference.ts";
+import { QueueModel } from "./rules.ts";
+
+export class World {
+  queues = new Map();
+  streams = new Map();
+  /** Records that a send or a move should have appended, and that have not been seen yet. */
+  expected = [];
+  #observedVersion = null;
+
+  constructor(readonly node) {}
+
+  get nowMs() {
+    return this.node.clock.nowMs();
+  }
+
+  /** `partitions` is null for a plain stream. */
+  watch(name, { partitions = null, retentionMs = Number.POSITIVE_INFINITY } = {}) {
+    if (this.streams.has(name)) return;
+    const segments = partitions === null ? [null] : Array.from({ length: partitions }, (_, index) => index);
+    this.streams.set(name, { name, retentionMs, records: [], parts: segments.map((segment) => ({ segment, next: 0 })) });
+  }
+
+  addQueue(name, settings) {
+    const queue = new QueueModel(this, name, settings);
+    this.queues.set(name, queue);
+    this.watch(settings.source);
+    this.watch(settings.deadLetters);
+    if (settings.start === "now") return queue;
+    for (const record of this.streams.get(settings.source).records) if (!record.isRemoved) queue.add(record);
+    return queue;
+  }
+
+  expectRecord(stream, body) {
+    this.expected.push({ stream, body });
+  }
+
+  /** `mayRemove` tells which records the step itself has removed. */
+  async observe(mayRemove = (_record) => false) {
+    if (this.#observedVersion === this.node.version) return;
+    this.#observedVersion = this.node.version;
+    for (const stream of this.streams.values()) {
+      for (const part of stream.parts) await this.#observePart(stream, part, mayRemove);
+    }
+    for (const queue of this.queues.values()) queue.noteRemovals();
+  }
+
+  async #observePart(stream, part, mayRemove) {
+    const path = `${stream.name}?${part.segment === null ? "" : `partition=${part.segment}`}`;
+    const { status, headers } = await this.node.request("HEAD", path);
+    const next = status === 404 ? 0 : Number(headers.get("pico-next-seq"));
+    const start = status === 404 ? Number.POSITIVE_INFINITY : Number(headers.get("pico-start-seq"));
+    for (const record of stream.records) {
+      if (record.isRemoved || record.segment !== part.segment || record.offset >= start) continue;
+      if (!mayRemove(record) && this.nowMs - record.timestamp <= stream.retentionMs) this.#checkNotNeeded(record);
+      record.isRemoved = true;
+    }
+    if (next > Math.max(part.next, start)) {
+      const page = await this.node.request("GET", `${path}&seq=${Math.max(part.next, start)}`);
+      for (const read of page.body) this.#addRecord(stream, part.segment, read);
+    }
+    part.next = next;
+  }
+
+  #checkNotNeeded(record) {
+    for (const queue of this.queues.values()) {
+      const needing = [
+        ...queue.unfinished.filter((job) => job.record === record),
+        ...queue.inState("dead").filter((job) => job.letter === record),
+      ];
+      for (const job of needing) fail("own trims lose no job", `${record.stream.name} has lost ${job.name}, which "${queue.name}" needs`);
+    }
+  }
+
+  #addRecord(stream, segment, { seq, timestamp, key, body, headers = [] }) {
+    const byName = Object.fromEntries(headers.map(({ name, value }) => [name, value]));
+    const record = { stream, segment, offset: seq, timestamp, key, body, headers: byName, isRemoved: false };
+    stream.records.push(record);
+    const index = this.expected.findIndex((expected) => expected.stream === stream.name && expected.body === body);
+    if (index >= 0) this.expected.splice(index, 1);
+    else if ("pico-dead-queue" in byName) this.#addLetter(record);
+    else if (!isRepeatedMove(record)) this.#addTick(record);
+    for (const queue of this.queues.values()) if (queue.settings.source === stream.name) queue.add(record);
+  }
+
+  #addLetter(letter) {
+    const { headers, body } = letter;
+    const isOrigin = ({ origin }) => origin.body === body && String(origin.timestamp) === headers["pico-dead-timestamp"];
+    const job = this.queues
+      .get(headers["pico-dead-queue"])
+      ?.jobs.find((job) => isOrigin(job) && job.letter === null && job.state !== "waiting" && job.state !== "leased");
+    if (job === undefined) fail("a job has one end", `${letter.stream.name} has a letter of ${body}, which has not died`);
+    expectEqual("a letter's attempts", job.name, Number(headers["pico-dead-attempts"]), job.attempts);
+    job.letter = letter;
+  }
+
+  #addTick({ stream, headers, body }) {
+    const atMs = headers["pico-scheduled-at"];
+    const isRepeated =
+      stream.records.filter((other) => other.headers["pico-scheduled-at"] === atMs && !("pico-first-ref" in other.headers)).length > 1;
+    if (atMs === undefined || isRepeated) fail("no record without a reason", `${stream.name} has an unexpected record of ${body}`);
+  }
+}
+
+/** A move that a crash has interrupted appends its copies again, and the queue drops these for their ids. */
+function isRepeatedMove(record) {
+  const id = record.headers["pico-message-id"];
+  return id?.startsWith("moved-") && record.stream.records.some((other) => other !== record && other.headers["pico-message-id"] === id);
+}
