@@ -81,6 +81,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues",
   "services/queues/state",
   "services/queues/messages",
+  "services/queues/letters",
   "services/queues/jobs",
   "services/queues/coordinator",
   "services/queues/service",

@@ -6,6 +6,7 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 
 const TYPE_PREFIX = "application/json; source=";
+const LETTER_OPTION_PREFIX = "deadLettersOf:";
 
 export function queueStreamType(source: string): string {
   return TYPE_PREFIX + source;
@@ -18,6 +19,17 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
 /** Such a queue must run even if no client uses it. */
 export function hasSchedules(entry: StreamEntry | null): boolean {
   return entry?.settings.options?.hasSchedules === true;
+}
+
+/** A stream has an option of this name for each queue that has appended dead letters to it. */
+export function letterOptionOf(queueId: number): string {
+  return `${LETTER_OPTION_PREFIX}${queueId}`;
+}
+
+/** Returns the ids of the queues that have appended dead letters to the stream. Some of them may have been deleted since. */
+export function letterSendersOf({ settings }: StreamEntry): number[] {
+  const names = Object.keys(settings.options ?? {}).filter((name) => name.startsWith(LETTER_OPTION_PREFIX));
+  return names.map((name) => Number(name.slice(LETTER_OPTION_PREFIX.length)));
 }
 
 /** Returns the hidden streams of the queues that have this source. */

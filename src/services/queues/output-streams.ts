@@ -10,7 +10,7 @@ import type { OutputPage, Report } from "./queue-service.ts";
 export const OUTPUT_TTL_SECONDS = 86_400n;
 
 /** Why a job has left its queue without a result. */
-export type Removal = JobOutcome | "lost" | "moved" | "deleted" | "unlocated" | "unknown";
+export type Removal = JobOutcome | "lost" | "moved" | "withdrawn" | "deleted" | "unlocated" | "unknown";
 
 const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   succeeded:
@@ -23,6 +23,7 @@ const REMOVAL_TEXTS: Readonly<Record<Removal, string>> = {
   moved:
     "a redrive moved the job out of its dead-letter queue, and it runs again under a new reference. It may have succeeded, so do not " +
     "send it again",
+  withdrawn: "the job was a dead letter, and the queue that it came from has redriven, cancelled or purged it",
   deleted: "the job's queue was deleted",
   unlocated:
     "the response to its send was lost, and the job had left the queue before its sender could learn its reference. It may have succeeded. " +

@@ -47,7 +47,7 @@ test.each([
   expect(bodiesOf(await queue.dead())).toEqual(["a", "b"]);
   const results = await Promise.all([queue.call("POST", "/redrive"), queue.call("POST", "/redrive")]);
   expect(results.map(({ redriven }) => redriven).sort()).toEqual([0, 2]);
-  expect(await queue.describe()).toMatchObject({ ready: 2, dead: 1 });
+  expect([await queue.describe(), await queue.dead()]).toMatchObject([{ ready: 2, dead: 0 }, []]);
   expect(bodiesOf(await failed.receive())).toEqual(["of another queue"]);
   await failed.fetch("DELETE", "");
   expect(bodiesOf(await (await queue.restart()).receive())).toEqual(["a", "b"]);

@@ -168,7 +168,7 @@ describe("the upkeep of a queue that was idle", () => {
   test("forgets an id after its window", async () => {
     using nodes = new NodeGroup();
     const node = await startQueue(nodes, { deduplicationMs: 30_000 });
-    using forgets = spyOn(MessageIds.prototype, "forgetBefore");
+    using forgets = spyOn(MessageIds.prototype, "expireBefore");
     using _worker = new Worker(node);
     await becomeIdle(nodes);
     await settled(node.queues.send("jobs", [{ ...record("a"), headers: [textHeader(MESSAGE_HEADERS.messageId, "a")] }]));

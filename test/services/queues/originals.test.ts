@@ -2,12 +2,13 @@ import { expect, test } from "bun:test";
 import { ORIGINALS_MAX } from "../../../src/services/queues/state/originals.ts";
 import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
+import { lookupsOfSegment } from "./stream-lookups.ts";
 
 const ID = Uint8Array.of(1);
 const at = (offset) => ({ segmentId: 2, offset, timestampMs: 1000 + offset });
 
 function withDuplicates(count) {
-  const state = new QueueState();
+  const state = new QueueState(lookupsOfSegment());
   state.apply({ config: { settings: {} } });
   state.ids.admit(ID, at(0).timestampMs, 1000);
   state.originals.noteOriginal(ID, at(0));
@@ -24,9 +25,9 @@ test("originals are stored only once every node can read them", () => {
 });
 
 test("a snapshot keeps the original of a duplicate after its id has expired", () => {
-  const [state, loaded] = [withDuplicates(1), new QueueState()];
+  const [state, loaded] = [withDuplicates(1), new QueueState(lookupsOfSegment())];
   state.canStoreVersion2 = true;
-  state.ids.forgetBefore(5000);
+  state.ids.expireBefore(5000);
   const records = [...state.snapshot()];
   for (const record of records) loaded.apply(record);
   expect([loaded.originals.of(at(1)), records.flatMap(({ originals = [] }) => originals).length]).toEqual([at(0), 1]);

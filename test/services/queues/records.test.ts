@@ -1,20 +1,21 @@
 /** The stored records of a queue: their bytes, their versions, and replays of a snapshot that changes have interrupted. */
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
-import { succeed } from "../../../src/services/queues/state/endings.ts";
+import { endEntry, endUnread } from "../../../src/services/queues/state/endings.ts";
 import { Entry } from "../../../src/services/queues/state/entries.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
 import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
+import { lookupsOfSegment } from "./stream-lookups.ts";
 
 const STREAM = 7;
 const SEGMENT = 2;
 const NAME = Uint8Array.of(1);
 
 function load(records) {
-  const state = new QueueState(() => SEGMENT);
+  const state = new QueueState(lookupsOfSegment(SEGMENT));
   for (const record of records) state.apply(JSON.parse(JSON.stringify(record)));
-  state.finishLoad(0, () => 0);
+  state.finishLoad(0);
   state.canStoreVersion2 = true;
   state.canStoreVersion3 = true;
   return state;
@@ -45,7 +46,7 @@ const ORIGINAL = { segmentId: SEGMENT, offset: 10, timestampMs: 800 };
 test("version 3 is written as its golden text", () => {
   const state = load([configOf(1000), SCHEDULE]);
   const tick = { hasOutput: true, schedule: "nightly", sentTo: [1, 40] };
-  for (const entry of [lease(state, 3, 800), lease(state, 4, 800), lease(state, 5, 700, tick)]) succeed(state, entry, 2000);
+  for (const entry of [lease(state, 3, 800), lease(state, 4, 800), lease(state, 5, 700, tick)]) endEntry(state, entry, "succeeded", 2000);
   lease(state, 10, 800);
   lease(state, 11, 800);
   lease(state, 12, 800, { hasOutput: true });
@@ -54,7 +55,7 @@ test("version 3 is written as its golden text", () => {
   state.uniques.noteLease(NAME, STREAM, 10, 1000);
   const origin = { segmentId: SEGMENT, offset: 13, timestampMs: 801 };
   state.history.add({ origin, outcome: "duplicate", endedAtMs: 2000, attempts: 0, duplicateOf: ORIGINAL, owesEvent: false });
-  state.history.addPurged({ segmentId: SEGMENT, offset: 20, count: 4 }, 600, 1900);
+  endUnread(state, { streamId: STREAM, from: 20, to: 24 }, "purged", 1900, 600);
   const record = state.takeChange(2001);
   expect(Buffer.from(encodeStateRecord(versionOfRecord(record), record)).toString()).toBe(GOLDEN);
 });
@@ -87,7 +88,7 @@ test("ends keep their order and come once if changes interrupt a snapshot, or a 
   let nextOffset = 0;
   const end = (count) => {
     // Each has its own time, and so its own row.
-    for (let index = 0; index < count; index++) succeed(state, lease(state, nextOffset++, nextOffset), 2000);
+    for (let index = 0; index < count; index++) endEntry(state, lease(state, nextOffset++, nextOffset), "succeeded", 2000);
     log.push(state.takeChange(2000));
   };
   end(30_000);
@@ -105,7 +106,7 @@ test("only the latest ranges of purges are kept", () => {
   const state = load([configOf(1000)]);
   const log = [configOf(1000)];
   for (let offset = 0; offset <= PURGED_RANGES_MAX; offset++) {
-    state.history.addPurged({ segmentId: SEGMENT, offset, count: 1 }, 0, 2000);
+    endUnread(state, { streamId: STREAM, from: offset, to: offset + 1 }, "purged", 2000, 0);
     log.push(state.takeChange(2000));
   }
   for (const { history } of [state, load(log)]) {

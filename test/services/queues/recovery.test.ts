@@ -3,6 +3,7 @@ import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";
+import { lookupsOfSegment } from "./stream-lookups.ts";
 
 const NEVER = new AbortController().signal;
 
@@ -106,10 +107,10 @@ test("the stored form of version 1 is read, and written again the same", () => {
   ];
   const head = { config: { settings: {} }, totals: { dead: 1, lost: 2, lastBatch: 3 }, cursors: [[7, 40, null]] };
   const snapshot = [head, { entries }, { blocks: [[7, 32, -2147483647, 50_000]] }, { ids: [["digest", 900]] }];
-  const state = new QueueState();
+  const state = new QueueState(lookupsOfSegment());
   const settledLater = [{ entries: [[7, 3, 1, 0, 0, 0, 0, 0, 900, 0, null]] }, { settled: [[7, 3, 1]] }];
   for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(record);
-  state.finishLoad(2000, 2000, () => 0);
+  state.finishLoad(2000);
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
   expect<unknown>([...state.snapshot()]).toEqual(snapshot);
 });

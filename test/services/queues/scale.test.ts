@@ -7,6 +7,7 @@ import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { MESSAGE_HEADERS } from "../../../src/wire/queue-settings.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "./queue-requests.ts";
+import { lookupsOfSegment } from "./stream-lookups.ts";
 
 function delayed({ node }: QueueRequests, body: string, delayMs: number): object {
   return { body, headers: [{ name: MESSAGE_HEADERS.deliverAt, value: String(Math.floor(node.core.metadata.databaseNowMs()) + delayMs) }] };
@@ -75,7 +76,7 @@ test.each([
   const { core } = queue.node;
   const keys = ["a", "busy", "a", "busy", "busy"];
   await queue.sendAll(keys.map((key) => ({ key, body: "job" })));
-  const context = { state: new QueueState(), records: new Records(core.cluster) };
+  const context = { state: new QueueState(lookupsOfSegment()), records: new Records(core.cluster) };
   const streamId = core.metadata.view.streamByName("/jobs")?.streamId ?? 0;
   for (const [offset, key] of keys.entries()) context.state.entries.add(new Entry(streamId, offset, 0, sign * key.length), "waiting", 0);
   expect(await findBusiestKey(context, 6)).toBeNull();

@@ -6,6 +6,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../auth/secure-cluster.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
+import { lookupsOfSegment } from "./stream-lookups.ts";
 
 describe("a send", () => {
   test("stores the record with its options, and returns its reference", async () => {
@@ -175,7 +176,7 @@ describe("a unique name", () => {
   });
 
   test("drops a Kafka record only for a job that still waits, because its transaction may have been committed after that job started", () => {
-    const state = new QueueState();
+    const state = new QueueState(lookupsOfSegment());
     state.apply({ config: { settings: { deduplicationMs: 0 } } });
     state.canStoreVersion3 = true;
     const name = Buffer.from("sync");

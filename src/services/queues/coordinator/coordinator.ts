@@ -22,15 +22,15 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
-import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import { countCrashed, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
 import { Jobs } from "../jobs/jobs.ts";
 import { Outputs } from "../jobs/outputs.ts";
+import { statusesOf, withdrawMessages } from "../letters/dead-letter-queue.ts";
+import { type DeadLetters, openDeadLetters } from "../letters/dead-letters.ts";
+import { hasCreatedSource, ownedStreams } from "../letters/owned-streams.ts";
 import type { Floors, QueueContext } from "../messages/context.ts";
-import { discardMessages } from "../messages/dead-letter-queue.ts";
-import { DeadLetters } from "../messages/dead-letters.ts";
 import { Intake } from "../messages/intake.ts";
-import { hasCreatedSource, ownedStreams } from "../messages/owned-streams.ts";
 import { Records } from "../messages/records.ts";
 import {
   type DeadLetterPage,
@@ -41,13 +41,14 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
+import { LetterLedger } from "../state/letter-ledger.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { advance } from "../state/settlement.ts";
 import { type MessageStatus, QueueState } from "../state/state.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Limiter } from "./limiter.ts";
-import { findPurgeBounds, purgeMessages } from "./purge.ts";
+import { purgeMessages } from "./purge.ts";
 import { QueueTime } from "./queue-time.ts";
 import { Receivers } from "./receivers.ts";
 import { RecordVersions } from "./record-versions.ts";
@@ -55,6 +56,7 @@ import { repairAfterRestore } from "./restore-repair.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
+import { streamLookupsOf } from "./stream-lookups.ts";
 import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source, and the other periodic work. */
@@ -104,6 +106,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     private readonly deps: CoordinatorDeps,
     log: StateLog<QueueRecord>,
     private readonly state: QueueState,
+    ledger: LetterLedger,
     time: QueueTime,
     versions: RecordVersions,
   ) {
@@ -115,6 +118,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       clock,
       view: metadata.view,
       state,
+      ledger,
       cluster,
       records: new Records(cluster),
       ended: this.ended,
@@ -128,10 +132,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = new DeadLetters(this.#context, deps.queues);
-    const parts = { intake: this.#intake, limiter: this.#limiter, receivers: this.#receivers, deadLetters: this.#deadLetters };
+    this.#deadLetters = openDeadLetters(this.#context, metadata, deps.queues, this.#intake);
+    const parts = { intake: this.#intake, limiter: this.#limiter, receivers: this.#receivers, appender: this.#deadLetters.appender };
     this.#delivery = new Delivery(this.#context, { ...parts, log, versions, random: deps.random, write: () => this.#write() });
-    this.jobs = new Jobs(this.#context, deps, this.#intake, this.#deadLetters);
+    this.jobs = new Jobs(this.#context, metadata, this.#intake, this.#deadLetters);
     this.outputs = new Outputs(this.#context, this.jobs);
     this.#loggedLost = state.totals.lost;
     this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
@@ -139,30 +143,27 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
     const { metadata, clock } = deps;
-    const state = new QueueState((streamId) => {
-      const entry = metadata.view.streamById(streamId);
-      return entry === null ? null : (entry.segment?.segmentId ?? 0);
-    });
+    const state = new QueueState(streamLookupsOf(metadata.view, streamName));
     const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
     if (!state.hasConfig) throw settingsLost(streamName);
     log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
     const versions = new RecordVersions(metadata, clock, state);
     const time = new QueueTime(metadata, clock, state);
-    // A parent segment has a lower id than its children, and redriven messages come last.
-    const depthOf = (streamId: number): number =>
-      state.cursors.get(streamId)?.end === null ? (state.segmentIdOf(streamId) ?? 0) : Number.MAX_SAFE_INTEGER;
-    state.finishLoad(time.nowMs(), depthOf);
+    state.finishLoad(time.nowMs());
     time.followStepBack();
     state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
-    await repairAfterRestore(deps, log, state);
+    const ledger = new LetterLedger(state);
+    await repairAfterRestore(deps, log, state, ledger, time.nowMs());
     const change = state.takeChange(time.nowMs());
     if (change !== null) log.write(change);
     await log.whenDurable();
-    return new Coordinator(deps, log, state, time, versions);
+    return new Coordinator(deps, log, state, ledger, time, versions);
   }
 
   start(): void {
-    this.outputs.repeatRecentNotices(this.log.lastWrittenAtMs);
+    const { lastWrittenAtMs } = this.log;
+    this.outputs.repeatRecentNotices(lastWrittenAtMs, countCrashed(this.deps, lastWrittenAtMs) > 0);
+    this.#deadLetters.mark.setInBackground();
     this.react();
   }
 
@@ -187,17 +188,25 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   ownedStreams(): Promise<string[]> {
     return this.#respondAfter(async () => {
       await refreshView(this.deps.metadata);
-      await this.#deadLetters.flush();
+      await this.#deadLetters.appender.flush();
       this.#isDeleteExpected = true;
-      return ownedStreams(this.#context);
+      return ownedStreams(this.#context, this.deps.queues);
     });
   }
 
   update(input: QueueSettingsInput): Promise<QueueInfo> {
     return this.#respondAfter(async () => {
       const { metadata, log } = this.deps;
-      const deps = { metadata, log, limiter: this.#limiter, deadLetters: this.#deadLetters, lookAhead: () => this.#lookAhead() };
+      const deps = {
+        metadata,
+        log,
+        intake: this.#intake,
+        limiter: this.#limiter,
+        deadLetters: this.#deadLetters,
+        lookAhead: () => this.#lookAhead(),
+      };
       await changeSettings(this.#context, deps, input);
+      await this.#storeFreedIds();
       return this.#info();
     });
   }
@@ -224,37 +233,48 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   purge(what: "messages" | "dead"): Promise<number> {
-    const { state, store } = this.#context;
-    return this.#respondAfter(async () => {
-      await refreshView(this.deps.metadata);
-      const count = what === "dead" ? await this.#deadLetters.takeAll("purge") : await this.#purgeMessages();
-      while (state.ids.hasRemovals) await store();
-      await this.outputs.catchUp();
-      return count;
-    });
-  }
-
-  async #purgeMessages(): Promise<number> {
-    this.#intake.followView();
-    const bounds = await findPurgeBounds(this.#context);
-    this.#intake.followView();
-    const count = purgeMessages(this.#context, bounds);
-    this.#intake.noteMove();
-    this.state.ids.forget(() => true);
-    return count;
+    const lookAhead = () => this.#lookAhead();
+    return this.#changeMany(() =>
+      what === "dead" ? this.#takeLetters("purge") : purgeMessages(this.#context, { intake: this.#intake, lookAhead }),
+    );
   }
 
   redrive(): Promise<number> {
+    return this.#changeMany(async () => {
+      const count = await this.#takeLetters("redrive");
+      // The queue knows the ids and the followers of redriven jobs only once it has read their letters.
+      await this.#lookAhead();
+      return count;
+    });
+  }
+
+  /** Looks ahead first, so that invalid messages are among the letters, and the jobs that were sent earlier keep their place and their ids. */
+  async #takeLetters(action: "redrive" | "purge"): Promise<number> {
+    await this.#lookAhead();
+    return this.#deadLetters.taker.takeAll(action);
+  }
+
+  #changeMany(change: () => Promise<number>): Promise<number> {
     return this.#respondAfter(async () => {
       await refreshView(this.deps.metadata);
-      const count = await this.#deadLetters.takeAll("redrive").finally(() => this.#intake.noteMove());
+      const count = await change();
+      await this.#storeFreedIds();
       await this.outputs.catchUp();
       return count;
     });
   }
 
+  /** One record holds only so many. */
+  async #storeFreedIds(): Promise<void> {
+    while (this.state.ids.hasRemovals) await this.#store();
+  }
+
   deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    return this.#respondAfter(() => this.#deadLetters.list(cursor, limit));
+    return this.#respondAfter(async () => {
+      await this.#lookAhead();
+      await this.#deadLetters.appender.flush();
+      return this.#deadLetters.reader.list(cursor, limit);
+    });
   }
 
   /** Runs a request about single jobs. Looking ahead drops the duplicates among them. */
@@ -269,17 +289,23 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   /** This and `discard` serve the queues whose dead-letter queue this one is. */
   statuses(streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
-    return this.#respondNow(() => offsets.map((offset) => this.state.statusOf(streamId, offset)));
+    return this.#respondAfter(() => statusesOf(this.#context, streamId, offsets));
   }
 
   discard(streamId: number, offsets: readonly number[]): Promise<void> {
-    return this.#respondAfter(() => discardMessages(this.#context, this.#intake, streamId, offsets));
+    return this.#respondAfter(() => withdrawMessages(this.#context, this.#intake, streamId, offsets));
   }
 
-  /** Another queue of the source asks for these before each of its trims. Neither this nor `followSource` counts as use of the queue. */
+  /** Another queue of the source asks for these before each of its trims. This and the next two do not count as use of the queue. */
   async floors(): Promise<Floors> {
     this.#intake.followView();
     return durableFloors(this.#context);
+  }
+
+  /** The same for a queue that reads this queue's dead letters. */
+  letterFloors(starts: Floors): Promise<Floors> {
+    this.#intake.followView();
+    return this.#deadLetters.taker.floors(starts);
   }
 
   /** Notices now what a trim or a delete has removed from the source, and tells the readers of those jobs. */
@@ -296,7 +322,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     advance(state, nowMs);
     const rateDueAtMs = this.#limiter.nextDueAtMs;
     this.#receivers.distribute();
-    this.#deadLetters.move();
+    this.#deadLetters.appender.start();
     this.outputs.passOnNotices();
     let dueInMs = Math.min(this.scheduler.poll(nowMs), state.entries.nextDueAtMs) - nowMs;
     if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
@@ -353,7 +379,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #keepUp(monotonicMs: number): void {
     const { state, records, queue, inBackground } = this.#context;
     const { leased, reserved, dead } = state.entries.counts;
-    const isBusy = this.#isTrimming || this.#deadLetters.isBeingTaken || leased + reserved + dead + this.#receivers.size > 0;
+    const isBusy = this.#isTrimming || this.#deadLetters.taker.isBusy || leased + reserved + dead + this.#receivers.size > 0;
     if (isBusy || state.schedules.byName.size > 0) this.markUsed();
     this.#intake.followView();
     this.#write();
@@ -363,8 +389,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     }
     records.clear();
     inBackground(this.scheduler.keepUp());
+    this.#deadLetters.mark.setInBackground();
     const takenUntilMs = this.#intake.horizonMs - UPKEEP_MS;
-    state.ids.forgetBefore(takenUntilMs - state.config.settings.deduplicationMs);
+    state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);
     state.uniques.forgetBefore(takenUntilMs);
     const reason = this.#stall;
     if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue, reason });
@@ -378,7 +405,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   get #stall(): string | null {
-    return this.#intake.stall ?? this.#deadLetters.failure ?? this.scheduler.failure;
+    return this.#intake.stall ?? this.#deadLetters.appender.failure ?? this.scheduler.failure;
   }
 
   /** Runs a request that awaits nothing. */

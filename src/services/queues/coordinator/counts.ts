@@ -1,7 +1,7 @@
 /** Counts a queue's messages for its description. */
 
+import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { DeadLetters } from "../messages/dead-letters.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { QueueDescription, QueueInfo } from "../queue-service.ts";
 import { findBusiestKey, findHeld } from "./diagnosis.ts";
@@ -11,17 +11,18 @@ type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId">;
 /** The records that the queue has not taken count as ready. */
 export async function countMessages(context: QueueContext, intake: Intake, deadLetters: DeadLetters): Promise<Counts> {
   const { state, cluster, view, nowMs } = context;
-  await deadLetters.catchUp();
+  await deadLetters.appender.catchUp();
   intake.followView();
   const sealedEndOf = (streamId: number): number | undefined => view.streamById(streamId)?.segment?.seal?.finalOffset;
-  const growing = [...state.cursors].filter(([streamId, { end }]) => end === null && sealedEndOf(streamId) === undefined);
-  const [tails, dead] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), deadLetters.count()]);
+  const growing = [...state.cursors].filter(([streamId, { kind }]) => kind === "source" && sealedEndOf(streamId) === undefined);
+  const [tails, letterCount] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), deadLetters.reader.count()]);
+  const dead = letterCount + state.entries.dead.size;
   const held = await findHeld(context);
   const busiestKey = await findBusiestKey(context);
   let untaken = 0;
-  for (const [streamId, { position, end }] of state.cursors) {
-    const tail = end ?? sealedEndOf(streamId) ?? tails.get(streamId);
-    if (typeof tail === "number") untaken += state.marks.countLeft(streamId, position, tail);
+  for (const [streamId, cursor] of state.cursors) {
+    const tail = cursor.kind === "letters" ? cursor.end : (sealedEndOf(streamId) ?? tails.get(streamId));
+    if (typeof tail === "number") untaken += state.marks.countLeft(streamId, cursor.position, tail);
   }
   const taken = state.count(nowMs());
   const { blocked } = state.entries.counts;

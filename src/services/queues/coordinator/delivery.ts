@@ -15,13 +15,13 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { LetterAppender } from "../letters/appender.ts";
 import { attemptsMaxOf, fromDeadLetter, uniqueNameOf } from "../message-format.ts";
-import { noteOrigin, type QueueContext, removeMissing } from "../messages/context.ts";
-import type { DeadLetters } from "../messages/dead-letters.ts";
+import { endMissing, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
 import { formatReceipt, receiptsOf } from "../receipt.ts";
-import { type Entry, isSuspect } from "../state/entries.ts";
+import type { Entry } from "../state/entries.ts";
 import type { QueueRecord } from "../state/record-format.ts";
 import { applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
 import type { Limiter } from "./limiter.ts";
@@ -42,7 +42,7 @@ interface DeliveryDeps {
   readonly intake: Intake;
   readonly limiter: Limiter;
   readonly receivers: Receivers;
-  readonly deadLetters: DeadLetters;
+  readonly appender: LetterAppender;
   /** Starts to write what has changed. */
   readonly write: () => void;
 }
@@ -98,7 +98,7 @@ export class Delivery {
       leased = await this.#lease(reserved, request.leaseMs, isOver);
     }
     // In SQS, a receive is what moves a message to the dead-letter queue, so programs look there directly after an empty one.
-    if (leased.size === 0 && request.settle === undefined && !isOver()) await this.deps.deadLetters.catchUp();
+    if (leased.size === 0 && request.settle === undefined && !isOver()) await this.deps.appender.catchUp();
     const leasedAtMs = this.context.nowMs();
     await this.#storeLeases([...leased.keys(), ...extendedEntries(state, request.settle)]);
     if (leased.size > 0) this.deps.limiter.noteStored(leasedAtMs);
@@ -133,7 +133,7 @@ export class Delivery {
       // An acknowledgement or a purge has overtaken the read.
       if (entry.state !== "reserved") continue;
       const isNextOfKey = entry.previous === null || leased.has(entry.previous);
-      if (record === "missing") removeMissing(this.context, entry);
+      if (record === "missing") endMissing(this.context, entry);
       else if (record instanceof PicoError) state.entries.putBack(entry, nowMs, UNREADABLE_MS);
       else if (record === undefined || roomBytes <= 0 || !isNextOfKey) state.entries.putBack(entry, nowMs, 0);
       else {
@@ -151,7 +151,7 @@ export class Delivery {
     const { state, view, queueId } = this.context;
     return {
       streamId,
-      isRedriven: state.cursors.get(streamId)?.end !== null,
+      isRedriven: !state.isSource(streamId),
       segmentId: view.streamById(streamId)?.segment?.segmentId ?? null,
       receiptOf: receiptsOf({ queueId, streamId, leaseId: this.deps.log.tail }),
     };
@@ -168,7 +168,7 @@ export class Delivery {
     assert(entry.leaseId < this.deps.log.tail, "each delivery has a higher lease id");
     state.entries.lease(entry, this.deps.log.tail, nowMs, leaseMs);
     // The entry may have been stored in a version that has neither its origin nor its details.
-    if (entry.sentAtMs === 0) noteOrigin(this.context, entry, stored);
+    noteOrigin(this.context, entry, stored);
     const attemptsMax = attemptsMaxOf(record);
     if (typeof attemptsMax === "number") state.details.set(entry, state.details.of(entry)?.error ?? null, attemptsMax);
     const uniqueName = uniqueNameOf(record);
@@ -181,7 +181,7 @@ export class Delivery {
       leaseMs,
       firstReceivedAtMs: entry.firstReceivedAtMs,
       isRedelivered,
-      isAlone: isSuspect(entry),
+      isAlone: entry.isSuspect,
       isOrdered: entry.keyHash !== 0,
       holdsKey: entry.slotKey !== 0 && state.entries.slots.isTracking,
       holdsSlot: (state.config.settings.concurrencyMax ?? null) !== null,

@@ -15,10 +15,10 @@ const KEY_BYTES_MAX = 256;
 export async function findHeld({ state, view, cluster, nowMs }: QueueContext): Promise<Held | null> {
   if (!state.config.settings.trim) return null;
   const holders: (Omit<Held, "bytes"> & { readonly streamId: number; readonly settled: number })[] = [];
-  for (const [streamId, { position, end }] of state.cursors) {
+  for (const [streamId, { kind, position }] of state.cursors) {
     const seq = state.floorOf(streamId);
     const dueAtMs = state.entries.find(streamId, seq)?.sinceMs ?? state.blocks.find(streamId, seq)?.dueAtMs;
-    if (end !== null || dueAtMs === undefined || Math.abs(dueAtMs - nowMs()) < HOLD_MS_MIN) continue;
+    if (kind === "letters" || dueAtMs === undefined || Math.abs(dueAtMs - nowMs()) < HOLD_MS_MIN) continue;
     let settled = position - seq;
     for (const _ of state.entries.of(streamId)) settled -= 1;
     for (const block of state.blocks.of(streamId)) settled -= countOf(block);

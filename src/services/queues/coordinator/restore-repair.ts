@@ -9,11 +9,13 @@ import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { countCrashed, findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import { deadLetterProducerId } from "../letters/appender.ts";
 import { messageIdOf } from "../message-format.ts";
-import { deadLetterProducerId } from "../messages/dead-letters.ts";
-import { originOfEntry } from "../state/endings.ts";
+import { originOfEntry, takenJobs } from "../state/ending-job.ts";
+import { endJobs, endUnread, freeIds } from "../state/endings.ts";
 import type { Entry } from "../state/entries.ts";
 import { fromEntryRow } from "../state/entry-rows.ts";
+import type { LetterLedger } from "../state/letter-ledger.ts";
 import { digestOf } from "../state/message-ids.ts";
 import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
 import type { QueueState } from "../state/state.ts";
@@ -24,15 +26,23 @@ export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps;
 type Rewinds = ReadonlyMap<number, number>;
 
 /** Changes only the state in memory. The caller must store it before anything else. */
-export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<QueueRecord>, state: QueueState): Promise<void> {
-  const positions = new Map(Array.from(state.cursors, ([streamId, { position, end }]) => [streamId, end ?? position]));
+export async function repairAfterRestore(
+  deps: RestoreRepairDeps,
+  log: StateLog<QueueRecord>,
+  state: QueueState,
+  ledger: LetterLedger,
+  nowMs: number,
+): Promise<void> {
+  const positions = new Map(
+    Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
+  );
   for (const [streamId, offset] of state.marks.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
   const rewinds: Rewinds = new Map(await findRewinds(deps, log, [...positions]));
   const storedBatch = await findStoredBatch(deps, log, state);
   if (rewinds.size === 0 && storedBatch >= state.totals.lastBatch) return;
   const records: QueueRecord[] = [];
   await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => records.push(record));
-  const { lost, dead } = state.totals;
+  const { lost } = state.totals;
   // A message that is trimmed died before any backup of this metadata, so its dead letter was deleted rather than lost.
   const isMissing = ({ streamId, offset }: Entry) =>
     state.entries.find(streamId, offset) === undefined && offset >= (deps.metadata.view.streamById(streamId)?.startOffset ?? 0);
@@ -44,23 +54,29 @@ export async function repairAfterRestore(deps: RestoreRepairDeps, log: StateLog<
     const origin = originOfEntry(state, entry);
     if (origin !== null) state.history.forget({ ...origin, count: 1 });
   }
-  const [firstId = 0, appended = 0] = state.totals.appended ?? [];
-  state.setTotals({ dead: Math.max(0, dead - missing.length), appended: [firstId, Math.max(0, appended - missing.length)] });
+  ledger.noteUnappended(missing.length);
   const lostIds = await findLostIds(deps.cluster, records, rewinds);
-  state.ids.forget((digest) => lostIds.has(digest));
-  // New messages get the offsets of the lost ones.
-  for (const [streamId, to] of rewinds) {
-    const { position = to, end = null } = state.cursors.get(streamId) ?? {};
-    const untaken = end === null ? 0 : state.marks.countLeft(streamId, Math.max(position, to), end);
-    state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
-    state.noteLost(state.discard(streamId, (offset) => offset >= to) + untaken);
-    state.moveCursor(streamId, Math.min(position, to), end === null ? null : Math.min(end, to));
-    state.uniques.forget((holder) => holder.streamId === streamId && holder.offset >= to);
-    const segmentId = end === null ? state.segmentIdOf(streamId) : null;
-    if (segmentId !== null) state.history.forget({ segmentId, offset: to, count: Number.POSITIVE_INFINITY });
-  }
+  freeIds(state, (digest) => lostIds.has(digest));
+  for (const [streamId, to] of rewinds) rewind(state, ledger, streamId, to, nowMs);
   const counts = { lost: state.totals.lost - lost, missingDeadLetters: missing.length, forgottenIds: lostIds.size };
   deps.log.warn("repaired a queue that was ahead of its streams", { reader: log.name, ...counts });
+}
+
+/** Ends the jobs from the offset `to` on, and forgets all about them, because new messages get their offsets. */
+function rewind(state: QueueState, ledger: LetterLedger, streamId: number, to: number, nowMs: number): void {
+  const cursor = state.cursors.get(streamId);
+  const jobs = takenJobs(state, streamId, (offset) => offset >= to);
+  endJobs(state, jobs, "lost", nowMs);
+  if (cursor?.kind === "letters") endUnread(state, { streamId, from: Math.max(cursor.position, to), to: cursor.end }, "lost", nowMs);
+  state.marks.clear(streamId, to, Number.POSITIVE_INFINITY);
+  state.uniques.forget((holder) => holder.streamId === streamId && holder.offset >= to);
+  if (cursor?.kind !== "source") {
+    ledger.rewind(streamId, to);
+    return;
+  }
+  state.moveCursor(streamId, Math.min(cursor.position, to));
+  const segmentId = state.segmentIdOf(streamId);
+  if (segmentId !== null) state.history.forget({ segmentId, offset: to, count: Number.POSITIVE_INFINITY });
 }
 
 /** Returns the number of the last batch that the stream of dead letters has, or infinity if there is no reason or no way to check. */
@@ -97,9 +113,8 @@ function deathsAfter(records: readonly QueueRecord[], storedBatch: number): Entr
       const [streamId, first, count] = row;
       for (let offset = first; offset < first + count; offset++) {
         const { entry, kind } = fromEntryRow(row, offset);
-        // The `dueAtMs` of a dead entry is the number of its batch.
-        if (kind !== "dead" || entry.dueAtMs <= storedBatch) break;
-        entry.dueAtMs = 0;
+        if (kind !== "dead" || entry.batchNumber <= storedBatch) break;
+        entry.batchNumber = 0;
         deaths.set(`${streamId}-${offset}`, entry);
       }
     }

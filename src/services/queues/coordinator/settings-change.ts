@@ -4,18 +4,43 @@ import { hasFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { isFifoQueue, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { DeadLetters } from "../messages/dead-letters.ts";
 import { applyDelay, keepDelay } from "../messages/delays.ts";
+import type { Intake } from "../messages/intake.ts";
 import { changedSettings } from "../settings.ts";
 import type { Limiter } from "./limiter.ts";
 
 interface SettingsChangeDeps {
   readonly metadata: Metadata;
   readonly log: Logger;
+  readonly intake: Intake;
   readonly limiter: Limiter;
   readonly deadLetters: DeadLetters;
   readonly lookAhead: () => Promise<void>;
+}
+
+/** The caller must store the change. */
+export async function changeSettings(context: QueueContext, deps: SettingsChangeDeps, input: QueueSettingsInput): Promise<void> {
+  const { state, queue, nowMs } = context;
+  const before = state.config.settings;
+  const isFifo = isFifoQueue(queue, before);
+  const wanted = changedSettings(queue, before, input);
+  const changesStream = wanted.deadLetters !== before.deadLetters;
+  // The messages that have been sent keep the old deduplication, and invalid ones the old stream, as far as the queue reads ahead.
+  if (input.deduplicationMs !== undefined || changesStream) await deps.lookAhead();
+  if (!isFifo && input.delayMs !== undefined && input.delayMs !== before.delayMs) await keepOldDelay(context, deps);
+  if (input.keyConcurrencyMax && !before.keyConcurrencyMax) await deps.limiter.learnKeys();
+  const letters = changesStream ? await countLetters(deps.deadLetters, wanted.deadLetters) : null;
+  // Another change may have come between.
+  const settings = changedSettings(queue, state.config.settings, input);
+  if (letters !== null && settings.deadLetters !== state.config.settings.deadLetters) leaveStream(context, deps, letters);
+  const windowMs = state.config.settings.deduplicationMs;
+  if (settings.deduplicationMs > windowMs) state.ids.expirePermanentlyBefore(deps.intake.horizonMs - windowMs);
+  state.configure({ ...state.config, settings, updatedAtMs: nowMs() });
+  state.entries.limitKeys(settings.keyConcurrencyMax);
+  if (isFifo && input.delayMs !== undefined) await applyDelay(context);
 }
 
 interface LetterCounts {
@@ -25,37 +50,18 @@ interface LetterCounts {
   readonly after: number;
 }
 
-/** The caller must store the change. */
-export async function changeSettings(context: QueueContext, deps: SettingsChangeDeps, input: QueueSettingsInput): Promise<void> {
-  const { state, queue, nowMs } = context;
-  const isFifo = isFifoQueue(queue, state.config.settings);
-  // The messages that have been sent keep the old deduplication, as far as the queue reads ahead.
-  if (input.deduplicationMs !== undefined) await deps.lookAhead();
-  if (!isFifo && input.delayMs !== undefined && input.delayMs !== state.config.settings.delayMs) await keepOldDelay(context, deps);
-  if (input.keyConcurrencyMax && !state.config.settings.keyConcurrencyMax) await deps.limiter.learnKeys();
-  const letters = await countLetters(context, deps, input);
-  const settings = changedSettings(queue, state.config.settings, input);
-  const stream = state.config.settings.deadLetters;
-  if (settings.deadLetters !== stream) {
-    state.setTotals({ dead: letters.after });
-    const message = "a queue's dead letters stay in its previous stream; to redrive or purge them, set deadLetters back to it";
-    if (letters.before > 0) deps.log.warn(message, { queue, stream, count: letters.before });
-  }
-  state.configure({ ...state.config, settings, updatedAtMs: nowMs() });
-  state.entries.limitKeys(settings.keyConcurrencyMax);
-  if (isFifo && input.delayMs !== undefined) await applyDelay(context);
+async function countLetters({ appender, reader }: DeadLetters, newStream: string): Promise<LetterCounts> {
+  await appender.catchUp();
+  const [before, after] = await Promise.all([reader.count(), reader.countIn(newStream)]);
+  return { before, after };
 }
 
-/** Reads nothing if the input keeps the stream of dead letters. */
-async function countLetters(
-  { state, queue }: QueueContext,
-  { deadLetters }: SettingsChangeDeps,
-  input: QueueSettingsInput,
-): Promise<LetterCounts> {
-  const settings = changedSettings(queue, state.config.settings, input);
-  if (settings.deadLetters === state.config.settings.deadLetters) return { before: state.totals.dead, after: state.totals.dead };
-  const [before, after] = await Promise.all([deadLetters.countStored(), deadLetters.countWith(settings)]);
-  return { before, after };
+function leaveStream({ state, view, ledger, queue }: QueueContext, { log }: SettingsChangeDeps, letters: LetterCounts): void {
+  const stream = state.config.settings.deadLetters;
+  if (ledger.count > 0) for (const { streamId } of streamsOf(view, stream)) ledger.keepTrackOf(streamId);
+  ledger.recount(letters.after);
+  const message = "a queue's dead letters stay in its previous stream; to redrive or purge them, set deadLetters back to it";
+  if (letters.before > 0) log.warn(message, { queue, stream, count: letters.before });
 }
 
 /** While an older node is live, only the messages that the queue reads ahead can keep it. */

@@ -4,8 +4,9 @@ import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
+import { findLetterFloors } from "../letters/dead-letter-queue.ts";
+import { ownsDeadLetters } from "../letters/owned-streams.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
-import { ownsDeadLetters } from "../messages/owned-streams.ts";
 
 export interface TrimmerDeps {
   readonly metadata: Metadata;
@@ -25,7 +26,10 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
   return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
 }
 
-/** Keeps what other queues of the same source still need. While the database is down, this fails or waits, and nothing else does. */
+/**
+ * Keeps what other queues still need: those that read the same stream, and those whose dead letters are in it. While the database is down,
+ * this fails or waits, and nothing else does.
+ */
 export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters } = state.config.settings;
@@ -37,11 +41,14 @@ export async function trimSettled(context: QueueContext, { metadata, cluster, qu
     // Another node may have created a queue before these messages were sent.
     await requireCurrentView(metadata);
     const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
-    const floors = (await Promise.all(others.map(({ streamId }) => queues.floors(streamId, [])))).flatMap((each) =>
-      each ? [new Map(each.result)] : [],
-    );
+    const readers = await Promise.all(others.map(({ streamId }) => queues.floors(streamId, [])));
+    const readerFloors = readers.flatMap((response) => (response === null ? [] : [new Map(response.result)]));
+    // These come last. A redrive that begins after them leaves out the letters that the readers have settled.
+    const letterFloors = await findLetterFloors(context, queues, name);
     const trims = behind.map(({ streamId, startOffset }) => {
-      const offset = Math.min(...[own, ...floors].map((each) => each.get(streamId) ?? 0));
+      const ofReaders = [own, ...readerFloors].map((floors) => floors.get(streamId) ?? 0);
+      const ofSenders = letterFloors.filter(([id]) => id === streamId).map(([, offset]) => offset);
+      const offset = Math.min(...ofReaders, ...ofSenders);
       return offset > startOffset ? cluster.trim(streamId, offset) : null;
     });
     await Promise.all(trims);

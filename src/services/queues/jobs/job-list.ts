@@ -2,18 +2,18 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
-import type { ListedState } from "../../../wire/jobs.ts";
+import { JOB_HEADERS, type ListedState } from "../../../wire/jobs.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { dueTimeOf, fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
-import { messageOfEntry, parsePageCursor, type QueueContext } from "../messages/context.ts";
+import { dueTimeOf, fromDeadLetter, isDeadLetterOf, textHeader } from "../message-format.ts";
+import { type Located, messageOfEntry, parsePageCursor, type QueueContext } from "../messages/context.ts";
 import { delaysOf } from "../messages/delays.ts";
 import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { type Entry, SHOWN_STATES } from "../state/entries.ts";
+import { originOfEntry } from "../state/ending-job.ts";
+import { type Entry, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
-import type { Located } from "./letter-index.ts";
 
 const PAGE_BYTES = 4 * MIB;
 /** Only its record shows whether a job of the backlog is delayed. A page ends early after this many that are in another state. */
@@ -25,42 +25,54 @@ export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "dueAtMs" | 
 export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
   const { streamId, offset, leaseId, attempts } = entry;
   const shown = SHOWN_STATES[entry.state] ?? "dead";
-  const error = entry.error ?? state.details.of(entry)?.error ?? null;
+  const error = entry.error ?? (entry.isSuspect ? LEASE_EXPIRED : (state.details.of(entry)?.error ?? null));
   const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
   const isTimed = shown === "leased" || shown === "delayed";
   return { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
 }
 
 /** Returns null if the queue no longer holds this record, which is one of the source or a dead letter. */
-export function jobAt(context: QueueContext, { streamId, record }: Located): Job | null {
-  const { state } = context;
-  const { offset } = record;
-  const { position = 0, end = 0 } = state.cursors.get(streamId) ?? {};
+export function jobAt(context: QueueContext, { streamId, offset, record }: Located): Job | null {
+  const { state, ledger } = context;
   const entry = state.entries.find(streamId, offset);
-  const mark = state.marks.of(streamId)?.get(offset);
-  if (entry === undefined && state.statusOf(streamId, offset) === "settled") return null;
-  if (end !== null && !isDeadLetterOf(context.queueId, record)) return null;
-  const message = messageOfEntry(context, { streamId }, record);
-  if (entry !== undefined) return { ...message, ...summaryOf(context, entry) };
-  if (end !== null && offset >= end) return { ...fromDeadLetter(record), state: "dead" };
-  const dueAtMs = end !== null || mark === "now" ? 0 : Number(dueTimeOf(record, delaysOf(state, streamId)(offset)));
-  const isDelayed = offset < position || dueAtMs > context.nowMs();
-  return { ...message, attempts: 0, error: null, ...(isDelayed ? { state: "delayed", dueAtMs } : { state: "ready" }) };
+  if (record === null) return entry?.state === "leased" ? jobWithoutRecord(context, entry) : null;
+  if (entry !== undefined) return { ...messageOfEntry(context, entry, record), ...summaryOf(context, entry) };
+  if (state.statusOf(streamId, offset) === "settled") return null;
+  const fresh = { ...messageOfEntry(context, { streamId }, record), attempts: 0, error: null };
+  if (!state.isSource(streamId)) {
+    if (!isDeadLetterOf(context.queueId, record)) return null;
+    return ledger.hasTaken(streamId, offset) ? { ...fresh, state: "ready" } : { ...fromDeadLetter(record), state: "dead" };
+  }
+  const isRunNow = state.marks.of(streamId)?.get(offset) === "now";
+  const dueAtMs = isRunNow ? 0 : Number(dueTimeOf(record, delaysOf(state, streamId)(offset)));
+  const isDelayed = state.blocks.find(streamId, offset) !== undefined || dueAtMs > context.nowMs();
+  return isDelayed ? { ...fresh, state: "delayed", dueAtMs } : { ...fresh, state: "ready" };
 }
 
-export async function listJobs(context: QueueContext, wanted: ListedState, cursor: string | null, limit: number): Promise<JobPage> {
+/** A worker keeps its job even if the record is trimmed. The record that stands in for it has only what the entry knows. */
+function jobWithoutRecord(context: QueueContext, entry: Entry): Job | null {
+  const origin = originOfEntry(context.state, entry);
+  if (origin === null) return null;
+  const { offset, timestampMs } = origin;
+  const headers = entry.traits?.hasOutput === true ? [textHeader(JOB_HEADERS.output, "true")] : [];
+  const isOfTopic = context.view.topics.byName(context.state.config.settings.source) !== null;
+  const message = { record: { offset, timestampMs, key: null, headers, body: null }, segmentId: isOfTopic ? origin.segmentId : null };
+  return { ...message, ...summaryOf(context, entry) };
+}
+
+export async function listJobs(context: QueueContext, wanted: ListedState, pageCursor: string | null, limit: number): Promise<JobPage> {
   const { state, cluster } = context;
-  const [firstId, firstOffset] = parsePageCursor(cursor);
+  const [firstId, firstOffset] = parsePageCursor(pageCursor);
   const tails = wanted === "leased" ? null : await cluster.requireTails(state.config.settings.source);
   const messages: Job[] = [];
   let sizeBytes = 0;
   let misses = 0;
   for (const streamId of [...state.cursors.keys()].filter((each) => each >= firstId).sort((left, right) => left - right)) {
     for (let from = streamId === firstId ? firstOffset : 0; ; ) {
-      const { position = 0, end = null } = state.cursors.get(streamId) ?? {};
-      const tail = (wanted === "ready" ? end : null) ?? tails?.get(streamId) ?? 0;
+      const cursor = state.cursors.get(streamId);
+      const tail = wanted === "ready" && cursor?.kind === "letters" ? cursor.end : (tails?.get(streamId) ?? 0);
       const count = Math.max(1, limit - messages.length, misses);
-      const start = Math.max(from, position);
+      const start = Math.max(from, cursor?.position ?? 0);
       // The entry of a single redriven letter lies beyond the cursor, and must not make the list jump over the backlog.
       const offsets = Array.from(takenOffsets(state, wanted, streamId, from).take(count)).filter((each) => each < start || start >= tail);
       for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
@@ -69,7 +81,7 @@ export async function listJobs(context: QueueContext, wanted: ListedState, curso
       if (isFull()) return { messages, next: `${streamId}-${from}` };
       for (const [offset, record] of await readRecords(context, streamId, offsets)) {
         if (isFull()) break;
-        const job = record === null ? null : jobAt(context, { streamId, record });
+        const job = jobAt(context, { streamId, offset, record });
         if (job?.state === wanted) messages.push(job);
         else misses += 1;
         sizeBytes += record === null ? 0 : sizeOf(record);

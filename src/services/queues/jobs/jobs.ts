@@ -8,44 +8,41 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import { type JobOrigin, type JobState, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { type JobOrigin, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { originOf, toRedriven, wantsOutput } from "../message-format.ts";
-import type { OtherQueues, QueueContext } from "../messages/context.ts";
-import { findDeadLetterQueue } from "../messages/dead-letter-queue.ts";
-import type { DeadLetters } from "../messages/dead-letters.ts";
-import { freeIds, idsOf } from "../messages/freed-ids.ts";
+import type { DeadLetters } from "../letters/dead-letters.ts";
+import type { LetterStatus } from "../letters/letter-reader.ts";
+import { type Located, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import { noteMovedLetter } from "../messages/moved-jobs.ts";
-import { hasStoredResult, mayHaveResult, succeedWithResult } from "../messages/stored-result.ts";
-import { noteTakenLetters } from "../messages/taken-letters.ts";
+import { learnResults } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
-import { noteEnd } from "../state/endings.ts";
-import { MARKS_MAX } from "../state/marks.ts";
+import { jobOfEntry, jobOfMessage } from "../state/ending-job.ts";
+import { endJobs } from "../state/endings.ts";
 import type { Mark } from "../state/record-format.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
-import { LetterIndex, type Located } from "./letter-index.ts";
 
-interface Held extends Located {
+interface Found extends Located {
   readonly job: Job;
-  /** The dead-letter queue in which the job waits, if it does. */
-  readonly holderId: number | null;
 }
 
 export class Jobs {
-  readonly #letters: LetterIndex;
-
   constructor(
     private readonly context: QueueContext,
-    private readonly deps: { readonly metadata: Metadata; readonly queues: OtherQueues },
+    private readonly metadata: Metadata,
     private readonly intake: Intake,
     private readonly deadLetters: DeadLetters,
-  ) {
-    this.#letters = new LetterIndex(context);
-  }
+  ) {}
 
   async find(origin: JobOrigin): Promise<FoundJob> {
-    return (await this.#findHeld(origin))?.job ?? { state: "done", ended: this.context.state.history.find(origin) };
+    const found = await this.findLatest(origin);
+    if (found !== null && (await this.#statusOf(found)) === "listed") return found.job;
+    return { state: "done", ended: this.context.state.history.find(origin) };
+  }
+
+  /** Whether the job is a dead letter that a dead-letter queue has settled, or is working on. */
+  async isTakenByDeadLetterQueue(origin: JobOrigin): Promise<boolean> {
+    const found = await this.findLatest(origin);
+    return found === null || ["leased", "finished"].includes(await this.#statusOf(found));
   }
 
   /** Finds a job that has output and an entry in the source, without a read. Returns null for any other, which `findLatest` then finds. */
@@ -60,115 +57,72 @@ export class Jobs {
   /** Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. */
   async change(origin: JobOrigin, action: "cancel" | "retry"): Promise<Job | null> {
     const { state, clock } = this.context;
-    await enableFeature(this.deps.metadata, "secondQueueRecord", clock);
+    const { appender, taker } = this.deadLetters;
+    await enableFeature(this.metadata, "secondQueueRecord", clock);
     for (;;) {
-      await this.deadLetters.catchUp();
-      const held = await this.#findHeld(origin);
-      if (held === null) return null;
-      const hasResult = action === "cancel" && mayHaveResult(this.context, held.job) && (await hasStoredResult(this.context, held.job));
-      const job = jobAt(this.context, held);
-      if (job?.state !== held.job.state) continue;
-      const entry = state.entries.find(held.streamId, held.record.offset);
-      if (entry !== undefined && job.state !== "dead" && action === "cancel" && (hasResult || entry.hasResult)) {
-        succeedWithResult(this.context, entry, held.record);
-        return null;
+      await appender.catchUp();
+      const found = await this.findLatest(origin);
+      if (found === null) return null;
+      const { streamId, offset, record } = found;
+      const entry = state.entries.find(streamId, offset);
+      if (entry !== undefined && record !== null) noteOrigin(this.context, entry, record);
+      if (entry !== undefined && action === "cancel") await learnResults(this.context, [entry]);
+      const job = jobAt(this.context, found);
+      if (job?.state !== found.job.state) continue;
+      if (job.state === "dead") {
+        if (record === null || job.deadAtMs === undefined) throw unavailable(appender.failure ?? "the job's dead letter is being stored");
+        return (await taker.takeOne(action === "retry" ? "redrive" : action, streamId, record)) ? job : null;
       }
-      if (job.state !== "dead") this.#changeWaiting(held, job.state, action);
-      else if (this.deadLetters.isBeingTaken || entry !== undefined) {
-        throw unavailable(this.deadLetters.failure ?? "the job's dead letter is being moved");
-      } else if (held.holderId === null) this.#changeLetter(held, action);
-      else await this.#changeHeldLetter(held, held.holderId, action);
-      // Nothing is awaited between a change of the state and this, so that they share a record.
-      if (action === "cancel") this.#noteCancel(job);
+      if (action === "cancel") return this.#cancel({ ...found, job }) ? job : null;
+      if (job.state === "delayed") this.#runNow(found);
       return job;
     }
   }
 
-  #noteCancel(job: Job): void {
+  /** Returns false if the job has succeeded instead. */
+  #cancel({ streamId, offset, record, job }: Found): boolean {
+    const { state, queue, nowMs } = this.context;
+    const entry = state.entries.find(streamId, offset);
+    if (entry === undefined && state.blocks.find(streamId, offset) === undefined) this.#mark(streamId, offset, "skip");
+    const position = { streamId, offset };
+    const ending = record === null && entry !== undefined ? jobOfEntry(state, entry) : jobOfMessage(queue, job, position, job.attempts);
+    return endJobs(state, [ending], "cancelled", nowMs()) > 0;
+  }
+
+  #runNow({ streamId, offset, record }: Found): void {
     const { state, nowMs } = this.context;
-    const { record, attempts } = job;
-    freeIds(this.context, idsOf(this.context, [record]));
-    const origin = originOf(job);
-    noteEnd(state, { origin, outcome: "cancelled", endedAtMs: nowMs(), attempts, duplicateOf: null, owesEvent: wantsOutput(record) });
-  }
-
-  #changeWaiting(held: Held, from: JobState, action: "cancel" | "retry"): void {
-    if (action === "retry" && from !== "delayed") return;
-    const { state, nowMs } = this.context;
-    const { streamId, record } = held;
-    const entry = state.entries.find(streamId, record.offset);
-    const block = state.blocks.find(streamId, record.offset);
-    if (block !== undefined) {
-      state.blocks.retain(block, (offset) => offset !== record.offset);
-      if (action === "retry") this.intake.takeNow(streamId, record);
-    } else if (entry === undefined) this.#mark(held, action === "retry" ? "now" : "skip");
-    else if (action === "retry") state.entries.reschedule(entry, Math.min(entry.sinceMs, nowMs()), 0, nowMs());
-    else state.entries.remove(entry);
-  }
-
-  #changeLetter(letter: Located, action: "cancel" | "retry"): void {
-    const { state, view } = this.context;
-    const { streamId, record } = letter;
-    this.#mark(letter, "skip");
-    const start = view.streamById(streamId)?.startOffset ?? 0;
-    const { position = start, end = start } = state.cursors.get(streamId) ?? {};
-    // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
-    let next = position;
-    while (state.marks.of(streamId)?.has(next) === true) next += 1;
-    state.moveCursor(streamId, next, Math.max(next, end ?? 0));
-    this.intake.noteMove();
-    if (action === "retry") this.intake.takeNow(streamId, record);
-    state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
-  }
-
-  /** For a letter that waits in a dead-letter queue. */
-  async #changeHeldLetter({ streamId, record }: Located, holderId: number, action: "cancel" | "retry"): Promise<void> {
-    const { state, cluster, store } = this.context;
-    const { source, deadLetters } = state.config.settings;
-    // A coordinator that has been replaced must not change other streams.
-    await store();
-    if (action === "retry") await cluster.appendCopies(source, deadLetters, [toRedriven(streamId, record)], null);
-    await this.deps.queues.discard(holderId, [streamId, [record.offset]]);
-    noteTakenLetters(this.context, streamId, { from: record.offset, to: record.offset + 1, offsets: [record.offset] });
-    if (action === "retry") noteMovedLetter(this.context, record);
-    state.setTotals({ dead: Math.max(0, state.totals.dead - 1) });
-  }
-
-  #mark({ streamId, record }: Located, mark: Mark): void {
-    const { marks } = this.context.state;
-    if ((marks.of(streamId)?.size ?? 0) >= MARKS_MAX) {
-      const remedy = "let the workers catch up, or purge or redrive them all";
-      throw new PicoError(
-        "conflict",
-        `${MARKS_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit; ${remedy}`,
-      );
+    const entry = state.entries.find(streamId, offset);
+    const block = state.blocks.find(streamId, offset);
+    if (entry !== undefined) state.entries.reschedule(entry, Math.min(entry.sinceMs, nowMs()), 0, nowMs());
+    else if (block === undefined) this.#mark(streamId, offset, "now");
+    else if (record !== null) {
+      state.blocks.retain(block, (each) => each !== offset);
+      this.intake.takeNow(streamId, record);
     }
-    marks.put([streamId, record.offset, mark]);
   }
 
-  /** A letter that a worker of the dead-letter queue has taken is no longer held. */
-  async #findHeld(origin: JobOrigin): Promise<Held | null> {
-    const { queues } = this.deps;
-    const found = await this.findLatest(origin);
-    if (found === null) return null;
-    const holder = found.job.deadAtMs === undefined ? null : await findDeadLetterQueue(this.context, queues);
-    if (holder === null) return { ...found, holderId: null };
-    const status = (await queues.statuses(holder.id, [found.streamId, [found.record.offset]]))?.result[0] ?? "waiting";
-    if (status === "settled") return null;
-    if (!holder.allowsMoves) return { ...found, holderId: null };
-    return status === "waiting" ? { ...found, holderId: holder.id } : null;
+  /** For a job that the queue has not taken yet. */
+  #mark(streamId: number, offset: number, mark: Mark): void {
+    const { marks } = this.context.state;
+    marks.requireRoom(streamId);
+    marks.put([streamId, offset, mark]);
   }
 
-  /** Finds the job as this queue left it, whatever a dead-letter queue has done with it since. */
-  async findLatest(origin: JobOrigin): Promise<Omit<Held, "holderId"> | null> {
+  /** Any job but a stored dead letter is listed. */
+  async #statusOf(found: Found): Promise<LetterStatus> {
+    return found.job.deadAtMs === undefined ? "listed" : this.deadLetters.reader.statusOf(found);
+  }
+
+  /** Finds the job as this queue left it, even if it is a dead letter that the queue does not list. */
+  async findLatest(origin: JobOrigin): Promise<Found | null> {
     if (origin.timestampMs === TRIMMED_ORIGIN.timestampMs) return null;
     for (let found = await this.#findInSource(origin); ; ) {
       const job = found === null ? null : jobAt(this.context, found);
       if (found !== null && job !== null) return { ...found, job };
       // A dead letter has no outcome, so a job that has one need not be looked for among them.
       if (this.context.state.history.find(origin) !== null) return null;
-      const letter = await this.#letters.find(origin);
-      if (letter === null || (letter.streamId === found?.streamId && letter.record.offset === found.record.offset)) return null;
+      const letter = (await this.deadLetters.reader.index.find(origin)) ?? this.#findWithoutLetter(origin);
+      if (letter === null || (letter.streamId === found?.streamId && letter.offset === found.offset)) return null;
       found = letter;
     }
   }
@@ -177,7 +131,7 @@ export class Jobs {
   async #findInSource(origin: JobOrigin): Promise<Located | null> {
     const { state, cluster } = this.context;
     const { segmentId, offset, timestampMs } = origin;
-    if (this.#streamIdOf(segmentId) === undefined) await requireCurrentView(this.deps.metadata);
+    if (this.#streamIdOf(segmentId) === undefined) await requireCurrentView(this.metadata);
     this.intake.followView();
     const streamId = this.#streamIdOf(segmentId);
     if (streamId === undefined) return null;
@@ -186,12 +140,26 @@ export class Jobs {
     const tail = offset < position ? position : ((await cluster.tails([streamId])).get(streamId) ?? 0);
     if (tail instanceof PicoError) throw tail;
     const record = offset < tail ? (await readRecords(this.context, streamId, [offset])).get(offset) : undefined;
-    if (record === null) return null;
-    if (record?.timestampMs === timestampMs) return { streamId, record };
+    if (record === null) return state.entries.find(streamId, offset)?.sentAtMs === timestampMs ? { streamId, offset, record } : null;
+    if (record?.timestampMs === timestampMs) return { streamId, offset, record };
     // Another job has the position now. A range of purged offsets cannot tell the two apart, but a row of the history can.
     const outcome = state.history.find(origin)?.outcome;
     if (outcome !== undefined && outcome !== "purged") return null;
     throw new PicoError("not_found", "the queue has no job with this reference; its source may have been created again or restored");
+  }
+
+  /** Finds a redriven job whose letter has been trimmed while a worker has the job. */
+  #findWithoutLetter(origin: JobOrigin): Located | null {
+    const { state } = this.context;
+    for (const [streamId, { kind }] of state.cursors) {
+      if (kind === "source") continue;
+      for (const entry of state.entries.of(streamId)) {
+        const [segmentId, offset] = entry.traits?.sentTo ?? [];
+        const isIt = entry.sentAtMs === origin.timestampMs && segmentId === origin.segmentId && offset === origin.offset;
+        if (isIt && state.isRemoved(entry)) return { streamId, offset: entry.offset, record: null };
+      }
+    }
+    return null;
   }
 
   #streamIdOf(segmentId: number): number | undefined {

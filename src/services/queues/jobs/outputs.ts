@@ -25,7 +25,10 @@ import {
 } from "../output-streams.ts";
 import type { OutputPage, Report, ReportStatus } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
+import { ENDINGS } from "../state/endings.ts";
+import type { Entry } from "../state/entries.ts";
 import type { Notice } from "../state/state.ts";
+import { settledFollowedJobs } from "./followed-jobs.ts";
 import type { JobSummary } from "./job-list.ts";
 import type { Jobs } from "./jobs.ts";
 
@@ -41,6 +44,8 @@ const CONCURRENT_NOTICES_MAX = 100;
 const RECENT_END_MS = 30_000;
 /** Older ends are not passed on again, because that would keep their streams from expiring. */
 const NOTICE_AGE_MS_MAX = 3600 * 1000;
+/** The streams that are looked at after a crash, in case their jobs have just ended. */
+const RECHECKED_STREAMS_MAX = 1000;
 
 export interface NamedPage {
   /** The stream, which for a duplicate is the original's. */
@@ -102,8 +107,11 @@ export class Outputs {
 
     const name = this.#nameOf(origin);
     const hasStream = cluster.exists(name);
+    const entry = this.#entryOf(receipt);
+    // The append may take effect even if it fails.
+    if (entry?.result === "none" && result !== null) entry.result = "unknown";
     const written = this.#writeEvents(name, events, streamSeq).then((status) => {
-      if (status === "finished") this.#noteResult(receipt);
+      if (entry !== undefined && status === "finished") entry.result = "stored";
       return status;
     });
     if (hasStream || !isOnlyStart) return written;
@@ -125,11 +133,9 @@ export class Outputs {
     throw new PicoError("conflict", `nothing was appended to ${name}, because it has been closed or seq did not increase`);
   }
 
-  /** The job's acknowledgement then has nothing to add to its stream. */
-  #noteResult(text: string): void {
+  #entryOf(text: string): Entry | undefined {
     const receipt = parseReceipt(text);
-    const entry = receipt === null ? undefined : this.context.state.entries.find(receipt.streamId, receipt.offset);
-    if (entry !== undefined) entry.hasResult = true;
+    return receipt === null ? undefined : this.context.state.entries.find(receipt.streamId, receipt.offset);
   }
 
   /** Waits for an event at `from`, or for the job's end. Without `from`, it waits only for the end. */
@@ -172,28 +178,40 @@ export class Outputs {
     for (const name of this.#waiters.keys()) this.#wake(name);
   }
 
-  /** Gives notice again of the ends that were stored last before this coordinator began. */
-  repeatRecentNotices(lastWrittenAtMs: number): void {
+  /**
+   * Passes on the ends that were stored last before this coordinator began. The history says which those are, but it leaves out purges,
+   * losses and deaths. So after a crash, this also looks at the latest streams whose jobs have left the source for no known reason.
+   */
+  repeatRecentNotices(lastWrittenAtMs: number, followsCrash: boolean): void {
     const { state, nowMs } = this.context;
     const sinceMs = Math.max(lastWrittenAtMs - RECENT_END_MS, nowMs() - NOTICE_AGE_MS_MAX);
-    for (const { origin, outcome } of state.history.owingEvents(sinceMs)) state.notices.push({ origin, cause: outcome });
+    const notices = Array.from(state.history.owingEvents(sinceMs), ({ origin, outcome }): Notice => ({ origin, ...ENDINGS[outcome] }));
+    if (followsCrash && lastWrittenAtMs >= sinceMs) {
+      for (const origin of settledFollowedJobs(state).slice(0, RECHECKED_STREAMS_MAX)) {
+        const outcome = state.history.find(origin)?.outcome ?? "unknown";
+        if (outcome === "unknown" || outcome === "purged") notices.push({ origin, event: outcome, createsOutput: false });
+      }
+    }
+    this.#passOnAll(notices);
   }
 
   /** Passes the state's notices on to the jobs' streams and readers. This is the one path for every end but a result. */
   passOnNotices(): void {
-    const { state, inBackground } = this.context;
-    if (state.hasRemovedUnread) this.wakeAll();
-    state.hasRemovedUnread = false;
-    if (state.notices.length === 0) return;
-    const notices = state.notices.splice(0);
-    for (const { origin, cause } of notices) {
+    const { state } = this.context;
+    if (state.hasEndedUnknownJobs) this.wakeAll();
+    state.hasEndedUnknownJobs = false;
+    if (state.notices.length > 0) this.#passOnAll(state.notices.splice(0));
+  }
+
+  #passOnAll(notices: readonly Notice[]): void {
+    for (const { origin, event } of notices) {
       const name = this.#nameOf(origin);
-      if (cause !== "dead") this.#causes.set(name, cause);
+      if (event !== "dead") this.#causes.set(name, event);
       this.#wake(name);
     }
     const passing = mapConcurrently(notices, CONCURRENT_NOTICES_MAX, (notice) => this.#passOn(notice));
     this.#passing.add(passing);
-    inBackground(passing.finally(() => this.#passing.delete(passing)));
+    this.context.inBackground(passing.finally(() => this.#passing.delete(passing)));
   }
 
   /** Waits briefly for the notices so far. A cancel or a purge must succeed even if its events cannot be written. */
@@ -203,15 +221,14 @@ export class Outputs {
   }
 
   /** If this fails, the next read of the output adds the event. */
-  async #passOn({ origin, cause }: Notice): Promise<void> {
+  async #passOn({ origin, event, createsOutput }: Notice): Promise<void> {
     const { cluster, ended, store } = this.context;
     const name = this.#nameOf(origin);
     try {
       if (ended.aborted) return;
-      // These ends get a stream even if nobody follows the job yet, because its sender may ask after the history has moved on.
-      if (cause === "succeeded" || cause === "cancelled" || cause === "moved") await store().then(() => this.#create(name));
-      // A move has two notices, and the first to finish removes their cause from the map.
-      if (cluster.exists(name)) await this.#read(origin, null, cause === "moved" ? cause : undefined);
+      if (createsOutput) await store().then(() => this.#create(name));
+      // A job may have two notices, and the first to finish removes their cause from the map.
+      if (cluster.exists(name)) await this.#read(origin, null, event === "dead" ? undefined : event);
     } catch (error) {
       if (!isPicoError(error)) throw error;
     } finally {
@@ -233,11 +250,11 @@ export class Outputs {
     const mayHaveExpired = last === undefined && nowMs() - origin.timestampMs > Number(OUTPUT_TTL_SECONDS) * 1000;
     // The letter of a moved job is found until it is trimmed. Only the dead-letter queue knows that it has left.
     const mayBeMoved = found !== null && (noticed === "moved" || mayHaveExpired);
-    const job = mayBeMoved && (await this.jobs.find(origin)).state === "done" ? null : found;
+    const job = mayBeMoved && (await this.jobs.isTakenByDeadLetterQueue(origin)) ? null : found;
     const isUnlocated = origin.timestampMs === TRIMMED_ORIGIN.timestampMs;
     const cause = isUnlocated ? "unlocated" : (state.history.find(origin)?.outcome ?? noticed ?? "unknown");
     // The letter is gone, for example because a dead-letter queue has trimmed it. Its error is still why there is no result.
-    if (job === null && last?.type === "dead" && (cause === "unknown" || cause === "lost")) return pageWith(last);
+    if (job === null && last?.type === "dead" && cause === "unknown" && noticed === undefined) return pageWith(last);
     const end = job === null ? removedEvent(cause) : plainEvent({ type: "dead", error: job.error ?? "" });
     await store();
     if (last?.type === end.type || !cluster.exists(name)) return pageWith(end);

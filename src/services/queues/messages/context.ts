@@ -1,15 +1,16 @@
 /** What the parts of one queue's coordinator share. */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { fromDeadLetter, scheduleOf, wantsOutput } from "../message-format.ts";
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
-import { originOfEntry } from "../state/endings.ts";
-import type { Entry } from "../state/entries.ts";
+import { jobAtPosition } from "../state/ending-job.ts";
+import { endWithoutRecords } from "../state/endings.ts";
+import type { Entry, Position } from "../state/entries.ts";
+import type { LetterLedger } from "../state/letter-ledger.ts";
 import type { JobTraits } from "../state/record-format.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
@@ -24,8 +25,14 @@ export type Floors = readonly (readonly [streamId: number, offset: number])[];
 export interface OtherQueues {
   readonly info: OwnerCall<[], QueueInfo>;
   readonly floors: OwnerCall<[], Floors>;
+  readonly letterFloors: OwnerCall<[starts: Floors], Floors>;
   readonly statuses: OwnerCall<[streamId: number, offsets: number[]], MessageStatus[]>;
   readonly discard: OwnerCall<[streamId: number, offsets: number[]], void>;
+}
+
+/** The record is null if it has been removed. */
+export interface Located extends Position {
+  readonly record: StoredRecord | null;
 }
 
 export interface QueueContext {
@@ -34,6 +41,7 @@ export interface QueueContext {
   readonly clock: Clock;
   readonly view: View;
   readonly state: QueueState;
+  readonly ledger: LetterLedger;
   readonly cluster: ClusterStreams;
   readonly records: Records;
   /** Aborts when the coordinator ends. */
@@ -56,17 +64,21 @@ export function parsePageCursor(cursor: string | null): [streamId: number, offse
 
 /** The record of a redriven entry is a dead letter. */
 export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick<Entry, "streamId">, record: StoredRecord): SentMessage {
-  if (state.cursors.get(streamId)?.end === null) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
+  if (state.isSource(streamId)) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
   const letter = fromDeadLetter(record);
   return { record: letter.record, segmentId: letter.segmentId };
 }
 
-/** Notes on the entry what the queue must know when its job ends. `stored` is the record at the entry's position. */
+/**
+ * Notes on the entry what the queue must know when its job ends. `stored` is the record at the entry's position. Call it for a new entry,
+ * and whenever the record of another is at hand, because an older release may have stored that entry without these.
+ */
 export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, stored: StoredRecord): void {
+  if (entry.sentAtMs !== 0) return;
   entry.sentAtMs = stored.timestampMs;
   // Most jobs end here. A dead letter always has headers.
   if (stored.headers.length === 0) return;
-  const letter = state.cursors.get(entry.streamId)?.end === null ? null : fromDeadLetter(stored);
+  const letter = state.isSource(entry.streamId) ? null : fromDeadLetter(stored);
   const record = letter?.record ?? stored;
   const hasOutput = wantsOutput(record);
   const schedule = scheduleOf(queueId, record);
@@ -82,16 +94,13 @@ export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, store
   };
 }
 
-/** Removes an entry whose record is gone. */
-export function removeMissing(context: QueueContext, entry: Entry): void {
-  const { state } = context;
-  const origin = entry.traits?.hasOutput === true ? originOfEntry(state, entry) : null;
-  state.entries.remove(entry);
-  noteMissing(context, entry);
-  if (origin !== null) state.notices.push({ origin, cause: "lost" });
+/** Says why a record is gone. One that compaction has removed counts as settled. */
+export function causeOfMissing({ state }: QueueContext, position: Position): "lost" | "compacted" {
+  return state.isRemoved(position) ? "lost" : "compacted";
 }
 
-/** Call it for a message whose record is gone. One that compaction has removed counts as settled, and any other as lost. */
-export function noteMissing({ state, view }: QueueContext, { streamId, offset }: Pick<Entry, "streamId" | "offset">): void {
-  if (offset < (liveEntry(view, streamId)?.startOffset ?? Number.POSITIVE_INFINITY)) state.noteLost(1);
+/** Ends a job whose record a read has not found. */
+export function endMissing(context: QueueContext, position: Position): void {
+  const { state, nowMs } = context;
+  endWithoutRecords(state, [jobAtPosition(state, position)], causeOfMissing(context, position), nowMs());
 }

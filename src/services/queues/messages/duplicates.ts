@@ -2,7 +2,8 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
-import { noteEnd } from "../state/endings.ts";
+import { endJobs } from "../state/endings.ts";
+import { digestOf } from "../state/message-ids.ts";
 import type { QueueState } from "../state/state.ts";
 
 export interface SourceStream {
@@ -21,8 +22,10 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
 
   const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };
   const hasOutput = wantsOutput(record);
-  const drop = (duplicateOf: JobOrigin | null): true => {
-    noteEnd(state, { origin, outcome: "duplicate", endedAtMs: nowMs, attempts: 0, duplicateOf, owesEvent: hasOutput });
+  const drop = (duplicateOf: JobOrigin | null, takenId: Uint8Array | null): true => {
+    // Only its own id is at stake: a second copy of a moved job must not free the id of the job that it repeats.
+    const own = { digest: takenId === null ? null : digestOf(takenId), firstOrigin: null };
+    endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids: own, duplicateOf }], "duplicate", nowMs);
     return true;
   };
 
@@ -30,22 +33,15 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
     const isNew = ids.admit(id, record.timestampMs, deduplicationMs, canStoreVersion3 ? origin : undefined);
     if (hasOutput && isNew) originals.noteOriginal(id, origin);
     if (hasOutput && !isNew) originals.noteDuplicate(id, origin);
-    if (!isNew) return drop(ids.jobOf(id));
+    if (!isNew) return drop(ids.jobOf(id), null);
   }
 
   // Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
   const sentAtMs = record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
   const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentAtMs);
   if (holder === null) return false;
-  // If the job that waits is cancelled, this one must be able to be sent again.
-  freeId(state, record);
   const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
   if (hasOutput && holder.hasOutput) originals.share(origin, original);
-  return drop(original);
-}
-
-/** Lets a later job have the id that this record has taken. */
-export function freeId({ ids }: QueueState, record: StoredRecord): void {
-  const id = messageIdOf(record);
-  if (id !== null) ids.forgetOne(id, record.timestampMs);
+  // It gives its id back. If the job that waits is cancelled, this one must be able to be sent again.
+  return drop(original, id);
 }

@@ -8,7 +8,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
-import { isCompacted, retentionInForce } from "../../../metadata/commands/stream-options.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
@@ -16,15 +16,17 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf } from "../message-format.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf, previousOriginOf, wantsOutput } from "../message-format.ts";
+import { endOf, isRedriving } from "../state/cursors.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
+import { jobOfMessage } from "../state/ending-job.ts";
+import { endJobs } from "../state/endings.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
-import { noteMissing, noteOrigin, type QueueContext } from "./context.ts";
+import { endMissing, messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
-import { dropIfDuplicate, freeId } from "./duplicates.ts";
-import { removeUnread } from "./followed-jobs.ts";
-import { noteIfMovedCopy } from "./moved-jobs.ts";
+import { dropIfDuplicate } from "./duplicates.ts";
+import { followDelete, followTrim } from "./removals.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
@@ -70,6 +72,8 @@ export class Intake {
   readonly #progress = new Map<number, Progress>();
   /** The streams that may be read now. */
   #openIds: readonly number[] = [];
+  /** In an ordered queue, the source waits until a redrive has been taken, so that later jobs come after the redriven ones of their key. */
+  #isSourceHeld = false;
   /** The position in the command log for which `#openIds` holds, or -1 if it is outdated. */
   #viewIndex = -1;
   #round: Promise<Outcome> | null = null;
@@ -194,45 +198,37 @@ export class Intake {
 
   /** Follows the view: new segments, trims and deletes. Messages that have been removed from the source count as lost. */
   followView(): void {
-    const { view, state } = this.context;
+    const { view, state, ledger, nowMs } = this.context;
     if (this.#viewIndex === view.appliedIndex) return;
     this.#viewIndex = view.appliedIndex;
     const { source, deadLetters } = state.config.settings;
     // Otherwise deleted dead letters would later be taken for ones that a restore has lost.
-    if (state.totals.dead > 0 && streamsOf(view, deadLetters).length === 0) state.setTotals({ dead: 0 });
+    if (ledger.count > 0 && streamsOf(view, deadLetters).length === 0) ledger.recount(0);
     for (const { streamId, fork } of streamsOf(view, source)) {
-      if (!state.cursors.has(streamId)) state.moveCursor(streamId, fork?.offset ?? 0, null);
+      if (!state.cursors.has(streamId)) state.moveCursor(streamId, fork?.offset ?? 0);
     }
-    const redriven: number[] = [];
-    for (const [streamId, { position, end }] of state.cursors) {
+    for (const streamId of state.cursors.keys()) {
       const entry = liveEntry(view, streamId);
-      if (entry === null) {
-        removeUnread(this.context, "lost", () => state.drop(streamId));
+      if (entry !== null) this.#followTrim(streamId, entry.startOffset);
+      else {
+        followDelete(state, streamId, nowMs());
         this.#progress.delete(streamId);
-        continue;
       }
-      this.#followTrim(streamId, entry.startOffset);
-      if (end !== null && Math.max(position, entry.startOffset) < end) redriven.push(streamId);
     }
     const units = unitsOf(view, source, state.cursors).filter(({ blockedBy }) => blockedBy.length === 0);
+    const redriven = [...state.cursors].filter(([, cursor]) => isRedriving(cursor)).map(([streamId]) => streamId);
     this.#openIds = [...units.map(({ entry }) => entry.streamId), ...redriven];
+    this.#isSourceHeld = state.config.settings.ordered && redriven.length > 0;
   }
 
   #followTrim(streamId: number, startOffset: number): void {
-    const { state } = this.context;
+    const { state, nowMs } = this.context;
     const progress = this.#progressOf(streamId);
     const { position = 0 } = state.cursors.get(streamId) ?? {};
     const isNew = startOffset > progress.startOffset || position < startOffset;
     progress.startOffset = startOffset;
     // Most trims are the queue's own, and remove only what it has settled.
-    if (!isNew || state.floorOf(streamId) >= startOffset) return;
-    removeUnread(this.context, "lost", () => {
-      // A worker that has a message can still settle it.
-      state.lose(streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
-      if (position >= startOffset) return;
-      state.loseUnread(streamId, startOffset);
-      state.moveCursor(streamId, startOffset);
-    });
+    if (isNew && state.floorOf(streamId) < startOffset) followTrim(state, streamId, startOffset, nowMs());
   }
 
   #progressOf(streamId: number): Progress {
@@ -247,8 +243,9 @@ export class Intake {
   #readableParts(): ReadPart[] {
     this.followView();
     return this.#openIds.flatMap((streamId) => {
-      const { position = 0, end = null } = this.context.state.cursors.get(streamId) ?? {};
-      return end === null && this.#progressOf(streamId).isEnd ? [] : [{ streamId, from: position }];
+      const { kind = "source", position = 0 } = this.context.state.cursors.get(streamId) ?? {};
+      const isLeftOut = kind === "source" && (this.#isSourceHeld || this.#progressOf(streamId).isEnd);
+      return isLeftOut ? [] : [{ streamId, from: position }];
     });
   }
 
@@ -309,8 +306,8 @@ export class Intake {
       const progress = read[at];
       if (page === undefined || progress === undefined) continue;
       progress.isQuiet = !(page instanceof PicoError) && page.isUpToDate && page.next === from;
-      // A purge or a trim has overtaken the read.
-      if (state.cursors.get(streamId)?.position !== from) hasMore = true;
+      // A purge, a trim or a redrive has overtaken the read.
+      if (state.cursors.get(streamId)?.position !== from || (this.#isSourceHeld && state.isSource(streamId))) hasMore = true;
       else if (page instanceof PicoError) progress.failure = page;
       else {
         this.#takePage(streamId, from, page);
@@ -326,33 +323,54 @@ export class Intake {
   }
 
   #takePage(streamId: number, from: number, { records, next }: SourcePage): void {
-    const { state, view, queueId } = this.context;
+    const { state, view } = this.context;
+    const cursor = state.cursors.get(streamId);
+    if (cursor === undefined) return;
+    const marks = state.marks.of(streamId);
+    for (const record of records) this.#takenBytes += sizeOf(record);
+    const wanted = marks === undefined ? records : records.filter(({ offset }) => marks.get(offset) !== "skip");
+    if (cursor.kind === "source") this.#takeSent(streamId, wanted);
+    else this.#takeRedriven(streamId, wanted, cursor.end);
+    if (next > from) state.moveCursor(streamId, Math.min(next, endOf(cursor)));
+    if (next >= Math.min(endOf(cursor), view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
+  }
+
+  #takeSent(streamId: number, records: readonly StoredRecord[]): void {
+    const { state, view } = this.context;
     const delayAt = delaysOf(state, streamId);
-    const end = state.cursors.get(streamId)?.end ?? null;
     const settings = view.streamById(streamId)?.settings;
     const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
-    const retentionMs = retentionInForce(settings ?? {})?.ms ?? null;
+    const retentionMs = state.lookups.retentionMsOf(streamId);
+    const marks = state.marks.of(streamId);
     const nowMs = this.context.nowMs();
     for (const record of records) {
-      this.#takenBytes += sizeOf(record);
-      const mark = state.marks.of(streamId)?.get(record.offset);
-      if (mark === "skip") continue;
-      if (end !== null) {
-        if (record.offset < end && isDeadLetterOf(queueId, record)) this.#addEntry(streamId, record, nowMs, nowMs);
-        continue;
-      }
-      if (record.headers.length > 0 && dropIfDuplicate(state, stream, record, nowMs)) continue;
-      noteIfMovedCopy(this.context, record);
-      const due = mark === "now" ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
-      // Its sender is told to correct the cause, and to send it again.
-      if (typeof due === "string") freeId(state, record);
+      const hasHeaders = record.headers.length > 0;
+      if (hasHeaders && dropIfDuplicate(state, stream, record, nowMs)) continue;
+      if (hasHeaders) this.#endIfMovedHere(record, nowMs);
+      const isRunNow = marks?.get(record.offset) === "now";
+      const due = isRunNow ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
+      const attemptsMax = attemptsMaxOf(record);
+      if (typeof due === "string") this.#addInvalid(streamId, record, due, nowMs);
+      else if (typeof attemptsMax === "string") this.#addInvalid(streamId, record, attemptsMax, nowMs);
       // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
-      const isFar = typeof due === "number" && due > nowMs + SOON_MS && this.#keyHashOf(record) === 0;
-      if (isFar) state.blocks.add(streamId, record.offset, due);
+      else if (due > nowMs + SOON_MS && this.#keyHashOf(record) === 0) state.blocks.add(streamId, record.offset, due);
       else this.#addEntry(streamId, record, due, nowMs);
     }
-    if (next > from) state.moveCursor(streamId, Math.min(next, end ?? next));
-    if (next >= (end ?? view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
+  }
+
+  #takeRedriven(streamId: number, letters: readonly StoredRecord[], end: number): void {
+    const { ledger, queueId } = this.context;
+    const nowMs = this.context.nowMs();
+    const dueAtMs = Math.min(nowMs, ledger.redrivenAtMs ?? nowMs);
+    for (const letter of letters)
+      if (letter.offset < end && isDeadLetterOf(queueId, letter)) this.#addEntry(streamId, letter, dueAtMs, nowMs);
+  }
+
+  /** Only its copy shows that SQS has moved a job back from a dead-letter queue, or that a coordinator did so before it crashed. */
+  #endIfMovedHere(copy: StoredRecord, nowMs: number): void {
+    const { state, queue } = this.context;
+    const origin = previousOriginOf(queue, copy);
+    if (origin !== null) endJobs(state, [{ position: null, origin, attempts: 0, hasOutput: wantsOutput(copy), ids: null }], "moved", nowMs);
   }
 
   /** Makes an entry that is due now. The caller must keep the record from being taken again. */
@@ -361,19 +379,22 @@ export class Intake {
     this.#addEntry(streamId, record, nowMs, nowMs);
   }
 
-  /** `due` is as `dueTimeOf` returns it. A message with an invalid header becomes a dead letter, where its sender can see why. */
-  #addEntry(streamId: number, record: StoredRecord, due: number | string, nowMs: number): void {
+  /** A message with an invalid header becomes a dead letter, where its sender can see why. */
+  #addInvalid(streamId: number, record: StoredRecord, error: string, nowMs: number): void {
+    const { state, queue } = this.context;
+    const entry = this.#addEntry(streamId, record, 0, nowMs);
+    endJobs(state, [{ ...jobOfMessage(queue, messageOfEntry(this.context, entry, record), entry, 0), error }], "invalid", nowMs);
+  }
+
+  #addEntry(streamId: number, record: StoredRecord, dueAtMs: number, nowMs: number): Entry {
     const { state, records } = this.context;
-    const dueAtMs = typeof due === "number" ? due : 0;
     const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
     if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
     noteOrigin(this.context, entry, record);
     if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
-    if (typeof due === "string") entry.error = due;
-    const attemptsMax = attemptsMaxOf(record);
-    if (typeof attemptsMax === "string") entry.error ??= attemptsMax;
-    state.entries.add(entry, entry.error === null ? "waiting" : "dead", nowMs);
+    state.entries.add(entry, "waiting", nowMs);
     if (entry.state === "ready") records.remember(entry, record);
+    return entry;
   }
 
   #keyHashOf({ key }: StoredRecord): number {
@@ -394,13 +415,16 @@ export class Intake {
     for (const offset of offsetsOf(block)) {
       const record = byOffset.get(offset);
       if (record === "missing") {
-        noteMissing(this.context, { streamId, offset });
+        endMissing(this.context, { streamId, offset });
         continue;
       }
       const isRead = record !== undefined && !(record instanceof PicoError);
       const earliestMs = offset === block.base + block.firstBit ? block.dueAtMs : block.othersDueAtMs;
       const due = isRead ? dueTimeOf(record, delayAt(offset)) : Math.max(earliestMs, nowMs + RETRY_MS);
-      if (isRead && (typeof due === "string" || due <= nowMs + SOON_MS)) this.#addEntry(streamId, record, due, nowMs);
+      // An older release has put messages with an invalid limit of attempts into blocks.
+      const problem = isRead ? [due, attemptsMaxOf(record)].find((each) => typeof each === "string") : undefined;
+      if (isRead && problem !== undefined) this.#addInvalid(streamId, record, problem, nowMs);
+      else if (isRead && Number(due) <= nowMs + SOON_MS) this.#addEntry(streamId, record, Number(due), nowMs);
       else kept.set(offset, Number(due));
     }
     state.blocks.reschedule(block, kept);

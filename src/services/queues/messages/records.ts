@@ -5,6 +5,7 @@ import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import type { Position } from "../state/entries.ts";
 
 const CACHE_BYTES = 4 * MIB;
 /** What a cached record costs beyond its bytes. */
@@ -12,11 +13,6 @@ const RECORD_OVERHEAD_BYTES = 256;
 /** Records that are at most this far apart are read together. */
 const SPAN_GAP = 32;
 const CONCURRENT_READS_MAX = 8;
-
-interface Position {
-  readonly streamId: number;
-  readonly offset: number;
-}
 
 /** `missing` means that the record no longer exists. */
 export type Found = StoredRecord | "missing" | PicoError;

@@ -13,7 +13,7 @@ import type { TopicService } from "../../topics/topic-service.ts";
 import { Coordinator, type CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { ScheduleLimits, type ScheduleLimitsDeps } from "../coordinator/schedule-limits.ts";
 import { hasSchedules, queuesOf } from "../directory.ts";
-import type { OtherQueues } from "../messages/context.ts";
+import type { Floors, OtherQueues } from "../messages/context.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
 import { defineJobCalls } from "./job-service.ts";
 import { followRemovals } from "./source-removals.ts";
@@ -51,6 +51,7 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   const queues: OtherQueues = {
     info: define("info", (queue) => queue.info()),
     floors: define("floors", (queue) => queue.floors()),
+    letterFloors: define("letterFloors", (queue, [starts]: [Floors]) => queue.letterFloors(starts)),
     statuses: define("statuses", (queue, [streamId, offsets]: [number, number[]]) => queue.statuses(streamId, offsets)),
     discard: define("discard", (queue, [streamId, offsets]: [number, number[]]) => queue.discard(streamId, offsets)),
   };

@@ -16,9 +16,9 @@ import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts"
 import { streamsOf } from "../../cluster/units.ts";
 import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { sourceOfQueue } from "../directory.ts";
+import { unsettledFollowedJobs } from "../jobs/followed-jobs.ts";
 import { listEnded, listJobs } from "../jobs/job-list.ts";
 import { wantsOutput } from "../message-format.ts";
-import { followedJobs } from "../messages/followed-jobs.ts";
 import { decodeNamedPage, decodeReport, encodeNamedPage, encodeReport, outputName } from "../output-streams.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
 import type { EndedPage, FoundJob, JobPage, JobService, Report, ReportStatus } from "../queue-service.ts";
@@ -45,9 +45,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
         return job?.state ?? "done";
       }),
     ),
-    followed: define("followedJobs", (queue) =>
-      queue.withJobs(async (context) => followedJobs(context).map(({ origin }) => origin), false),
-    ),
+    followed: define("followedJobs", (queue) => queue.withJobs(async ({ state }) => unsettledFollowedJobs(state), false)),
     open: define("openOutput", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.outputs.open(origin))),
     // Users' values travel as text, which keeps their digits. Besides, a member named `record` has a meaning between nodes.
     write: define("writeOutput", (queue, [origin, report]: [JobOrigin, string]) =>

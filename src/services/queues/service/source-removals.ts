@@ -1,16 +1,17 @@
 /**
- * Tells a queue when its source is trimmed or deleted, if any of its jobs has an output stream. A queue without workers is not in memory,
- * so a page that follows one of its jobs would otherwise wait for a job that is gone.
+ * Tells a queue when its source or its dead letters are trimmed, or its source is deleted, if any of its jobs has an output stream. A queue
+ * without workers is not in memory, so a page that follows one of its jobs would otherwise wait for a job that is gone.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
-import { queuesOf } from "../directory.ts";
+import { letterSendersOf, queuesOf, sourceOfQueue } from "../directory.ts";
 import { listOutputs } from "../output-streams.ts";
 
 type RemovalDeps = Pick<CoordinatorDeps, "metadata" | "clock" | "log" | "onFatal">;
@@ -39,9 +40,11 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
   onOwnershipEvent(metadata, (event) => {
     const source = metadata.registration === null ? null : changedSourceOf(view, event);
     if (source === null) return;
-    for (const queue of queuesOf(view, source)) {
+    const senderIds = event.type === "stream_trimmed" ? letterSendersOf(event.entry) : [];
+    const senders = senderIds.flatMap((senderId) => liveEntry(view, senderId) ?? []);
+    for (const queue of [...queuesOf(view, source), ...senders]) {
       const { streamId } = queue;
-      if (due.has(streamId) || !isResponsibleFor(queue) || listOutputs(view, source, streamId, 1).length === 0) continue;
+      if (due.has(streamId) || !isResponsibleFor(queue) || listOutputs(view, sourceOfQueue(queue), streamId, 1).length === 0) continue;
       // An older coordinator does not know the call.
       if (!hasFeature(view, "thirdQueueRecord")) return;
       due.add(streamId);

@@ -90,13 +90,22 @@ export class DelayedBlocks {
     return block;
   }
 
-  /** Keeps only the offsets for which `isKept` returns true. Returns how many it has removed. */
-  retain(block: Block, isKept: (offset: number) => boolean, dueAtMs: number = block.dueAtMs): number {
+  /** Removes one message, if it is in a block. The block keeps its due time, and is only read in vain if that was this message's. */
+  remove(streamId: number, offset: number): void {
+    const block = this.find(streamId, offset);
+    if (block === undefined) return;
+    const mask = block.mask & ~(1 << (offset - block.base));
+    if (mask === 0) this.put([streamId, block.base, 0, block.dueAtMs]);
+    block.mask = mask;
+    this.#changed.add(block);
+  }
+
+  /** Keeps only the offsets for which `isKept` returns true. The others must have got entries, or have been ended. */
+  retain(block: Block, isKept: (offset: number) => boolean, dueAtMs: number = block.dueAtMs): void {
     const removed = offsetsOf(block).filter((offset) => !isKept(offset));
     const mask = removed.reduce((bits, offset) => bits & ~(1 << (offset - block.base)), block.mask);
     // An empty block has been removed, and another may have taken its place.
     if (block.mask !== 0) this.put([block.streamId, block.base, mask, dueAtMs]);
-    return removed.length;
   }
 
   /** Keeps only these offsets, none of which is due before its given time. */

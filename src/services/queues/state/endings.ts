@@ -1,54 +1,224 @@
 /**
- * What happens when a job ends: the history, the totals, its schedule's last run, and the news for the readers of its output. Pure.
+ * The one way out of a queue. Whatever ends a job names the cause, and `ENDINGS` says what follows from that. No other file removes an
+ * entry, frees an id, adds to the history or leaves a notice, which `test/source-rules.test.ts` enforces. Pure.
  *
- * All but that news go into the record that settles the job, so a crash cannot separate an end from its outcome.
+ * All but the notice go into the record that settles the job, so a crash cannot separate an end from its outcome.
+ *
+ * A job's unique name and its key need nothing here. They are taken only for as long as the job waits.
  */
-import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import type { Removal } from "../output-streams.ts";
 import type { LastRun } from "../queue-service.ts";
+import { type EndingJob, isComplete, jobOfEntry, originOfEntry } from "./ending-job.ts";
 import type { Entry } from "./entries.ts";
-import type { End } from "./history.ts";
+import type { PartialOrigin } from "./message-ids.ts";
+import { PurgedSpans } from "./purged-spans.ts";
 import type { QueueState } from "./state.ts";
 
-/** Returns where the entry's job was sent, or null if an older release has stored the entry. */
-export function originOfEntry(state: QueueState, { streamId, offset, sentAtMs, traits }: Entry): JobOrigin | null {
-  if (sentAtMs === 0) return null;
-  if (traits?.sentTo !== undefined) {
-    const [segmentId, sentOffset] = traits.sentTo;
-    return { segmentId, offset: sentOffset, timestampMs: sentAtMs };
+export interface Ending {
+  /** What the history remembers, if anything. */
+  readonly outcome: JobOutcome | null;
+  /** Whether the job's id can be sent again at once. */
+  readonly freesId: boolean;
+  /** What the job's output gets, unless it has a result. With `dead`, the job's entry stays until its dead letter is stored. */
+  readonly event: Removal | "dead";
+  /** Whether the output gets its event even if nobody follows the job yet, because its sender may ask after the history has moved on. */
+  readonly createsOutput: boolean;
+  /** The running total that counts it. */
+  readonly total: "succeeded" | "lost" | null;
+  /** Whether a job whose result is stored succeeds instead. The caller must have looked for that result (`learnResults`). */
+  readonly resultWins: boolean;
+}
+
+/** `docs/reference/queues.md` has the same table, with an explanation of each cause. */
+export const ENDINGS = {
+  succeeded: { outcome: "succeeded", freesId: false, event: "succeeded", createsOutput: true, total: "succeeded", resultWins: false },
+  duplicate: { outcome: "duplicate", freesId: true, event: "duplicate", createsOutput: false, total: null, resultWins: false },
+  dead: { outcome: null, freesId: false, event: "dead", createsOutput: false, total: null, resultWins: true },
+  invalid: { outcome: null, freesId: true, event: "dead", createsOutput: false, total: null, resultWins: false },
+  cancelled: { outcome: "cancelled", freesId: true, event: "cancelled", createsOutput: true, total: null, resultWins: true },
+  purged: { outcome: "purged", freesId: true, event: "purged", createsOutput: false, total: null, resultWins: true },
+  lost: { outcome: null, freesId: true, event: "lost", createsOutput: false, total: "lost", resultWins: true },
+  compacted: { outcome: null, freesId: false, event: "lost", createsOutput: false, total: null, resultWins: true },
+  discarded: { outcome: null, freesId: true, event: "purged", createsOutput: false, total: null, resultWins: false },
+  moved: { outcome: null, freesId: false, event: "moved", createsOutput: true, total: null, resultWins: false },
+  withdrawn: { outcome: null, freesId: false, event: "withdrawn", createsOutput: false, total: null, resultWins: false },
+} as const satisfies Record<string, Ending>;
+
+export type Cause = keyof typeof ENDINGS;
+
+/** The records of a stream from `from` to `to` that the queue has not taken. `to` is infinite if the stream's tail is not known. */
+export interface UnreadRange {
+  readonly streamId: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/**
+ * Ends the jobs, and returns how many of them have ended with this cause rather than with their result. Pass many in one call, because
+ * finding ids by their jobs takes a scan.
+ *
+ * `sentFromMs` is a time before which none of the jobs was sent. Without it, a purged job whose own time is unknown gets no outcome.
+ */
+export function endJobs(state: QueueState, jobs: Iterable<EndingJob>, cause: Cause, nowMs: number, sentFromMs?: number): number {
+  const exit = new Exit(state, nowMs, sentFromMs);
+  let count = 0;
+  for (const job of jobs) {
+    const entry = job.position === null ? undefined : state.entries.find(job.position.streamId, job.position.offset);
+    const hasSucceeded = ENDINGS[cause].resultWins && entry?.result === "stored";
+    exit.end(job, entry, ENDINGS[hasSucceeded ? "succeeded" : cause]);
+    if (!hasSucceeded) count += 1;
   }
-  const segmentId = state.segmentIdOf(streamId);
-  return segmentId === null ? null : { segmentId, offset, timestampMs: sentAtMs };
+  exit.finish();
+  return count;
 }
 
-export function succeed(state: QueueState, entry: Entry, nowMs: number): void {
-  state.entries.remove(entry);
-  state.countAttempt("succeeded");
-  const origin = originOfEntry(state, entry);
-  if (origin === null) return;
-  const owesEvent = entry.traits?.hasOutput === true && !entry.hasResult;
-  noteEnd(state, { origin, outcome: "succeeded", endedAtMs: nowMs, attempts: entry.attempts, duplicateOf: null, owesEvent });
-  noteRun(state, entry, "succeeded", nowMs);
+/** Ends jobs of which the queue knows nothing but their offsets, and returns their number. The caller must move the cursor past them. */
+export function endUnread(state: QueueState, range: UnreadRange, cause: "purged" | "lost", nowMs: number, sentFromMs?: number): number {
+  const exit = new Exit(state, nowMs, sentFromMs);
+  const count = exit.endUnread(range, ENDINGS[cause]);
+  exit.finish();
+  return count;
 }
 
-/** A job whose result is stored succeeds instead. Otherwise its output gets an event once the dead letter is stored. */
-export function kill(state: QueueState, entry: Entry, error: string, nowMs: number): void {
-  if (entry.hasResult) {
-    succeed(state, entry, nowMs);
-    return;
+/**
+ * Ends jobs whose records are gone, for a caller that cannot wait for a read. If only a read can tell whether a job's result is stored,
+ * its entry becomes dead instead. The appender of dead letters then looks for the result, and finds that it can make no letter.
+ */
+export function endWithoutRecords(state: QueueState, jobs: Iterable<EndingJob>, cause: "lost" | "compacted", nowMs: number): void {
+  endJobs(state, withKnownResults(state, jobs), cause, nowMs);
+}
+
+function* withKnownResults(state: QueueState, jobs: Iterable<EndingJob>): Generator<EndingJob> {
+  for (const job of jobs) {
+    const entry = job.position === null ? undefined : state.entries.find(job.position.streamId, job.position.offset);
+    if (entry?.result !== "unknown") yield job;
+    else if (entry.state !== "dead") state.entries.kill(entry, "its record has been removed");
   }
-  state.entries.kill(entry, error);
-  noteRun(state, entry, "dead", nowMs);
 }
 
-/** Call it for a job that has just been taken out of the queue. */
-export function noteEnd(state: QueueState, end: End): void {
-  if (state.canStoreVersion3) state.history.add(end);
-  if (end.owesEvent) state.notices.push({ origin: end.origin, cause: end.outcome });
+export function endEntry(state: QueueState, entry: Entry, cause: Cause, nowMs: number): void {
+  endJobs(state, [jobOfEntry(state, entry)], cause, nowMs);
 }
 
-function noteRun(state: QueueState, entry: Entry, outcome: LastRun["outcome"], endedAtMs: number): void {
-  const name = entry.traits?.schedule;
-  if (name === undefined || !state.canStoreVersion3 || !state.schedules.byName.has(name)) return;
-  const origin = originOfEntry(state, entry);
-  if (origin !== null) state.schedules.change({ ran: { name, run: { origin, outcome, endedAtMs } } });
+/** Removes dead entries once their letters are stored. Their jobs have ended already, as `dead` or `invalid`. */
+export function retireDeadEntries(state: QueueState, entries: Iterable<Entry>): void {
+  for (const entry of entries) state.entries.remove(entry);
+}
+
+/** Frees ids whether or not their jobs have ended. A purge does that with all ids, and a restore with those of the records that it lost. */
+export function freeIds(state: QueueState, isFreed: (digest: string) => boolean): void {
+  state.ids.free(isFreed);
+}
+
+/** Applies endings, and collects the work that is cheaper when it is done for many jobs together. */
+class Exit {
+  /** The jobs whose ids must be found by a scan. */
+  #idOwners: PartialOrigin[] | null = null;
+  #purged: PurgedSpans | null = null;
+  /** The jobs that have an output stream, by their offsets. */
+  #followed: Map<number, JobOrigin[]> | null = null;
+
+  constructor(
+    private readonly state: QueueState,
+    private readonly nowMs: number,
+    private readonly sentFromMs: number | undefined,
+  ) {}
+
+  end(job: EndingJob, entry: Entry | undefined, ending: Ending): void {
+    const { state } = this;
+    if (entry === undefined) {
+      if (job.position !== null) state.blocks.remove(job.position.streamId, job.position.offset);
+    } else if (ending.event === "dead") {
+      state.entries.kill(entry, job.error ?? "");
+      this.#noteRun(entry, "dead");
+    } else {
+      state.entries.remove(entry);
+      if (ending.outcome === "succeeded") this.#noteRun(entry, "succeeded");
+    }
+    this.#count(ending, 1);
+    if (job.origin === null) return;
+    const owesEvent = job.hasOutput === true && entry?.result !== "stored";
+    this.#remember(job, job.origin, ending, owesEvent);
+    if (ending.freesId) this.#freeIds(job, job.origin);
+    if (job.hasOutput === null || !isComplete(job.origin)) this.#notifyIfFollowed(job.origin, ending);
+    else if (owesEvent) this.#notify(job.origin, ending);
+  }
+
+  endUnread({ streamId, from, to }: UnreadRange, ending: Ending): number {
+    const { state } = this;
+    if (from >= to) return 0;
+    const isBounded = Number.isFinite(to);
+    const count = isBounded ? state.marks.countLeft(streamId, from, to) : 0;
+    this.#count(ending, count);
+    // Only the records of redriven jobs say where these were sent.
+    if (!state.isSource(streamId)) return count;
+    const segmentId = state.segmentIdOf(streamId);
+    if (ending.outcome === "purged" && isBounded) {
+      for (const run of state.marks.runsLeft(streamId, from, to))
+        this.#notePurged({ segmentId, offset: run.offset, timestampMs: null }, run.count);
+    }
+    const marks = state.marks.of(streamId);
+    for (const origin of state.lookups.followedJobs()) {
+      const isInRange = (segmentId ?? origin.segmentId) === origin.segmentId && from <= origin.offset && origin.offset < to;
+      if (isInRange && marks?.get(origin.offset) !== "skip") this.#notify(origin, ending);
+    }
+    state.hasEndedUnknownJobs = true;
+    return count;
+  }
+
+  finish(): void {
+    if (this.#idOwners !== null) this.state.ids.freeOfJobs(this.#idOwners);
+    if (this.#purged !== null) this.state.history.addPurged(this.#purged, this.nowMs);
+  }
+
+  #count({ total }: Ending, count: number): void {
+    if (total === "succeeded") this.state.countAttempt("succeeded");
+    else if (total === "lost" && count > 0) this.state.setTotals({ lost: this.state.totals.lost + count });
+  }
+
+  #remember({ attempts, duplicateOf = null }: EndingJob, origin: PartialOrigin, { outcome }: Ending, owesEvent: boolean): void {
+    if (outcome === "purged") this.#notePurged(origin, 1);
+    else if (outcome !== null && this.state.canStoreVersion3 && isComplete(origin)) {
+      this.state.history.add({ origin, outcome, endedAtMs: this.nowMs, attempts, duplicateOf, owesEvent });
+    }
+  }
+
+  /** A purge may end millions of jobs, so the history gets ranges of offsets. */
+  #notePurged({ segmentId, offset, timestampMs }: PartialOrigin, count: number): void {
+    const sentFromMs = timestampMs ?? this.sentFromMs;
+    if (!this.state.canStoreVersion3 || segmentId === null || sentFromMs === undefined) return;
+    this.#purged ??= new PurgedSpans();
+    this.#purged.add({ segmentId, offset, count, sentFromMs });
+  }
+
+  #noteRun(entry: Entry, outcome: LastRun["outcome"]): void {
+    const { state } = this;
+    const name = entry.traits?.schedule;
+    if (name === undefined || !state.canStoreVersion3 || !state.schedules.byName.has(name)) return;
+    const origin = originOfEntry(state, entry);
+    if (origin !== null) state.schedules.change({ ran: { name, run: { origin, outcome, endedAtMs: this.nowMs } } });
+  }
+
+  #freeIds({ ids }: EndingJob, origin: PartialOrigin): void {
+    if (this.state.ids.size === 0) return;
+    if (ids !== null && ids.digest !== null) this.state.ids.freeOne(ids.digest, origin);
+    const owner = ids === null ? origin : ids.firstOrigin;
+    if (owner === null) return;
+    this.#idOwners ??= [];
+    this.#idOwners.push(owner);
+  }
+
+  /** A job of which the queue knows this little has an output stream only if a reader has asked for it. */
+  #notifyIfFollowed({ segmentId, offset }: PartialOrigin, ending: Ending): void {
+    this.#followed ??= Map.groupBy(this.state.lookups.followedJobs(), (origin) => origin.offset);
+    for (const origin of this.#followed.get(offset) ?? []) {
+      if ((segmentId ?? origin.segmentId) === origin.segmentId) this.#notify(origin, ending);
+    }
+    this.state.hasEndedUnknownJobs = true;
+  }
+
+  #notify(origin: JobOrigin, { event, createsOutput }: Ending): void {
+    this.state.notices.push({ origin, event, createsOutput });
+  }
 }

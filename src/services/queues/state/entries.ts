@@ -23,6 +23,8 @@ const ISOLATION_MS_MAX = 600_000;
  */
 const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
 
+export const LEASE_EXPIRED = "the lease expired";
+
 type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 
 /**
@@ -43,21 +45,30 @@ export const SHOWN_STATES = {
   settled: null,
 } as const;
 
+/** Where a record is. */
+export interface Position {
+  readonly streamId: number;
+  readonly offset: number;
+}
+
 export class Entry {
   state: EntryState = "settled";
   attempts = 0;
   /** That of the latest delivery, or 0 if there has been none. */
   leaseId = 0;
-  /** The end of the delay or of the lease. For a dead entry, the number of its batch of dead letters, or 0 if it has none yet. */
+  /** The end of the delay or of the lease. */
   dueAtMs = 0;
+  /** The batch of dead letters that a dead entry belongs to, or 0 if it has none yet. */
+  batchNumber = 0;
   firstReceivedAtMs = 0;
   /** The timestamp in the job's reference. It is 0, and the traits are unknown, if an older release has stored the entry. */
   sentAtMs = 0;
   traits: JobTraits | null = null;
-  /** Whether this coordinator has seen that the job's result is stored. */
-  hasResult = false;
-  /** Only for a dead entry and for a suspect. */
+  /** Whether the job's result is stored. That is `unknown` if another coordinator, or a write that has not returned, may have stored it. */
+  result: "none" | "unknown" | "stored" = "none";
+  /** Why a dead entry has died. */
   error: string | null = null;
+  isSuspect = false;
   /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
   pauseCount = 0;
   /** Ready entries are delivered in this order. */
@@ -74,7 +85,7 @@ export class Entry {
   constructor(
     readonly streamId: number,
     readonly offset: number,
-    /** When the message first became due. */
+    /** When the message first became due, or was redriven. */
     public sinceMs: number,
     storedKey: number,
   ) {
@@ -210,7 +221,7 @@ export class EntryTable {
         this.#move(entry, "reserved");
         reserved.push(entry);
         entry = entry.next;
-      } while (keyRuns && entry?.state === "blocked" && !isSuspect(entry) && reserved.length < max);
+      } while (keyRuns && entry?.state === "blocked" && !entry.isSuspect && reserved.length < max);
     }
     if (reserved.length > 0) this.#isFreshTurn = reserved.length === max && reserved.every(isRetry);
     return reserved;
@@ -278,8 +289,8 @@ export class EntryTable {
     entry.error = error;
   }
 
-  assignBatch(entry: Entry, batch: number): void {
-    entry.dueAtMs = batch;
+  assignBatch(entry: Entry, batchNumber: number): void {
+    entry.batchNumber = batchNumber;
     this.#noteChange(entry);
   }
 
@@ -386,14 +397,14 @@ export class EntryTable {
 
   /** Call it before the entry changes to `state`. */
   #trackIsolation(entry: Entry, state: EntryState, dueAtMs: number): void {
-    if (isSuspect(entry) && entry.state !== "leased" && isOut({ state })) {
+    if (entry.isSuspect && entry.state !== "leased" && isOut({ state })) {
       this.#isolated = entry;
       this.#isolatedUntilMs = dueAtMs + ISOLATION_MS_MAX;
     } else if (entry === this.#isolated && (state !== "leased" || dueAtMs > this.#isolatedUntilMs)) this.#isolated = null;
   }
 
   #readyHeapOf(entry: Entry): IndexedHeap<Entry> {
-    if (isSuspect(entry)) return this.#suspects;
+    if (entry.isSuspect) return this.#suspects;
     return isRetry(entry) ? this.#retries : this.#fresh;
   }
 
@@ -401,11 +412,6 @@ export class EntryTable {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }
-}
-
-/** The entry must not be dead. */
-export function isSuspect({ error }: Entry): boolean {
-  return error !== null;
 }
 
 function isRetry({ attempts }: Entry): boolean {

@@ -10,6 +10,7 @@
  */
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
+import type { PurgedSpans, Span } from "./purged-spans.ts";
 import type { QueueRecord, StoredEnds, StoredPurge } from "./record-format.ts";
 
 export const PURGED_RANGES_MAX = 1000;
@@ -28,13 +29,6 @@ export interface HistoryPage {
   readonly jobs: readonly EndedJob[];
   /** The `before` of the next page, or null on the last. */
   readonly next: number | null;
-}
-
-/** Consecutive offsets of one segment. */
-export interface Span {
-  readonly segmentId: number;
-  readonly offset: number;
-  readonly count: number;
 }
 
 interface Row extends Span {
@@ -92,13 +86,14 @@ export class History {
     this.#nextNumber += 1;
   }
 
-  /** None of the purged jobs was sent before `sentFromMs`. */
-  addPurged({ segmentId, offset, count }: Span, sentFromMs: number, endedAtMs: number): void {
+  addPurged(spans: PurgedSpans, endedAtMs: number): void {
     if (this.limit() === 0) return;
-    const number = (this.#purges.at(-1)?.number ?? -1) + 1;
-    const row = { number, segmentId, offset, count, sentFromMs, endedAtMs };
-    if (this.#purges.push(row) > PURGED_RANGES_MAX) this.#purges.shift();
-    if (this.#changedPurges.push(row) > PURGED_RANGES_MAX) this.#changedPurges.shift();
+    for (const { segmentId, offset, count, sentFromMs } of spans.joined().slice(-PURGED_RANGES_MAX)) {
+      const number = (this.#purges.at(-1)?.number ?? -1) + 1;
+      const row = { number, segmentId, offset, count, sentFromMs, endedAtMs };
+      if (this.#purges.push(row) > PURGED_RANGES_MAX) this.#purges.shift();
+      if (this.#changedPurges.push(row) > PURGED_RANGES_MAX) this.#changedPurges.shift();
+    }
   }
 
   /** Returns null if the job's end is not remembered. */

@@ -1,4 +1,5 @@
 /** What has been done to single records beyond a cursor, until the cursor passes them. Pure. */
+import { PicoError } from "../../../lib/errors.ts";
 import type { Mark, StoredMark } from "./record-format.ts";
 
 /** For each stream. */
@@ -10,6 +11,17 @@ export class Marks {
 
   of(streamId: number): ReadonlyMap<number, Mark> | undefined {
     return this.#byStream.get(streamId);
+  }
+
+  isFull(streamId: number): boolean {
+    return (this.of(streamId)?.size ?? 0) >= MARKS_MAX;
+  }
+
+  /** Call it before a change of a single job that needs a mark. */
+  requireRoom(streamId: number): void {
+    if (!this.isFull(streamId)) return;
+    const problem = `${MARKS_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit`;
+    throw new PicoError("conflict", `${problem}; let the workers catch up, or purge or redrive them all`);
   }
 
   put(row: StoredMark): void {
@@ -29,6 +41,19 @@ export class Marks {
     let count = Math.max(0, to - from);
     for (const [offset, mark] of this.of(streamId) ?? []) if (mark === "skip" && offset >= from && offset < to) count -= 1;
     return count;
+  }
+
+  /** Returns the same offsets as runs of consecutive ones. */
+  runsLeft(streamId: number, from: number, to: number): { readonly offset: number; readonly count: number }[] {
+    const marks = [...(this.of(streamId) ?? [])];
+    const skipped = marks.filter(([offset, mark]) => mark === "skip" && offset >= from && offset < to).map(([offset]) => offset);
+    const runs = [];
+    let offset = from;
+    for (const stop of [...skipped.sort((left, right) => left - right), to]) {
+      if (stop > offset) runs.push({ offset, count: stop - offset });
+      offset = stop + 1;
+    }
+    return runs;
   }
 
   takeChanged(): StoredMark[] {

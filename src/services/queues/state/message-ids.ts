@@ -1,11 +1,18 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
-import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
 const DIGEST_BYTES = 12;
 /** The removals in one record. */
 const REMOVALS_MAX = 10_000;
+
+/** Where a job was sent. The segment is null if its stream is gone, and the time is null if the queue does not know it. */
+export interface PartialOrigin {
+  readonly segmentId: number | null;
+  readonly offset: number;
+  readonly timestampMs: number | null;
+}
 
 export function digestOf(id: Uint8Array): string {
   return Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
@@ -19,6 +26,8 @@ export class MessageIds {
   #added: StoredId[] = [];
   /** The digests whose removal has not been stored. */
   readonly #removed: string[] = [];
+  /** The digests that have expired since the last snapshot, and whose rows are therefore still in the queue's stream. */
+  #expired: string[] = [];
 
   get size(): number {
     return this.#rows.size;
@@ -60,53 +69,44 @@ export class MessageIds {
     this.#rows.delete(this.#oldest.next().value ?? "");
   }
 
-  /** A forgotten id is stored with the time 0, which is outside every window. */
-  forget(isForgotten: (digest: string, sentAtMs: number) => boolean): void {
-    for (const [digest, sentAtMs] of this.#rows.values()) {
-      if (!isForgotten(digest, sentAtMs)) continue;
+  /** The removal of an id is stored as a row with the time 0, which is outside every window. */
+  free(isFreed: (digest: string, row: StoredId) => boolean): void {
+    for (const [digest, row] of this.#rows) {
+      if (!isFreed(digest, row)) continue;
       this.#rows.delete(digest);
       this.#removed.push(digest);
     }
   }
 
-  /**
-   * Forgets the ids of the jobs at these offsets. The times tell them from the jobs of an earlier source of the same name. A null segment
-   * and a time of 0 are unknown, and match any.
-   */
-  forgetJobs(segmentId: number | null, sentAtMsByOffset: ReadonlyMap<number, number>): void {
-    this.forget((digest, sentAtMs) => {
-      const [, , ownSegmentId, offset] = this.#rows.get(digest) ?? [];
-      if (offset === undefined || (segmentId !== null && ownSegmentId !== segmentId)) return false;
-      const jobSentAtMs = sentAtMsByOffset.get(offset);
-      return jobSentAtMs === 0 || jobSentAtMs === sentAtMs;
-    });
+  /** Frees the ids that these jobs have. It looks at every id. */
+  freeOfJobs(jobs: readonly PartialOrigin[]): void {
+    const byOffset = Map.groupBy(jobs, ({ offset }) => offset);
+    this.free((_, row) => byOffset.get(row[3] ?? -1)?.some((job) => isOfJob(row, job)) === true);
   }
 
-  /** Forgets the ids of these jobs. Unless there are none, it looks at every id. */
-  forgetOrigins(origins: readonly JobOrigin[]): void {
-    if (origins.length === 0) return;
-    const times = new Set(origins.map(({ timestampMs }) => timestampMs));
-    const refs = new Set(origins.map((origin) => formatRef("", origin)));
-    this.forget((digest, timestampMs) => {
-      if (!times.has(timestampMs)) return false;
-      const [, , segmentId, offset] = this.#rows.get(digest) ?? [];
-      return segmentId !== undefined && offset !== undefined && refs.has(formatRef("", { segmentId, offset, timestampMs }));
-    });
+  /** Does nothing if another job has the id. */
+  freeOne(digest: string, job: PartialOrigin): void {
+    const row = this.#rows.get(digest);
+    if (row === undefined || !isOfJob(row, job)) return;
+    this.#rows.delete(digest);
+    this.#removed.push(digest);
   }
 
-  /** Does nothing if a later message has the id by now. */
-  forgetOne(id: Uint8Array, sentAtMs: number): void {
-    const digest = digestOf(id);
-    if (this.sentAtMs(digest) === sentAtMs && this.#rows.delete(digest)) this.#removed.push(digest);
-  }
-
-  forgetBefore(timestampMs: number): void {
+  /** Forgets ids whose window has passed. That is not stored: after a load, the window leaves them without effect just the same. */
+  expireBefore(timestampMs: number): void {
     // An iterator that is not advanced keeps the map's earlier tables in memory.
     this.#oldest = null;
     for (const [digest, sentAtMs] of this.#rows.values()) {
       if (sentAtMs >= timestampMs) return;
       this.#rows.delete(digest);
+      this.#expired.push(digest);
     }
+  }
+
+  /** Call it before the window grows. It stores that the expired ids are gone, because a load would otherwise bring them back. */
+  expirePermanentlyBefore(timestampMs: number): void {
+    this.free((_, [, sentAtMs]) => sentAtMs < timestampMs);
+    for (const digest of this.#expired.splice(0)) this.#removed.push(digest);
   }
 
   takeAdded(): readonly StoredId[] {
@@ -116,7 +116,14 @@ export class MessageIds {
     return added;
   }
 
-  all(): IteratorObject<StoredId> {
+  snapshot(): IteratorObject<StoredId> {
+    this.#expired = [];
     return this.#rows.values();
   }
+}
+
+/** Whatever is unknown on either side matches. The time tells a job from one of an earlier source of the same name. */
+function isOfJob([, sentAtMs, segmentId, offset]: StoredId, job: PartialOrigin): boolean {
+  if ((job.timestampMs ?? sentAtMs) !== sentAtMs) return false;
+  return offset === undefined || (offset === job.offset && (job.segmentId ?? segmentId) === segmentId);
 }

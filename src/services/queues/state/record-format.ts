@@ -133,7 +133,8 @@ export interface JobTraits {
 
 /**
  * `count` consecutive messages in the same state. `Entry` explains the fields. `storedKey` is the `keyHash` or, since version 2, the
- * negative of the `slotKey`. `sentAtMs` and `traits` are since version 3.
+ * negative of the `slotKey`. A dead entry has its `batchNumber` in place of `dueAtMs`, and any other has an `error` only if it is a
+ * suspect. `sentAtMs` and `traits` are since version 3.
  */
 export type StoredEntries = [
   streamId: number,

@@ -4,8 +4,9 @@ import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/qu
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Settlement } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
-import { kill, succeed } from "./endings.ts";
-import type { Entry } from "./entries.ts";
+import { jobOfEntry } from "./ending-job.ts";
+import { endEntry, endJobs, endWithoutRecords } from "./endings.ts";
+import { type Entry, LEASE_EXPIRED } from "./entries.ts";
 import type { QueueState } from "./state.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
@@ -13,7 +14,6 @@ const JITTER = 0.25;
 /** Every queue that was created through SQS has this label. Its `backoffMs` may be 0 without anyone having chosen that. */
 const SQS_LABEL = "sqs:MessageRetentionPeriod";
 const SQS_BACKOFF_MS = 1000;
-const LEASE_EXPIRED = "the lease expired";
 
 export interface SettledQueue {
   readonly queueId: number;
@@ -56,7 +56,7 @@ export function applySettlement(
       (entry, leaseId) => {
         // Removing the message would free its key while another worker still has it.
         if (entry.keyHash !== 0 && entry.state === "leased" && entry.leaseId !== leaseId) stale.push(receipt);
-        else succeed(state, entry, nowMs);
+        else endEntry(state, entry, "succeeded", nowMs);
       },
       !acceptsOldReceipts,
     );
@@ -70,7 +70,7 @@ export function applySettlement(
   for (const { receipt, error } of reject) {
     plan(receipt, isLeased, (entry) => {
       state.countAttempt("failed");
-      kill(state, entry, cut(error || "the worker rejected it"), nowMs);
+      kill(state, entry, error || "the worker rejected it", nowMs);
     });
   }
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
@@ -114,22 +114,45 @@ export function advance(state: QueueState, nowMs: number): void {
 }
 
 /** Ends a lease without counting its attempt. */
-export function releaseLease({ entries }: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
+export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   entry.attempts -= 1;
-  entries.putBack(entry, nowMs, delayMs);
+  putBack(state, entry, nowMs, delayMs, "the job was snoozed");
 }
 
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
   const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
-  const becomesSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
-  entry.error = becomesSuspect ? error : null;
+  entry.isSuspect = error === LEASE_EXPIRED && entry.attempts + 1 === attemptsMax && entries.hasRoomForSuspect(entry);
   state.countAttempt("failed");
-  if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, cut(error), nowMs);
-  else {
-    entries.putBack(entry, nowMs, delayMs);
-    details.noteError(entry, cut(error));
+  if (attemptsMax !== null && entry.attempts >= attemptsMax) kill(state, entry, error, nowMs);
+  else if (putBack(state, entry, nowMs, delayMs, error)) details.noteError(entry, cut(error));
+}
+
+/** Lets a leased job wait for its next delivery. Returns false if the job has ended instead, because its record would not last until then. */
+function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number, reason: string): boolean {
+  if (state.isRemoved(entry)) {
+    endWithoutRecords(state, [jobOfEntry(state, entry)], "lost", nowMs);
+    return false;
   }
+  const retentionMs = delayMs === 0 ? null : state.lookups.retentionMsOf(entry.streamId);
+  if (retentionMs !== null && nowMs + delayMs > storedByMs(state, entry) + retentionMs) {
+    const problem = `a wait of ${delayMs} ms would outlast the retention of ${retentionMs} ms, which would remove the message before it is due`;
+    kill(state, entry, `${problem}; raise or remove the retention, and redrive the message. It was to wait because: ${reason}`, nowMs);
+    return false;
+  }
+  state.entries.putBack(entry, nowMs, delayMs);
+  return true;
+}
+
+/** Returns when the entry's record was appended. For a dead letter, or in an entry of an older release, only a later time is known. */
+function storedByMs(state: QueueState, entry: Entry): number {
+  return entry.sentAtMs !== 0 && state.isSource(entry.streamId) ? entry.sentAtMs : entry.firstReceivedAtMs;
+}
+
+function kill(state: QueueState, entry: Entry, error: string, nowMs: number): void {
+  const job = jobOfEntry(state, entry);
+  if (state.isRemoved(entry)) endWithoutRecords(state, [job], "lost", nowMs);
+  else endJobs(state, [{ ...job, error: cut(error) }], "dead", nowMs);
 }
 
 function backoffMs({ backoffMs: storedMs, backoffMaxMs, labels }: QueueSettings, attempts: number, fraction: number): number {

@@ -6,13 +6,16 @@
  */
 
 import { assert } from "../../../lib/assert.ts";
-import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import { ADDED_DEFAULTS } from "../../../wire/queue-settings.ts";
+import type { Removal } from "../output-streams.ts";
+import { type Cursor, fromStoredCursor, toStoredCursor } from "./cursors.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
-import { type Entry, EntryTable } from "./entries.ts";
+import { EntryTable, type Position } from "./entries.ts";
 import { fromEntryRow, type LoadedEntry, toEntryRows, toRanges } from "./entry-rows.ts";
 import { History } from "./history.ts";
+import { inOrderOfTaking } from "./load-order.ts";
 import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
 import { Originals } from "./originals.ts";
@@ -23,10 +26,16 @@ import { UniqueNames } from "./unique-names.ts";
 /** The rows in one record of a snapshot. */
 const SNAPSHOT_ROWS = 10_000;
 
-export interface Cursor {
-  readonly position: number;
-  /** Null for the source. A stream of dead letters is read only up to here. */
-  readonly end: number | null;
+/** What the state needs to know from the node's view. */
+export interface StreamLookups {
+  /** Returns 0 for a plain stream, and null for a stream that is gone. */
+  segmentIdOf(streamId: number): number | null;
+  /** Returns the stream's trim point, which is infinite if the stream is gone. */
+  startOffsetOf(streamId: number): number;
+  /** Returns the age at which retention removes the stream's records, or null. */
+  retentionMsOf(streamId: number): number | null;
+  /** Returns the jobs of this queue that have an output stream. */
+  followedJobs(): readonly JobOrigin[];
 }
 
 /** A message that is about to become a dead letter counts as settled. */
@@ -35,7 +44,9 @@ export type MessageStatus = "waiting" | "leased" | "settled";
 /** Says that a job with output has ended, and that its stream and its readers do not know yet. */
 export interface Notice {
   readonly origin: JobOrigin;
-  readonly cause: JobOutcome | "dead" | "lost" | "moved";
+  /** `Ending` explains these two. */
+  readonly event: Removal | "dead";
+  readonly createsOutput: boolean;
 }
 
 export class QueueState {
@@ -50,8 +61,8 @@ export class QueueState {
   readonly uniques = new UniqueNames(({ streamId, offset }) => this.#isUndelivered(streamId, offset));
   /** The coordinator takes these. They are not stored. */
   readonly notices: Notice[] = [];
-  /** Set when jobs have left in bulk. A reader may be waiting for one that has no output stream yet, and so gets no notice. */
-  hasRemovedUnread = false;
+  /** Set when jobs have ended that may have output. A reader may be waiting for one that has no stream yet, and so gets no notice. */
+  hasEndedUnknownJobs = false;
   /** False while an older node may have to read the records. Until then, details and originals are only in memory. */
   canStoreVersion2 = false;
   /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */
@@ -70,8 +81,7 @@ export class QueueState {
   readonly #loaded = new Map<number, Map<number, StoredEntries>>();
   readonly #loadedDetails = new Map<string, StoredDetails>();
 
-  /** `findSegmentId` returns 0 for a plain stream, and null for a stream that is gone. */
-  constructor(private readonly findSegmentId: (streamId: number) => number | null = () => 0) {}
+  constructor(readonly lookups: StreamLookups) {}
 
   get isWaitingForVersion2(): boolean {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
@@ -113,7 +123,7 @@ export class QueueState {
   segmentIdOf(streamId: number): number | null {
     const known = this.#segmentIds.get(streamId);
     if (known !== undefined) return known;
-    const found = this.findSegmentId(streamId);
+    const found = this.lookups.segmentIdOf(streamId);
     if (found !== null) this.#segmentIds.set(streamId, found);
     return found;
   }
@@ -128,68 +138,45 @@ export class QueueState {
     this.#pending = { ...this.#pending, totals: this.#totals };
   }
 
-  noteLost(count: number): void {
-    if (count > 0) this.setTotals({ lost: this.#totals.lost + count });
-  }
-
   countAttempt(result: keyof AttemptCounts): void {
     if (!this.canStoreVersion3) return;
     this.#attempts[result] += 1;
     this.#haveAttemptsChanged = true;
   }
 
-  moveCursor(streamId: number, position: number, end: number | null = this.#cursors.get(streamId)?.end ?? null): void {
-    this.#cursors.set(streamId, { position, end });
-    this.marks.clear(streamId, 0, position);
+  /** Notes that the stream has been taken up to here. A stream that has no cursor yet becomes part of the source. */
+  moveCursor(streamId: number, position: number): void {
+    const cursor = this.#cursors.get(streamId);
+    if (cursor?.kind === "letters") this.#setCursor(streamId, { kind: "letters", position, end: Math.max(position, cursor.end) });
+    else this.#setCursor(streamId, { kind: "source", position });
+  }
+
+  /** Only `LetterLedger` calls this. */
+  moveLetterCursor(streamId: number, position: number, end: number): void {
+    this.#setCursor(streamId, { kind: "letters", position, end });
+  }
+
+  #setCursor(streamId: number, cursor: Cursor): void {
+    this.#cursors.set(streamId, cursor);
+    this.marks.clear(streamId, 0, cursor.position);
     this.#movedCursors.add(streamId);
   }
 
-  /**
-   * Removes the stream's messages for which `isDiscarded` returns true, and returns their number. It calls that once for each message,
-   * with null for one that is in a delayed block.
-   */
-  discard(streamId: number, isDiscarded: (offset: number, entry: Entry | null) => boolean): number {
-    let count = 0;
-    for (const entry of this.entries.of(streamId)) {
-      if (!isDiscarded(entry.offset, entry)) continue;
-      this.entries.remove(entry);
-      count += 1;
-    }
-    for (const block of this.blocks.of(streamId)) {
-      const offsets = offsetsOf(block);
-      const kept = offsets.filter((offset) => !isDiscarded(offset, null));
-      if (kept.length < offsets.length) count += this.blocks.retain(block, (offset) => kept.includes(offset));
-    }
-    return count;
-  }
-
-  /** Like `discard`, for messages whose records are gone. It counts them as lost, and frees their ids so that they can be sent again. */
-  lose(streamId: number, isLost: (offset: number, entry: Entry | null) => boolean): void {
-    const sentAtMsByOffset = new Map<number, number>();
-    const count = this.discard(streamId, (offset, entry) => {
-      if (!isLost(offset, entry)) return false;
-      if (this.ids.size > 0) sentAtMsByOffset.set(offset, entry?.sentAtMs ?? 0);
-      return true;
-    });
-    this.noteLost(count);
-    const isSource = this.#cursors.get(streamId)?.end === null;
-    if (isSource && sentAtMsByOffset.size > 0) this.ids.forgetJobs(this.segmentIdOf(streamId), sentAtMsByOffset);
-  }
-
-  /** Counts the records below `offset` that the queue was still to take as lost. */
-  loseUnread(streamId: number, offset: number): void {
-    const { position = 0, end = null } = this.#cursors.get(streamId) ?? {};
-    this.noteLost(this.marks.countLeft(streamId, position, Math.min(offset, end ?? offset)));
-  }
-
-  /** Forgets a stream that no longer exists. Only a redrive has an end, so a source's unread messages cannot be counted. */
+  /** Forgets a stream that no longer exists. Its jobs must have been ended. */
   drop(streamId: number): void {
-    this.lose(streamId, () => true);
-    this.loseUnread(streamId, this.#cursors.get(streamId)?.end ?? 0);
     this.#cursors.delete(streamId);
     this.#segmentIds.delete(streamId);
     this.marks.clear(streamId, 0, Number.POSITIVE_INFINITY);
     this.#movedCursors.add(streamId);
+  }
+
+  isSource(streamId: number): boolean {
+    return this.#cursors.get(streamId)?.kind === "source";
+  }
+
+  /** Whether a trim or a delete has removed the record. */
+  isRemoved({ streamId, offset }: Position): boolean {
+    return offset < this.lookups.startOffsetOf(streamId);
   }
 
   statusOf(streamId: number, offset: number): MessageStatus {
@@ -288,7 +275,7 @@ export class QueueState {
     }
     for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
-    for (const ids of chunksOf(this.ids.all())) yield { ids };
+    for (const ids of chunksOf(this.ids.snapshot())) yield { ids };
     if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
     for (const ends of chunksOf(this.history.allEnds())) yield { ends };
     for (const uniques of chunksOf(this.uniques.current())) yield { uniques };
@@ -298,7 +285,7 @@ export class QueueState {
   #storedCursors(streamIds: readonly number[]): StoredCursor[] {
     return streamIds.flatMap((streamId) => {
       const cursor = this.#cursors.get(streamId);
-      return cursor === undefined ? [] : [[streamId, cursor.position, cursor.end] as const];
+      return cursor === undefined ? [] : [toStoredCursor(streamId, cursor)];
     });
   }
 
@@ -308,7 +295,7 @@ export class QueueState {
     this.#config = record.config ?? this.#config;
     for (const change of record.schedules ?? []) this.schedules.apply(change);
     this.#totals = record.totals ?? this.#totals;
-    for (const [streamId, position, end] of record.cursors ?? []) this.#cursors.set(streamId, { position, end });
+    for (const row of record.cursors ?? []) this.#cursors.set(row[0], fromStoredCursor(row));
     for (const streamId of record.dropped ?? []) this.#cursors.delete(streamId);
     for (const row of record.entries ?? []) {
       const [streamId, offset, count] = row;
@@ -330,19 +317,20 @@ export class QueueState {
     for (const row of record.uniques ?? []) this.uniques.put(row);
   }
 
-  /** `depthOf` orders the streams, so that a parent's messages precede its children's. */
-  finishLoad(nowMs: number, depthOf: (streamId: number) => number): void {
-    const delivered: LoadedEntry[] = [];
-    const undelivered: LoadedEntry[] = [];
+  finishLoad(nowMs: number): void {
+    const fromSource: LoadedEntry[] = [];
+    const redriven: LoadedEntry[] = [];
+    // A parent segment has a lower id than its children.
+    const depthOf = (streamId: number): number => this.segmentIdOf(streamId) ?? 0;
     for (const [streamId, rows] of [...this.#loaded].sort(([left], [right]) => depthOf(left) - depthOf(right))) {
       for (const [offset, row] of [...rows].sort(([left], [right]) => left - right)) {
         const loaded = fromEntryRow(row, offset);
         const details = this.#loadedDetails.size === 0 ? undefined : this.#loadedDetails.get(`${streamId}-${offset}`);
         if (details !== undefined) this.details.set(loaded.entry, details[0], details[1]);
-        (loaded.entry.leaseId === 0 ? undelivered : delivered).push(loaded);
+        (this.isSource(streamId) ? fromSource : redriven).push(loaded);
       }
     }
-    for (const { entry, kind } of delivered.concat(undelivered)) this.entries.add(entry, kind, nowMs);
+    for (const { entry, kind } of inOrderOfTaking(fromSource, redriven)) this.entries.add(entry, kind, nowMs);
     this.entries.blockLeasedKeys();
     this.history.finishLoad();
     this.#loaded.clear();

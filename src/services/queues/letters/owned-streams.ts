@@ -5,17 +5,12 @@
 import { defaultDeadLetters } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { queuesOf } from "../directory.ts";
-import type { QueueContext } from "./context.ts";
+import type { OtherQueues, QueueContext } from "../messages/context.ts";
+import { findLetterFloors } from "./dead-letter-queue.ts";
 
 export function hasCreatedSource({ state: { config }, view }: QueueContext): boolean {
   const [first] = streamsOf(view, config.settings.source);
   return config.hasCreatedSource && (first === undefined || first.streamId === (config.sourceId ?? first.streamId));
-}
-
-/** Call it once for each batch that has been appended. */
-export function noteDeadLetters(context: QueueContext, name: string, count: number): void {
-  const [first] = streamsOf(context.view, name);
-  if (first !== undefined) context.state.setTotals({ appended: [first.streamId, appendedTo(context, first.streamId) + count] });
 }
 
 /** Whether the stream of dead letters has the default name, and has never had a record that this queue did not append. */
@@ -24,18 +19,16 @@ export async function ownsDeadLetters(context: QueueContext): Promise<boolean> {
   const [first] = streamsOf(context.view, deadLetters);
   if (first === undefined || deadLetters !== defaultDeadLetters(source)) return false;
   const tails = await context.cluster.requireTails(deadLetters, { isUncommitted: true });
-  return tails.values().reduce((sum, tail) => sum + tail, 0) <= appendedTo(context, first.streamId);
+  return tails.values().reduce((sum, tail) => sum + tail, 0) <= context.ledger.appendedTo(first.streamId);
 }
 
 /** Returns the streams that are deleted with the queue, with the source last. */
-export async function ownedStreams(context: QueueContext): Promise<string[]> {
+export async function ownedStreams(context: QueueContext, queues: OtherQueues): Promise<string[]> {
   const { view, state } = context;
   const { source, deadLetters, trim } = state.config.settings;
   if (!trim || !hasCreatedSource(context) || queuesOf(view, source).length > 1) return [];
+  // Another queue delivers its redriven jobs from this source.
+  if ((await findLetterFloors(context, queues, source)).length > 0) return [];
   const isOwn = queuesOf(view, deadLetters).length === 0 && (await ownsDeadLetters(context));
   return (isOwn ? [deadLetters, source] : [source]).filter((name) => streamsOf(view, name).length > 0);
-}
-
-function appendedTo({ state: { totals } }: QueueContext, streamId: number): number {
-  return totals.appended?.[0] === streamId ? totals.appended[1] : 0;
 }

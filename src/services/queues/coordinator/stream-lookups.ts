@@ -1,0 +1,23 @@
+/** Gives a queue's state the few facts that it needs from the view. */
+import { retentionInForce } from "../../../metadata/commands/stream-options.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { sourceOfQueue } from "../directory.ts";
+import { listOutputs } from "../output-streams.ts";
+import type { StreamLookups } from "../state/state.ts";
+
+/** `streamName` is that of the queue's hidden stream. */
+export function streamLookupsOf(view: View, streamName: string): StreamLookups {
+  return {
+    segmentIdOf(streamId) {
+      const entry = view.streamById(streamId);
+      return entry === null ? null : (entry.segment?.segmentId ?? 0);
+    },
+    startOffsetOf: (streamId) => liveEntry(view, streamId)?.startOffset ?? Number.POSITIVE_INFINITY,
+    retentionMsOf: (streamId) => retentionInForce(view.streamById(streamId)?.settings ?? {})?.ms ?? null,
+    followedJobs() {
+      const queue = view.streamByName(streamName);
+      return queue === null ? [] : listOutputs(view, sourceOfQueue(queue), queue.streamId).map(({ origin }) => origin);
+    },
+  };
+}

@@ -1,0 +1,90 @@
+/**
+ * A dead-letter queue is a queue whose source is another queue's stream of dead letters. The letters are then its messages: one that it
+ * has settled is gone, and one that is redriven must leave it.
+ */
+import { unavailable } from "../../../lib/errors.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
+import { DEAD_LETTER_QUEUE_LABEL, defaultSource } from "../../../wire/queue-settings.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { letterSendersOf, queuesOf } from "../directory.ts";
+import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
+import type { Intake } from "../messages/intake.ts";
+import { queueStreamName } from "../queue-service.ts";
+import { jobAtPosition } from "../state/ending-job.ts";
+import { endJobs } from "../state/endings.ts";
+import type { MessageStatus } from "../state/state.ts";
+
+export interface DeadLetterQueue {
+  readonly id: number;
+  /** A move appends to the source. Without a redrive policy, it is allowed only if no one else is expected to read that. */
+  readonly allowsMoves: boolean;
+}
+
+/** Returns the queue that a redrive policy names, or else one that trims the dead letters. */
+export async function findDeadLetterQueue({ state, view }: QueueContext, queues: OtherQueues): Promise<DeadLetterQueue | null> {
+  const { source, deadLetters, labels, trim } = state.config.settings;
+  const readers = hasFeature(view, "deadLetterQueues") ? queuesOf(view, deadLetters) : [];
+  const named = readers.find(({ name }) => name === queueStreamName(labels[DEAD_LETTER_QUEUE_LABEL] ?? ""));
+  if (named !== undefined) return { id: named.streamId, allowsMoves: true };
+  const allowsMoves = trim && queuesOf(view, source).length <= 1;
+  for (const { streamId } of readers) {
+    if ((await queues.info(streamId, []))?.result.settings.trim === true) return { id: streamId, allowsMoves };
+  }
+  return null;
+}
+
+/**
+ * Throws if the queue that a redrive policy names has been deleted with its stream. If the stream were created for the dead letters, the
+ * next queue of that name would not own it, and would neither trim nor delete it.
+ */
+export function checkDeadLetterQueue({ state, view }: QueueContext): void {
+  const { deadLetters, labels } = state.config.settings;
+  const name = labels[DEAD_LETTER_QUEUE_LABEL];
+  if (name === undefined || defaultSource(name) !== deadLetters || streamsOf(view, deadLetters).length > 0) return;
+  throw unavailable(`the dead-letter queue ${JSON.stringify(name)} does not exist; create it again, or change the RedrivePolicy`);
+}
+
+/**
+ * Returns the offset in each stream of the source at which the queue's messages begin. Unless it was created with `start: "now"`, the
+ * result is empty. The dead letters before these offsets are not its messages, so it neither hides nor trims them.
+ */
+export async function findStarts({ state, cluster }: QueueContext): Promise<ReadonlyMap<number, number>> {
+  const { settings, createdAtMs } = state.config;
+  return settings.start === "now" ? cluster.requireTails(settings.source, { sinceMs: createdAtMs + 1 }) : new Map();
+}
+
+/** Says what the queue has done with these records, for the queue whose dead letters they are. */
+export async function statusesOf(context: QueueContext, streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
+  const start = (await findStarts(context)).get(streamId) ?? 0;
+  return offsets.map((offset) => (offset < start ? "waiting" : context.state.statusOf(streamId, offset)));
+}
+
+/** Settles messages without receipts. The queue can settle only what it has taken, so it first takes the stream that far. */
+export async function withdrawMessages(
+  { state, queue, nowMs }: QueueContext,
+  intake: Intake,
+  streamId: number,
+  offsets: readonly number[],
+): Promise<void> {
+  const isTaken = () => offsets.every((offset) => offset < (state.cursors.get(streamId)?.position ?? 0));
+  if (!isTaken()) await intake.fill(isTaken);
+  if (!isTaken())
+    throw unavailable(
+      `messages cannot be removed from the queue ${JSON.stringify(queue)}: ${intake.stall ?? intake.failure ?? "its source has changed"}`,
+    );
+  const unsettled = offsets.filter((offset) => state.statusOf(streamId, offset) !== "settled");
+  const jobs = unsettled.map((offset) => jobAtPosition(state, { streamId, offset }));
+  endJobs(state, jobs, "withdrawn", nowMs());
+}
+
+/** Asks the other queues that have appended dead letters to a stream or topic what they still need of it. */
+export async function findLetterFloors(context: QueueContext, queues: OtherQueues, name: string): Promise<Floors> {
+  const { view, state, queueId } = context;
+  const streams = streamsOf(view, name);
+  const senderIds = streams[0] === undefined ? [] : letterSendersOf(streams[0]).filter((senderId) => senderId !== queueId);
+  if (senderIds.length === 0) return [];
+  const ownStarts = name === state.config.settings.source ? await findStarts(context) : null;
+  const starts: Floors = streams.map(({ streamId }) => [streamId, ownStarts?.get(streamId) ?? 0]);
+  const responses = await Promise.all(senderIds.map((senderId) => queues.letterFloors(senderId, [starts])));
+  return responses.flatMap((response) => response?.result ?? []);
+}

@@ -1,0 +1,98 @@
+/**
+ * Finds a job's latest dead letter. The index is not stored: the first lookup reads the dead letters, and later ones read only what is new.
+ * It keeps a hash of four bytes for each.
+ */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
+import type { Located, QueueContext } from "../messages/context.ts";
+import type { Range } from "../state/letter-ledger.ts";
+
+const PAGE_RECORDS = 1000;
+
+/** A record that is not a letter of this queue has the hash 0. */
+interface Page {
+  readonly from: number;
+  readonly next: number;
+  readonly hashes: Uint32Array;
+}
+
+export class LetterIndex {
+  readonly #pages = new Map<number, Page[]>();
+  #reading: Promise<unknown> = Promise.resolve();
+
+  constructor(private readonly context: QueueContext) {}
+
+  /** Also looks in the streams that the queue has used before. */
+  async find(origin: JobOrigin): Promise<Located | null> {
+    await this.#inTurn(() => this.#readAll());
+    const key = formatRef("", origin);
+    const hash = hashOf(key);
+    let latest: Located | null = null;
+    for (const [streamId, pages] of this.#pages) {
+      for (const { from, hashes } of pages) {
+        for (let at = hashes.indexOf(hash); at >= 0; at = hashes.indexOf(hash, at + 1)) {
+          const [record] = (await this.context.cluster.readRange(streamId, from + at, from + at + 1)).records;
+          if (record === undefined || this.#keyOf(record) !== key) continue;
+          if (record.timestampMs >= (latest?.record?.timestampMs ?? 0)) latest = { streamId, offset: record.offset, record };
+        }
+      }
+    }
+    return latest;
+  }
+
+  /** Returns the offsets in the range at which this queue has appended a letter. */
+  async offsetsIn(streamId: number, { from, to }: Range): Promise<number[]> {
+    await this.#inTurn(() => this.#readUpTo(streamId, to));
+    const offsets: number[] = [];
+    for (const page of this.#pages.get(streamId) ?? []) {
+      for (let offset = Math.max(from, page.from); offset < Math.min(to, page.next); offset++) {
+        if (page.hashes[offset - page.from] !== 0) offsets.push(offset);
+      }
+    }
+    return offsets;
+  }
+
+  #keyOf(letter: StoredRecord): string {
+    return isDeadLetterOf(this.context.queueId, letter) ? formatRef("", originOf(fromDeadLetter(letter))) : "";
+  }
+
+  #inTurn(read: () => Promise<void>): Promise<void> {
+    const reading = this.#reading.then(read, read);
+    this.#reading = reading;
+    return reading;
+  }
+
+  async #readAll(): Promise<void> {
+    const { state, cluster } = this.context;
+    const tails = await cluster.requireTails(state.config.settings.deadLetters);
+    const previous = [...state.cursors].filter(([streamId, { kind }]) => kind === "letters" && !tails.has(streamId));
+    for (const [streamId, tail] of await cluster.tails(previous.map(([streamId]) => streamId))) {
+      if (tail instanceof PicoError) throw tail;
+      tails.set(streamId, tail);
+    }
+    for (const streamId of this.#pages.keys()) if (!tails.has(streamId)) this.#pages.delete(streamId);
+    for (const [streamId, tail] of tails) await this.#readUpTo(streamId, tail);
+  }
+
+  async #readUpTo(streamId: number, end: number): Promise<void> {
+    const { state, cluster, clock } = this.context;
+    const start = state.lookups.startOffsetOf(streamId);
+    const pages = this.#pages.get(streamId)?.filter(({ next }) => next > start) ?? [];
+    this.#pages.set(streamId, pages);
+    for (let from = pages.at(-1)?.next ?? Math.max(start, state.floorOf(streamId)); from < end; ) {
+      const page = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
+      const hashes = new Uint32Array(Math.min(page.next - from, PAGE_RECORDS));
+      for (const record of page.records) hashes[record.offset - from] = hashOf(this.#keyOf(record));
+      pages.push({ from, next: from + hashes.length, hashes });
+      from += hashes.length;
+      // Reads from the cache never wait for I/O, so the loop would block other requests.
+      if (from < end) await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+  }
+}
+
+function hashOf(key: string): number {
+  return key === "" ? 0 : Bun.hash.crc32(key) || 1;
+}

@@ -1,0 +1,218 @@
+/**
+ * Says which dead letters a queue has. It joins the queue's own ledger with what a dead-letter queue has done, so that the count, the list,
+ * a lookup, a redrive and a purge all mean the same letters.
+ */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
+import { type OtherQueues, parsePageCursor, type QueueContext } from "../messages/context.ts";
+import type { DeadLetter, DeadLetterPage } from "../queue-service.ts";
+import type { Position } from "../state/entries.ts";
+import { type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
+import { LetterIndex } from "./letter-index.ts";
+
+const PAGE_RECORDS = 2000;
+const PAGE_BYTES = 4 * MIB;
+/** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
+const PAGE_READS_MAX = 64;
+/** A letter's time may come from another node than that of its job. */
+const CLOCK_MARGIN_MS = 1000;
+/** How long a description waits for the exact count, before it makes do with an estimate. */
+const COUNT_WAIT_MS = 2000;
+
+/**
+ * - `listed`: the queue shows it, and can redrive or purge it.
+ * - `leased`: a worker of the dead-letter queue has it, so it cannot be moved now.
+ * - `finished`: the dead-letter queue has settled it.
+ * - `hidden`: it is in a stream that the queue no longer uses.
+ */
+export type LetterStatus = "listed" | "leased" | "finished" | "hidden";
+
+/** One page of a stream, up to `next`. */
+export interface Letters {
+  readonly streamId: number;
+  readonly from: number;
+  readonly next: number;
+  readonly listed: readonly StoredRecord[];
+  /** The offsets of the letters with these statuses. */
+  readonly leased: readonly number[];
+  readonly finished: readonly number[];
+}
+
+/** By stream id. */
+export type Tails = ReadonlyMap<number, number>;
+
+export class LetterReader {
+  readonly index: LetterIndex;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly queues: OtherQueues,
+  ) {
+    this.index = new LetterIndex(context);
+  }
+
+  get #name(): string {
+    return this.context.state.config.settings.deadLetters;
+  }
+
+  findDeadLetterQueue(): Promise<DeadLetterQueue | null> {
+    return findDeadLetterQueue(this.context, this.queues);
+  }
+
+  /** The letter must be one that the ledger has. */
+  async statusOf({ streamId, offset }: Position): Promise<LetterStatus> {
+    if (!streamsOf(this.context.view, this.#name).some((stream) => stream.streamId === streamId)) return "hidden";
+    const [status = "listed"] = await this.#statusesOf(await this.findDeadLetterQueue(), streamId, [offset]);
+    return status;
+  }
+
+  async #statusesOf(holder: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
+    if (holder === null || offsets.length === 0) return offsets.map(() => "listed");
+    // If that queue has just been deleted, its letters are left for the next request.
+    const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
+    return statuses.map((status) => {
+      if (status === "settled") return "finished";
+      return status === "leased" && holder.allowsMoves ? "leased" : "listed";
+    });
+  }
+
+  /** Reads the letters below `tails`. With `sinceMs`, it skips those from well before that time. */
+  async *pages(holder: DeadLetterQueue | null, tails: Tails, sinceMs: number | null = null): AsyncGenerator<Letters> {
+    const { cluster, clock, ledger } = this.context;
+    const streamIds = [...tails.keys()].sort((left, right) => left - right);
+    const firstRecent = sinceMs === null ? null : await cluster.knownTails(streamIds, { sinceMs: Math.max(0, sinceMs - CLOCK_MARGIN_MS) });
+    for (const streamId of streamIds) {
+      const tail = tails.get(streamId) ?? 0;
+      for (let from = Math.max(ledger.firstOffset(streamId), firstRecent?.get(streamId) ?? 0); from < tail; ) {
+        const page = await this.#read(holder, streamId, from, Math.min(tail, from + PAGE_RECORDS));
+        yield page;
+        from = page.next;
+        // Reads from the cache never wait for I/O, so the loop would block other requests.
+        if (from < tail) await new Promise<void>((resolve) => clock.soon(resolve));
+      }
+    }
+  }
+
+  async #read(holder: DeadLetterQueue | null, streamId: number, from: number, to: number): Promise<Letters> {
+    const { cluster, ledger, queueId } = this.context;
+    const page = await cluster.readRange(streamId, from, to);
+    const next = page.records.find(({ offset }) => offset >= to)?.offset ?? page.next;
+    const own = page.records.filter(
+      (record) => record.offset < to && ledger.has(streamId, record.offset) && isDeadLetterOf(queueId, record),
+    );
+    const offsets = own.map(({ offset }) => offset);
+    const statuses = await this.#statusesOf(holder, streamId, offsets);
+    return {
+      streamId,
+      from,
+      next,
+      listed: own.filter((_, at) => statuses[at] === "listed"),
+      leased: offsets.filter((_, at) => statuses[at] === "leased"),
+      finished: offsets.filter((_, at) => statuses[at] === "finished"),
+    };
+  }
+
+  async list(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    const { cluster } = this.context;
+    const hadStream = cluster.exists(this.#name);
+    try {
+      return await this.#listPage(cursor, limit);
+    } catch (error) {
+      // A delete of the queue removes this stream first, and may do so between two of the reads.
+      if (hadStream && isPicoError(error, "unavailable") && !cluster.exists(this.#name)) return { messages: [], next: null };
+      throw error;
+    }
+  }
+
+  async #listPage(cursor: string | null, limit: number): Promise<DeadLetterPage> {
+    const { cluster, ledger } = this.context;
+    const [firstId, firstOffset] = parsePageCursor(cursor);
+    const holder = await this.findDeadLetterQueue();
+    const messages: DeadLetter[] = [];
+    let sizeBytes = 0;
+    let readCount = 0;
+    for (const [streamId, tail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
+      let from = streamId < firstId ? tail : Math.max(ledger.firstOffset(streamId), streamId === firstId ? firstOffset : 0);
+      while (from < tail) {
+        if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)
+          return { messages, next: `${streamId}-${from}` };
+        const page = await this.#read(holder, streamId, from, Math.min(tail, from + limit - messages.length));
+        for (const record of page.listed) {
+          messages.push(fromDeadLetter(record));
+          sizeBytes += sizeOf(record);
+        }
+        from = page.next;
+      }
+    }
+    return { messages, next: null };
+  }
+
+  /** Counts the letters that the list shows. If a stream or the dead-letter queue does not respond in time, the count may be too high. */
+  async count(): Promise<number> {
+    const { cluster, view, ledger, clock, inBackground } = this.context;
+    if (ledger.count === 0) return 0;
+    const streamIds = streamsOf(view, this.#name).map(({ streamId }) => streamId);
+    const tails = await cluster.knownTails(streamIds);
+    if (tails.size < streamIds.length) return ledger.count;
+    let count = this.#estimate(tails);
+    const counting = this.#countListed(tails).then((listed) => {
+      count = listed;
+    });
+    inBackground(counting);
+    await settlesWithin(clock, counting, COUNT_WAIT_MS);
+    return count;
+  }
+
+  #estimate(tails: Tails): number {
+    const { ledger } = this.context;
+    const offsetCount = tails.entries().reduce((sum, [streamId, tail]) => sum + ledger.countOffsets(streamId, { from: 0, to: tail }), 0);
+    return Math.min(ledger.count, offsetCount);
+  }
+
+  /** Looks at as many offsets as the queue reads ahead in its source. Those beyond them count as letters. */
+  async #countListed(tails: Tails): Promise<number> {
+    const { ledger } = this.context;
+    const holder = await this.findDeadLetterQueue();
+    const streamIds = [...tails.keys()];
+    const isShared = tails.values().reduce((sum, tail) => sum + tail, 0) > ledger.appendedTo(streamIds[0] ?? 0);
+    const mayHaveLostOwn = isShared && streamIds.some((streamId) => ledger.isCutByTrim(streamId));
+    if (holder === null && !mayHaveLostOwn) return this.#estimate(tails);
+    let count = 0;
+    let offsetsLeft = QUEUE_LOOKAHEAD;
+    for (const [streamId, tail] of tails) {
+      const from = Math.min(tail, ledger.firstOffset(streamId));
+      const to = Math.min(tail, from + offsetsLeft);
+      offsetsLeft -= to - from;
+      const own = isShared ? await this.index.offsetsIn(streamId, { from, to }) : Array.from({ length: to - from }, (_, at) => from + at);
+      const offsets = own.filter((offset) => ledger.has(streamId, offset));
+      const statuses = await this.#statusesOf(holder, streamId, offsets);
+      count += statuses.filter((status) => status === "listed").length + ledger.countOffsets(streamId, { from: to, to: tail });
+    }
+    return Math.min(ledger.count, count);
+  }
+
+  /** Counts the letters that the queue has left in a stream that it has used before. It reads that stream. */
+  async countIn(name: string): Promise<number> {
+    const { state, cluster } = this.context;
+    let count = 0;
+    for await (const { listed } of this.pages(null, await cluster.requireTails(name), state.config.createdAtMs)) count += listed.length;
+    return count;
+  }
+
+  /** Returns the offset of the queue's first letter below `end`, or null if it has none there. */
+  async firstBelow(streamId: number, end: number): Promise<number | null> {
+    const { ledger } = this.context;
+    for (let from = ledger.firstOffset(streamId); from < end; from += PAGE_RECORDS) {
+      const own = await this.index.offsetsIn(streamId, { from, to: Math.min(end, from + PAGE_RECORDS) });
+      const first = own.find((offset) => ledger.has(streamId, offset));
+      if (first !== undefined) return first;
+    }
+    return null;
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * What the queue knows about a job at the moment when it ends. That depends on where the job is: an entry knows more than a bit in a
+ * delayed block, and the job's record knows everything. Pure.
+ */
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { firstOriginOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
+import type { SentMessage } from "../queue-service.ts";
+import { offsetsOf } from "./delayed-blocks.ts";
+import type { Entry, Position } from "./entries.ts";
+import { digestOf, type PartialOrigin } from "./message-ids.ts";
+import type { QueueState } from "./state.ts";
+
+export interface EndingJob {
+  /** Where the queue has its entry or its bit. Null if it has neither, as for a duplicate or a dead letter. */
+  readonly position: Position | null;
+  /** Where it was sent. Null for a redriven job whose entry an older release has stored. */
+  readonly origin: PartialOrigin | null;
+  readonly attempts: number;
+  /** Null if that is not known. */
+  readonly hasOutput: boolean | null;
+  /** Null if the record has not been read. The job's id is then found by its origin, which takes a scan of all ids. */
+  readonly ids: RecordIds | null;
+  /** The earlier job, if this one is a duplicate. */
+  readonly duplicateOf?: JobOrigin | null;
+  /** Why it becomes a dead letter. */
+  readonly error?: string;
+}
+
+interface RecordIds {
+  /** The digest of the record's id, if it has one. */
+  readonly digest: string | null;
+  /** If a redrive has moved the job, its record has an id of its own. The sender's id is stored with this origin. */
+  readonly firstOrigin: JobOrigin | null;
+}
+
+export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
+  const isKnown = entry.sentAtMs !== 0;
+  return {
+    position: entry,
+    origin: partialOriginOf(state, entry),
+    attempts: entry.attempts,
+    hasOutput: isKnown ? entry.traits?.hasOutput === true : null,
+    ids: null,
+  };
+}
+
+/** For a job that is an entry or a bit in a delayed block. */
+export function jobAtPosition(state: QueueState, position: Position): EndingJob {
+  const entry = state.entries.find(position.streamId, position.offset);
+  if (entry !== undefined) return jobOfEntry(state, entry);
+  const origin = { segmentId: state.segmentIdOf(position.streamId), offset: position.offset, timestampMs: null };
+  return { position, origin, attempts: 0, hasOutput: null, ids: null };
+}
+
+/** The result does not refer to the record, so it does not keep the record's page in memory. */
+export function jobOfMessage(queue: string, message: SentMessage, position: Position | null, attempts: number): EndingJob {
+  const { record } = message;
+  const id = messageIdOf(record);
+  const ids = { digest: id === null ? null : digestOf(id), firstOrigin: firstOriginOf(queue, record) };
+  return { position, origin: originOf(message), attempts, hasOutput: wantsOutput(record), ids };
+}
+
+/** Yields the stream's entries and delayed jobs for which `isWanted` returns true. It gets null for a job that has no entry. */
+export function* takenJobs(
+  state: QueueState,
+  streamId: number,
+  isWanted: (offset: number, entry: Entry | null) => boolean,
+): Generator<EndingJob> {
+  for (const entry of state.entries.of(streamId)) {
+    if (isWanted(entry.offset, entry)) yield jobOfEntry(state, entry);
+  }
+  for (const block of state.blocks.of(streamId)) {
+    for (const offset of offsetsOf(block)) {
+      if (isWanted(offset, null)) yield jobAtPosition(state, { streamId, offset });
+    }
+  }
+}
+
+/** Returns where the entry's job was sent, or null if that is not known in full. */
+export function originOfEntry(state: QueueState, entry: Entry): JobOrigin | null {
+  const origin = partialOriginOf(state, entry);
+  return isComplete(origin) ? origin : null;
+}
+
+export function isComplete(origin: PartialOrigin | null): origin is JobOrigin {
+  return origin !== null && origin.segmentId !== null && origin.timestampMs !== null;
+}
+
+function partialOriginOf(state: QueueState, { streamId, offset, sentAtMs, traits }: Entry): PartialOrigin | null {
+  if (traits?.sentTo !== undefined) {
+    const [segmentId, sentOffset] = traits.sentTo;
+    return { segmentId, offset: sentOffset, timestampMs: sentAtMs };
+  }
+  if (sentAtMs === 0 && !state.isSource(streamId)) return null;
+  return { segmentId: state.segmentIdOf(streamId), offset, timestampMs: sentAtMs === 0 ? null : sentAtMs };
+}

@@ -1,0 +1,155 @@
+/**
+ * The queue's own account of its dead letters: how many it has, and which records of a stream still are letters. No other file changes
+ * that count or the cursor of such a stream, which `test/source-rules.test.ts` enforces. Pure.
+ *
+ * A record of this queue is a letter unless the stream is trimmed past it, it lies below the cursor's `end`, or it has the mark `skip`.
+ * What a dead-letter queue has done with a letter is known only there, until a redrive or a purge enters it here.
+ */
+import { isRedriving, type LetterCursor } from "./cursors.ts";
+import type { QueueState } from "./state.ts";
+
+/** The offsets from `from` to `to`. */
+export interface Range {
+  readonly from: number;
+  readonly to: number;
+}
+
+export class LetterLedger {
+  /** When the letters that are still to be taken were redriven. After a load, the latest entries of that redrive tell. */
+  #redrivenAtMs: number | null = null;
+
+  constructor(private readonly state: QueueState) {
+    for (const [streamId, cursor] of state.cursors) {
+      if (!isRedriving(cursor)) continue;
+      for (const { sinceMs, leaseId } of state.entries.of(streamId)) {
+        if (leaseId === 0) this.#redrivenAtMs = Math.max(this.#redrivenAtMs ?? 0, sinceMs);
+      }
+    }
+  }
+
+  /** The letters in the current stream that the queue has not taken. A trim or a dead-letter queue may have left fewer. */
+  get count(): number {
+    return this.state.totals.dead;
+  }
+
+  get redrivenAtMs(): number | null {
+    return this.#redrivenAtMs;
+  }
+
+  /** Returns the first offset of the stream that may be a letter. */
+  firstOffset(streamId: number): number {
+    return Math.max(this.#cursorOf(streamId)?.end ?? 0, this.state.lookups.startOffsetOf(streamId));
+  }
+
+  /** The record must be one of this queue. */
+  has(streamId: number, offset: number): boolean {
+    return !this.state.isRemoved({ streamId, offset }) && !this.hasTaken(streamId, offset);
+  }
+
+  /** Whether the queue has redriven or dropped the letter. */
+  hasTaken(streamId: number, offset: number): boolean {
+    return offset < (this.#cursorOf(streamId)?.end ?? 0) || this.state.marks.of(streamId)?.has(offset) === true;
+  }
+
+  /** Counts the offsets in the range that may be letters. The records of other queues are among them. */
+  countOffsets(streamId: number, { from, to }: Range): number {
+    return this.state.marks.countLeft(streamId, Math.max(from, this.firstOffset(streamId)), to);
+  }
+
+  /** Whether a trim may have removed letters that `count` includes. */
+  isCutByTrim(streamId: number): boolean {
+    return this.state.lookups.startOffsetOf(streamId) > (this.#cursorOf(streamId)?.end ?? 0);
+  }
+
+  /** Returns the lowest offset of a redriven job that is not settled, or null if there is none. */
+  redrivenFloor(streamId: number): number | null {
+    const cursor = this.#cursorOf(streamId);
+    let floor = isRedriving(cursor) ? cursor.position : null;
+    for (const { offset } of this.state.entries.of(streamId)) floor = Math.min(floor ?? offset, offset);
+    return floor;
+  }
+
+  /** Returns how many letters the queue has ever appended to the stream, or to the topic with this first segment, if it used that last. */
+  appendedTo(firstStreamId: number): number {
+    const [streamId, count = 0] = this.state.totals.appended ?? [];
+    return streamId === firstStreamId ? count : 0;
+  }
+
+  /** Call it once for each batch. `firstStreamId` is null if the stream has been deleted since. */
+  noteAppended(firstStreamId: number | null, count: number, isCurrentStream: boolean): void {
+    if (isCurrentStream) this.recount(this.count + count);
+    if (firstStreamId !== null) this.state.setTotals({ appended: [firstStreamId, this.appendedTo(firstStreamId) + count] });
+  }
+
+  /** Call it for letters that a restore has lost, and that will be appended again. */
+  noteUnappended(count: number): void {
+    const [firstStreamId = 0, appended = 0] = this.state.totals.appended ?? [];
+    this.noteTaken(count);
+    this.state.setTotals({ appended: [firstStreamId, Math.max(0, appended - count)] });
+  }
+
+  noteTaken(count: number): void {
+    this.recount(Math.max(0, this.count - count));
+  }
+
+  /** Call it when the queue has got another stream, or its stream is gone. */
+  recount(count: number): void {
+    this.state.setTotals({ dead: count });
+  }
+
+  /** Call it for a stream that the queue stops using. With a cursor, its letters can still be told from jobs that are gone. */
+  keepTrackOf(streamId: number): void {
+    const first = this.firstOffset(streamId);
+    if (!this.state.cursors.has(streamId)) this.state.moveLetterCursor(streamId, first, first);
+  }
+
+  /**
+   * Enters that single letters have left. If no other letter lies in `cleared`, the cursor may pass it. The other offsets need a mark each,
+   * and those beyond the limit of marks are left out.
+   */
+  remove(streamId: number, offsets: readonly number[], cleared: Range | null = null): void {
+    const { state } = this;
+    const first = this.firstOffset(streamId);
+    // The stream has been deleted.
+    if (!Number.isFinite(first)) return;
+    const mayMove = !isRedriving(this.#cursorOf(streamId));
+    let next = mayMove && cleared !== null && cleared.from <= first ? Math.max(first, cleared.to) : first;
+    for (const offset of offsets) {
+      if (offset >= next && state.canStoreVersion2 && !state.marks.isFull(streamId)) state.marks.put([streamId, offset, "skip"]);
+    }
+    if (!mayMove) return;
+    // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.
+    while (state.marks.of(streamId)?.has(next) === true) next += 1;
+    state.moveLetterCursor(streamId, next, next);
+  }
+
+  /** Makes jobs of all letters below `tail`. The queue takes them as it takes the records of its source. */
+  redriveBelow(streamId: number, tail: number, nowMs: number): void {
+    const cursor = this.#cursorOf(streamId);
+    const first = this.firstOffset(streamId);
+    if (tail <= first) return;
+    if (!isRedriving(cursor)) this.#redrivenAtMs = nowMs;
+    // Letters that were trimmed before this redrive are not lost jobs, so the cursor passes them.
+    this.state.moveLetterCursor(streamId, isRedriving(cursor) ? cursor.position : first, tail);
+  }
+
+  /** One cursor cannot skip the purged letters and still take the earlier ones that were redriven. */
+  canPurgeBelow(streamId: number, tail: number): boolean {
+    return tail <= this.firstOffset(streamId) || !isRedriving(this.#cursorOf(streamId));
+  }
+
+  purgeBelow(streamId: number, tail: number): void {
+    if (tail > this.firstOffset(streamId)) this.state.moveLetterCursor(streamId, tail, tail);
+  }
+
+  /** Call it if a restore has lost the stream's records from `offset` on. */
+  rewind(streamId: number, offset: number): void {
+    const { position = offset, end = offset } = this.#cursorOf(streamId) ?? {};
+    this.state.moveLetterCursor(streamId, Math.min(position, offset), Math.min(end, offset));
+  }
+
+  #cursorOf(streamId: number): LetterCursor | undefined {
+    const cursor = this.state.cursors.get(streamId);
+    return cursor?.kind === "letters" ? cursor : undefined;
+  }
+}

@@ -1,0 +1,6 @@
+/** For a `QueueState` without a node: every stream exists, is one segment, and is neither trimmed nor followed. */
+import type { StreamLookups } from "../../../src/services/queues/state/state.ts";
+
+export function lookupsOfSegment(segmentId = 0): StreamLookups {
+  return { segmentIdOf: () => segmentId, startOffsetOf: () => 0, retentionMsOf: () => null, followedJobs: () => [] };
+}
