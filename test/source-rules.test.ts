@@ -80,6 +80,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/groups",
   "services/queues",
   "services/queues/state",
+  "services/queues/endings",
   "services/queues/messages",
   "services/queues/letters",
   "services/queues/jobs",
@@ -197,6 +198,15 @@ const EDGES: readonly { readonly call: RegExp; readonly allowed: readonly string
   { call: /\bBun\.env\b|\bBun\.sleep\b/, allowed: [] },
 ];
 
+/** Changes of a queue's state that have one owner, so that a rule cannot reach one path and miss another. */
+const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[] = [
+  { call: /\bentries\.(remove|kill)\(|\bblocks\.remove\(/, owner: "endings/endings.ts" },
+  { call: /\bids\.free\w*\(/, owner: "endings/endings.ts" },
+  { call: /\.notices\.push\(|\bhistory\.add\w*\(/, owner: "endings/endings.ts" },
+  { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
+  { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
+];
+
 /** Source text by path below `src/`. */
 type Sources = ReadonlyMap<string, string>;
 
@@ -283,6 +293,16 @@ function findMisplacedCalls(sources: Sources): string[] {
   });
 }
 
+function findBypassedOwners(sources: Sources): string[] {
+  const ofQueues = [...sources].filter(([path]) => path.startsWith("services/queues/"));
+  return ofQueues.flatMap(([path, text]) =>
+    QUEUE_OWNERS.flatMap(({ call, owner }) => {
+      const found = call.exec(text)?.[0];
+      return found === undefined || path === `services/queues/${owner}` ? [] : [`${path} calls ${found}, which belongs in ${owner}`];
+    }),
+  );
+}
+
 describe("src", () => {
   const sources = readSources();
   const imports = findImports(sources);
@@ -303,6 +323,10 @@ describe("src", () => {
 
   test("time, randomness, the network and the environment enter at the edges only", () => {
     expect(findMisplacedCalls(sources)).toEqual([]);
+  });
+
+  test("one file ends a queue's jobs, and one keeps the account of its dead letters", () => {
+    expect(findBypassedOwners(sources)).toEqual([]);
   });
 });
 
@@ -332,6 +356,16 @@ describe("the checks detect", () => {
   ])("%s importing %s", (from, to, reason) => {
     const sources = sourcesOf({ [from]: `import { a } from "${posix.relative(posix.dirname(from), to)}";`, [to]: "" });
     expect(findForbiddenImports(sources)).toEqual([`${from} imports ${to}: ${reason}`]);
+  });
+
+  test.each([
+    "state.entries.remove(entry);",
+    "ids.freeOne(digest, origin);",
+    "state.notices.push(notice);",
+    "state.setTotals({ lost: 1 });",
+    "state.setTotals({ lastBatch, dead: 0 });",
+  ])("a change of a queue outside its owner: %s", (text) => {
+    expect(findBypassedOwners(sourcesOf({ "services/queues/jobs/a.ts": text }))).toHaveLength(1);
   });
 
   test("an import from outside src", () => {

@@ -1,7 +1,7 @@
 /** The stored records of a queue: their bytes, their versions, and replays of a snapshot that changes have interrupted. */
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
-import { endEntry, endUnread } from "../../../src/services/queues/state/endings.ts";
+import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
 import { Entry } from "../../../src/services/queues/state/entries.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
 import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";

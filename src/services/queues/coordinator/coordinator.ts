@@ -12,9 +12,8 @@
  * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
 
-import { type Clock, POLL_TICK_MS, settlesWithin, type Timer } from "../../../lib/clock.ts";
-import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { type Clock, POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -23,7 +22,8 @@ import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
 import { countCrashed, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
-import { changed, StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import { changed, type StateLogDeps } from "../../coordination/state-log.ts";
+import { advance } from "../endings/settlement.ts";
 import { Jobs } from "../jobs/jobs.ts";
 import { Outputs } from "../jobs/outputs.ts";
 import { statusesOf, withdrawMessages } from "../letters/dead-letter-queue.ts";
@@ -41,34 +41,24 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
-import { LetterLedger } from "../state/letter-ledger.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
-import { advance } from "../state/settlement.ts";
-import { type MessageStatus, QueueState } from "../state/state.ts";
+import type { QueueRecord } from "../state/record-format.ts";
+import type { MessageStatus, QueueState } from "../state/state.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Limiter } from "./limiter.ts";
+import { type LoadedQueue, loadQueue } from "./load.ts";
 import { purgeMessages } from "./purge.ts";
-import { QueueTime } from "./queue-time.ts";
 import { Receivers } from "./receivers.ts";
-import { RecordVersions } from "./record-versions.ts";
-import { repairAfterRestore } from "./restore-repair.ts";
+import type { RecordVersions } from "./record-versions.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
-import { streamLookupsOf } from "./stream-lookups.ts";
 import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source, and the other periodic work. */
 const UPKEEP_MS = 10_000;
 /** While receives wait, due blocks and failed background work are tried again after this long. */
 const RETRY_MS = 1000;
-/** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
-const LEASE_GRACE_MS = 3000;
-/** How long a description waits for the look ahead, which then goes on in the background. */
-const LOOKAHEAD_WAIT_MS = 2000;
-/** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
-const SNAPSHOT_AFTER_BYTES = 2 * MIB;
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps {
   readonly log: Logger;
@@ -84,6 +74,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly jobs: Jobs;
   readonly outputs: Outputs;
   readonly scheduler: Scheduler;
+  private readonly state: QueueState;
   readonly #context: QueueContext;
   readonly #versions: RecordVersions;
   readonly #intake: Intake;
@@ -104,13 +95,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   private constructor(
     private readonly deps: CoordinatorDeps,
-    log: StateLog<QueueRecord>,
-    private readonly state: QueueState,
-    ledger: LetterLedger,
-    time: QueueTime,
-    versions: RecordVersions,
+    { log, state, ledger, time, versions }: LoadedQueue,
   ) {
     super(deps.clock, log);
+    this.state = state;
     const { clock, metadata, cluster } = deps;
     this.#context = {
       queue: queueOfStream(log.name),
@@ -142,22 +130,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
-    const { metadata, clock } = deps;
-    const state = new QueueState(streamLookupsOf(metadata.view, streamName));
-    const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
-    if (!state.hasConfig) throw settingsLost(streamName);
-    log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
-    const versions = new RecordVersions(metadata, clock, state);
-    const time = new QueueTime(metadata, clock, state);
-    state.finishLoad(time.nowMs());
-    time.followStepBack();
-    state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
-    const ledger = new LetterLedger(state);
-    await repairAfterRestore(deps, log, state, ledger, time.nowMs());
-    const change = state.takeChange(time.nowMs());
-    if (change !== null) log.write(change);
-    await log.whenDurable();
-    return new Coordinator(deps, log, state, ledger, time, versions);
+    return new Coordinator(deps, await loadQueue(deps, streamName));
   }
 
   start(): void {
@@ -197,14 +170,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   update(input: QueueSettingsInput): Promise<QueueInfo> {
     return this.#respondAfter(async () => {
       const { metadata, log } = this.deps;
-      const deps = {
-        metadata,
-        log,
-        intake: this.#intake,
-        limiter: this.#limiter,
-        deadLetters: this.#deadLetters,
-        lookAhead: () => this.#lookAhead(),
-      };
+      const deps = { metadata, log, intake: this.#intake, limiter: this.#limiter, deadLetters: this.#deadLetters };
       await changeSettings(this.#context, deps, input);
       await this.#storeFreedIds();
       return this.#info();
@@ -214,7 +180,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   describe(): Promise<QueueDescription> {
     return this.#respondAfter(async () => {
       await refreshView(this.deps.metadata);
-      await this.#lookAhead();
+      await this.#intake.lookAhead();
       const counts = await countMessages(this.#context, this.#intake, this.#deadLetters);
       const stalled = this.#stall ?? this.#intake.failure;
       return { ...this.#info(), ...counts, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
@@ -233,25 +199,13 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   purge(what: "messages" | "dead"): Promise<number> {
-    const lookAhead = () => this.#lookAhead();
     return this.#changeMany(() =>
-      what === "dead" ? this.#takeLetters("purge") : purgeMessages(this.#context, { intake: this.#intake, lookAhead }),
+      what === "dead" ? this.#deadLetters.taker.takeAll("purge") : purgeMessages(this.#context, this.#intake),
     );
   }
 
   redrive(): Promise<number> {
-    return this.#changeMany(async () => {
-      const count = await this.#takeLetters("redrive");
-      // The queue knows the ids and the followers of redriven jobs only once it has read their letters.
-      await this.#lookAhead();
-      return count;
-    });
-  }
-
-  /** Looks ahead first, so that invalid messages are among the letters, and the jobs that were sent earlier keep their place and their ids. */
-  async #takeLetters(action: "redrive" | "purge"): Promise<number> {
-    await this.#lookAhead();
-    return this.#deadLetters.taker.takeAll(action);
+    return this.#changeMany(() => this.#deadLetters.taker.takeAll("redrive"));
   }
 
   #changeMany(change: () => Promise<number>): Promise<number> {
@@ -271,7 +225,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   deadLetters(cursor: string | null, limit: number): Promise<DeadLetterPage> {
     return this.#respondAfter(async () => {
-      await this.#lookAhead();
+      await this.#intake.lookAhead();
       await this.#deadLetters.appender.flush();
       return this.#deadLetters.reader.list(cursor, limit);
     });
@@ -280,7 +234,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   /** Runs a request about single jobs. Looking ahead drops the duplicates among them. */
   withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
     return this.#respondAfter(async () => {
-      if (looksAhead) await this.#lookAhead();
+      if (looksAhead) await this.#intake.lookAhead();
       const enabling = this.#versions.enable();
       if (enabling !== null) this.#context.inBackground(enabling.then(() => this.#write()));
       return request(this.#context);
@@ -453,12 +407,6 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     return { queueId: this.log.streamId, settings, hasCreatedSource: hasCreatedSource(this.#context), createdAtMs, updatedAtMs };
   }
 
-  async #lookAhead(): Promise<void> {
-    const looked = this.#intake.lookAhead();
-    this.#context.inBackground(looked);
-    await settlesWithin(this.deps.clock, looked, LOOKAHEAD_WAIT_MS);
-  }
-
   #write(): void {
     this.#versions.followView();
     const change = this.ended.aborted ? null : this.state.takeChange(this.#context.nowMs());
@@ -492,10 +440,4 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     else this.deps.onFatal(error);
     if (this.#receivers.size > 0) this.#wakeWithin(RETRY_MS);
   }
-}
-
-function settingsLost(streamName: string): PicoError {
-  const problem = `the settings of queue ${JSON.stringify(queueOfStream(streamName))} were in a part of the WAL that is lost`;
-  const remedy = "delete the queue, which keeps its source, and create it again; set trim if it should remove finished messages";
-  return new PicoError("corrupt", `${problem}; ${remedy}`, { where: streamName });
 }

@@ -15,6 +15,7 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { applySettlement, extendedEntries, releaseLease } from "../endings/settlement.ts";
 import type { LetterAppender } from "../letters/appender.ts";
 import { attemptsMaxOf, fromDeadLetter, uniqueNameOf } from "../message-format.ts";
 import { endMissing, noteOrigin, type QueueContext } from "../messages/context.ts";
@@ -23,7 +24,6 @@ import type { Message, Received, ReceiveRequest, Settlement } from "../queue-ser
 import { formatReceipt, receiptsOf } from "../receipt.ts";
 import type { Entry } from "../state/entries.ts";
 import type { QueueRecord } from "../state/record-format.ts";
-import { applySettlement, extendedEntries, releaseLease } from "../state/settlement.ts";
 import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";

@@ -1,31 +1,26 @@
 /** Discards a queue's messages. It does not read the backlog of the source, so the history gets ranges of offsets. */
+
+import { jobOfMessage, takenJobs } from "../endings/ending-job.ts";
+import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { learnResults } from "../messages/stored-result.ts";
 import { isRedriving } from "../state/cursors.ts";
-import { jobOfMessage, takenJobs } from "../state/ending-job.ts";
-import { endJobs, endUnread, freeIds } from "../state/endings.ts";
 
 const PAGE_RECORDS = 2000;
 
-interface PurgeDeps {
-  readonly intake: Intake;
-  readonly lookAhead: () => Promise<void>;
-}
-
 /** Discards the messages that have been sent or redriven, and returns their number. The caller must store the change. */
-export async function purgeMessages(context: QueueContext, { intake, lookAhead }: PurgeDeps): Promise<number> {
+export async function purgeMessages(context: QueueContext, intake: Intake): Promise<number> {
   const { state, cluster, nowMs } = context;
   intake.followView();
   const tails = await cluster.requireTails(state.config.settings.source);
   const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
   // A reference from before the oldest unsettled message names another job, which once had the same offset.
   const oldestSentAtMs = await cluster.timestampsAt(floors);
-  // Duplicates and invalid messages end as such, whether or not the queue happened to have read them.
-  await lookAhead();
-  await learnResults(context, state.entries.all());
+  await intake.lookAhead();
   let count = await purgeUntakenLetters(context);
+  await learnResults(context, state.entries.all());
   intake.followView();
   // These include the ids of jobs that have ended. Freeing them first also spares the search for each job's id.
   freeIds(state, () => true);

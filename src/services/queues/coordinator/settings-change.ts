@@ -18,7 +18,6 @@ interface SettingsChangeDeps {
   readonly intake: Intake;
   readonly limiter: Limiter;
   readonly deadLetters: DeadLetters;
-  readonly lookAhead: () => Promise<void>;
 }
 
 /** The caller must store the change. */
@@ -29,7 +28,7 @@ export async function changeSettings(context: QueueContext, deps: SettingsChange
   const wanted = changedSettings(queue, before, input);
   const changesStream = wanted.deadLetters !== before.deadLetters;
   // The messages that have been sent keep the old deduplication, and invalid ones the old stream, as far as the queue reads ahead.
-  if (input.deduplicationMs !== undefined || changesStream) await deps.lookAhead();
+  if (input.deduplicationMs !== undefined || changesStream) await deps.intake.lookAhead();
   if (!isFifo && input.delayMs !== undefined && input.delayMs !== before.delayMs) await keepOldDelay(context, deps);
   if (input.keyConcurrencyMax && !before.keyConcurrencyMax) await deps.limiter.learnKeys();
   const letters = changesStream ? await countLetters(deps.deadLetters, wanted.deadLetters) : null;
@@ -65,8 +64,8 @@ function leaveStream({ state, view, ledger, queue }: QueueContext, { log }: Sett
 }
 
 /** While an older node is live, only the messages that the queue reads ahead can keep it. */
-async function keepOldDelay({ state, cluster, view, clock }: QueueContext, { metadata, lookAhead }: SettingsChangeDeps): Promise<void> {
-  if (!hasFeature(view, "secondQueueRecord")) return lookAhead();
+async function keepOldDelay({ state, cluster, view, clock }: QueueContext, { metadata, intake }: SettingsChangeDeps): Promise<void> {
+  if (!hasFeature(view, "secondQueueRecord")) return intake.lookAhead();
   await enableFeature(metadata, "secondQueueRecord", clock);
   keepDelay(state, await cluster.requireTails(state.config.settings.source));
 }

@@ -3,7 +3,7 @@
  * only if a reader has asked for it. So the search begins with the streams.
  */
 import type { JobOrigin } from "../../../wire/jobs.ts";
-import { originOfEntry } from "../state/ending-job.ts";
+import { originOfEntry } from "../endings/ending-job.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** Returns the unsettled jobs that have an output stream, and the redriven ones that may have one. */

@@ -10,14 +10,14 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type JobOrigin, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
+import { jobOfEntry, jobOfMessage } from "../endings/ending-job.ts";
+import { endJobs } from "../endings/endings.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { LetterStatus } from "../letters/letter-reader.ts";
 import { type Located, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { learnResults } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
-import { jobOfEntry, jobOfMessage } from "../state/ending-job.ts";
-import { endJobs } from "../state/endings.ts";
 import type { Mark } from "../state/record-format.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 
@@ -59,6 +59,8 @@ export class Jobs {
     const { state, clock } = this.context;
     const { appender, taker } = this.deadLetters;
     await enableFeature(this.metadata, "secondQueueRecord", clock);
+    // The change may need a mark at once, before the next write would notice the feature.
+    state.canStoreVersion2 = true;
     for (;;) {
       await appender.catchUp();
       const found = await this.findLatest(origin);

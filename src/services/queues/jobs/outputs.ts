@@ -9,6 +9,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { ENDINGS } from "../endings/endings.ts";
 import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import {
@@ -25,7 +26,6 @@ import {
 } from "../output-streams.ts";
 import type { OutputPage, Report, ReportStatus } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
-import { ENDINGS } from "../state/endings.ts";
 import type { Entry } from "../state/entries.ts";
 import type { Notice } from "../state/state.ts";
 import { settledFollowedJobs } from "./followed-jobs.ts";

@@ -7,11 +7,11 @@ import { hasFeature } from "../../../metadata/commands/features.ts";
 import { DEAD_LETTER_QUEUE_LABEL, defaultSource } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { letterSendersOf, queuesOf } from "../directory.ts";
+import { jobAtPosition } from "../endings/ending-job.ts";
+import { endJobs } from "../endings/endings.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { jobAtPosition } from "../state/ending-job.ts";
-import { endJobs } from "../state/endings.ts";
 import type { MessageStatus } from "../state/state.ts";
 
 export interface DeadLetterQueue {

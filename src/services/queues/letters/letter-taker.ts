@@ -8,11 +8,11 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { BATCH_PAYLOADS_MAX } from "../../../lib/limits.ts";
+import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
+import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
-import { type EndingJob, jobOfMessage } from "../state/ending-job.ts";
-import { endJobs } from "../state/endings.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import type { LetterReader, Letters, Tails } from "./letter-reader.ts";
@@ -52,12 +52,17 @@ export class LetterTaker {
 
   /** Redrives or purges the letters, and returns their number. */
   async takeAll(action: "redrive" | "purge"): Promise<number> {
+    const { intake } = this.deps;
+    await intake.lookAhead();
     while (this.isBusy) await Promise.allSettled([this.#takingAll, ...this.#takingOne]);
     const taking = this.#takeAll(action).finally(() => {
       this.#takingAll = null;
     });
     this.#takingAll = taking;
-    return taking;
+    const count = await taking;
+    // The queue knows the ids and the followers of redriven jobs only once it has taken them.
+    if (action === "redrive") await intake.lookAhead();
+    return count;
   }
 
   /** Returns false if the queue does not list the letter. */

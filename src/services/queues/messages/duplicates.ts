@@ -1,8 +1,8 @@
 /** Decides whether a record of the source is a duplicate, by its id or by its unique name. Pure. */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
+import { endJobs } from "../endings/endings.ts";
 import { messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
-import { endJobs } from "../state/endings.ts";
 import { digestOf } from "../state/message-ids.ts";
 import type { QueueState } from "../state/state.ts";
 

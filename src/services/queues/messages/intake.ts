@@ -8,7 +8,6 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
-import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
@@ -16,17 +15,13 @@ import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { ReadPart } from "../../topics/segments/messages.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf, previousOriginOf, wantsOutput } from "../message-format.ts";
+import { followDelete, followTrim } from "../endings/removals.ts";
+import { attemptsMaxOf, dueTimeOf } from "../message-format.ts";
 import { endOf, isRedriving } from "../state/cursors.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
-import { jobOfMessage } from "../state/ending-job.ts";
-import { endJobs } from "../state/endings.ts";
-import { Entry } from "../state/entries.ts";
-import { keyHashOf } from "../state/key-slots.ts";
-import { endMissing, messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
+import { endMissing, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
-import { dropIfDuplicate } from "./duplicates.ts";
-import { followDelete, followTrim } from "./removals.ts";
+import { addEntry, addInvalid, SOON_MS, takeRedriven, takeSent } from "./new-jobs.ts";
 
 const PAGE_RECORDS = 1000;
 const BLOCKS_PER_ROUND = 32;
@@ -37,12 +32,12 @@ const LONG_WATCH_MS = 120_000;
 const WATCH_OVERDUE_MS = 1000;
 /** The pause before a stream is watched or a block is read again, if that brought nothing. */
 const RETRY_MS = 250;
-/** A message that is due this soon gets an entry, so that a block is not read once for each of its messages. */
-const SOON_MS = 1000;
 /** Changes are normally stored with the next lease. A round stores them itself once there are this many. */
 const UNSTORED_ROWS_MAX = 2000;
 /** Limits one look ahead, if the messages are large. */
 const LOOKAHEAD_BYTES = 256 * MIB;
+/** How long a request waits for the look ahead, which then goes on in the background. */
+const LOOKAHEAD_WAIT_MS = 2000;
 
 interface Outcome {
   /** Whether another round would find nothing more. */
@@ -131,8 +126,17 @@ export class Intake {
     }
   }
 
-  /** Takes messages although nobody has asked for them, so that delayed ones and duplicates can be told from those that are ready. */
+  /**
+   * Takes messages although no worker has asked for them, so that delayed, invalid and duplicate ones can be told from those that are
+   * ready. Each request that shows or ends jobs calls it first, and so does not depend on what the queue happened to have read.
+   */
   async lookAhead(): Promise<void> {
+    const reading = this.#readAhead();
+    this.context.inBackground(reading);
+    await settlesWithin(this.context.clock, reading, LOOKAHEAD_WAIT_MS);
+  }
+
+  async #readAhead(): Promise<void> {
     const { counts } = this.context.state.entries;
     const bytesMax = this.#takenBytes + LOOKAHEAD_BYTES;
     const isEnough = () => counts.ready + counts.blocked >= QUEUE_LOOKAHEAD || this.#takenBytes >= bytesMax;
@@ -329,76 +333,16 @@ export class Intake {
     const marks = state.marks.of(streamId);
     for (const record of records) this.#takenBytes += sizeOf(record);
     const wanted = marks === undefined ? records : records.filter(({ offset }) => marks.get(offset) !== "skip");
-    if (cursor.kind === "source") this.#takeSent(streamId, wanted);
-    else this.#takeRedriven(streamId, wanted, cursor.end);
+    if (cursor.kind === "source") takeSent(this.context, streamId, wanted);
+    else takeRedriven(this.context, streamId, wanted, cursor.end);
     if (next > from) state.moveCursor(streamId, Math.min(next, endOf(cursor)));
     if (next >= Math.min(endOf(cursor), view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
-  }
-
-  #takeSent(streamId: number, records: readonly StoredRecord[]): void {
-    const { state, view } = this.context;
-    const delayAt = delaysOf(state, streamId);
-    const settings = view.streamById(streamId)?.settings;
-    const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
-    const retentionMs = state.lookups.retentionMsOf(streamId);
-    const marks = state.marks.of(streamId);
-    const nowMs = this.context.nowMs();
-    for (const record of records) {
-      const hasHeaders = record.headers.length > 0;
-      if (hasHeaders && dropIfDuplicate(state, stream, record, nowMs)) continue;
-      if (hasHeaders) this.#endIfMovedHere(record, nowMs);
-      const isRunNow = marks?.get(record.offset) === "now";
-      const due = isRunNow ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
-      const attemptsMax = attemptsMaxOf(record);
-      if (typeof due === "string") this.#addInvalid(streamId, record, due, nowMs);
-      else if (typeof attemptsMax === "string") this.#addInvalid(streamId, record, attemptsMax, nowMs);
-      // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
-      else if (due > nowMs + SOON_MS && this.#keyHashOf(record) === 0) state.blocks.add(streamId, record.offset, due);
-      else this.#addEntry(streamId, record, due, nowMs);
-    }
-  }
-
-  #takeRedriven(streamId: number, letters: readonly StoredRecord[], end: number): void {
-    const { ledger, queueId } = this.context;
-    const nowMs = this.context.nowMs();
-    const dueAtMs = Math.min(nowMs, ledger.redrivenAtMs ?? nowMs);
-    for (const letter of letters)
-      if (letter.offset < end && isDeadLetterOf(queueId, letter)) this.#addEntry(streamId, letter, dueAtMs, nowMs);
-  }
-
-  /** Only its copy shows that SQS has moved a job back from a dead-letter queue, or that a coordinator did so before it crashed. */
-  #endIfMovedHere(copy: StoredRecord, nowMs: number): void {
-    const { state, queue } = this.context;
-    const origin = previousOriginOf(queue, copy);
-    if (origin !== null) endJobs(state, [{ position: null, origin, attempts: 0, hasOutput: wantsOutput(copy), ids: null }], "moved", nowMs);
   }
 
   /** Makes an entry that is due now. The caller must keep the record from being taken again. */
   takeNow(streamId: number, record: StoredRecord): void {
     const nowMs = this.context.nowMs();
-    this.#addEntry(streamId, record, nowMs, nowMs);
-  }
-
-  /** A message with an invalid header becomes a dead letter, where its sender can see why. */
-  #addInvalid(streamId: number, record: StoredRecord, error: string, nowMs: number): void {
-    const { state, queue } = this.context;
-    const entry = this.#addEntry(streamId, record, 0, nowMs);
-    endJobs(state, [{ ...jobOfMessage(queue, messageOfEntry(this.context, entry, record), entry, 0), error }], "invalid", nowMs);
-  }
-
-  #addEntry(streamId: number, record: StoredRecord, dueAtMs: number, nowMs: number): Entry {
-    const { state, records } = this.context;
-    const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), this.#keyHashOf(record));
-    if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
-    noteOrigin(this.context, entry, record);
-    if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
-    state.entries.add(entry, "waiting", nowMs);
-    if (entry.state === "ready") records.remember(entry, record);
-    return entry;
-  }
-
-  #keyHashOf({ key }: StoredRecord): number {
-    return this.context.state.config.settings.ordered ? keyHashOf(key) : 0;
+    addEntry(this.context, streamId, record, nowMs, nowMs);
   }
 
   async #readBlock(block: Block): Promise<void> {
@@ -423,8 +367,8 @@ export class Intake {
       const due = isRead ? dueTimeOf(record, delayAt(offset)) : Math.max(earliestMs, nowMs + RETRY_MS);
       // An older release has put messages with an invalid limit of attempts into blocks.
       const problem = isRead ? [due, attemptsMaxOf(record)].find((each) => typeof each === "string") : undefined;
-      if (isRead && problem !== undefined) this.#addInvalid(streamId, record, problem, nowMs);
-      else if (isRead && Number(due) <= nowMs + SOON_MS) this.#addEntry(streamId, record, Number(due), nowMs);
+      if (isRead && problem !== undefined) addInvalid(this.context, streamId, record, problem, nowMs);
+      else if (isRead && Number(due) <= nowMs + SOON_MS) addEntry(this.context, streamId, record, Number(due), nowMs);
       else kept.set(offset, Number(due));
     }
     state.blocks.reschedule(block, kept);

@@ -4,8 +4,8 @@
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
+import { originOfEntry } from "../endings/ending-job.ts";
 import { fromEventRecord, outputName } from "../output-streams.ts";
-import { originOfEntry } from "../state/ending-job.ts";
 import type { Entry } from "../state/entries.ts";
 import type { QueueContext } from "./context.ts";
 

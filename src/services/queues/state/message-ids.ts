@@ -28,6 +28,8 @@ export class MessageIds {
   readonly #removed: string[] = [];
   /** The digests that have expired since the last snapshot, and whose rows are therefore still in the queue's stream. */
   #expired: string[] = [];
+  /** The jobs whose ids are free, but have not been looked for yet. */
+  readonly #endedJobs: PartialOrigin[] = [];
 
   get size(): number {
     return this.#rows.size;
@@ -35,16 +37,19 @@ export class MessageIds {
 
   /** While this is true, `takeAdded` has more to store. */
   get hasRemovals(): boolean {
+    this.#scanForEndedJobs();
     return this.#removed.length > 0;
   }
 
   sentAtMs(digest: string): number | undefined {
+    this.#scanForEndedJobs();
     const [, timestampMs] = this.#rows.get(digest) ?? [];
     return timestampMs;
   }
 
   /** Returns the job that has this id. Returns null if there is none, or if its position was not stored. */
   jobOf(id: Uint8Array): JobOrigin | null {
+    this.#scanForEndedJobs();
     const [, timestampMs, segmentId, offset] = this.#rows.get(digestOf(id)) ?? [];
     return timestampMs === undefined || segmentId === undefined || offset === undefined ? null : { segmentId, offset, timestampMs };
   }
@@ -78,9 +83,14 @@ export class MessageIds {
     }
   }
 
-  /** Frees the ids that these jobs have. It looks at every id. */
-  freeOfJobs(jobs: readonly PartialOrigin[]): void {
-    const byOffset = Map.groupBy(jobs, ({ offset }) => offset);
+  /** Frees the id that the job has, if any. Finding it takes a scan, so that waits until the ids are next used, and serves many jobs. */
+  freeOfJob(job: PartialOrigin): void {
+    this.#endedJobs.push(job);
+  }
+
+  #scanForEndedJobs(): void {
+    if (this.#endedJobs.length === 0) return;
+    const byOffset = Map.groupBy(this.#endedJobs.splice(0), ({ offset }) => offset);
     this.free((_, row) => byOffset.get(row[3] ?? -1)?.some((job) => isOfJob(row, job)) === true);
   }
 
@@ -110,6 +120,7 @@ export class MessageIds {
   }
 
   takeAdded(): readonly StoredId[] {
+    this.#scanForEndedJobs();
     const added = this.#added;
     this.#added = [];
     for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#rows.has(digest)) added.push([digest, 0]);

@@ -79,6 +79,7 @@ export class Session {
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
     for (const queue of queues) {
       await this.#sendEachIdAgain(queue);
+      await this.#sendEachNameAgain(queue);
       if (queue.settings.paused) await this.run({ do: "set", queue: queue.name, settings: { paused: false } });
       for (const job of queue.inState("leased")) await this.run({ do: "cancel", queue: queue.name, job: job.name });
       for (const job of queue.inState("delayed")) await this.run({ do: "runNow", queue: queue.name, job: job.name });
@@ -104,6 +105,15 @@ export class Session {
       const { end, state: before } = sent.findLast((job) => job.id === id && job.end !== "duplicate") ?? {};
       expectEqual(`the id of a ${end ?? before} job`, `whether ${id} is taken`, state === "done", job.state === "done");
     }
+  }
+
+  /** The receive shows whether the key is free too. */
+  async #sendEachNameAgain(queue) {
+    const sent = queue.jobs.findLast(({ origin }) => origin.headers["pico-unique"] === "u");
+    if (queue.name !== "jobs" || sent === undefined) return;
+    await this.run({ do: "send", name: "again-u", unique: "u", key: sent.key ?? undefined });
+    await this.run({ do: "lookUp", job: "again-u" });
+    await this.run({ do: "receive", max: 100 });
   }
 
   #readInvalidJobs() {

@@ -17,13 +17,14 @@ const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_M
 
 /**
  * - `source`: "own" if the queue creates it, or an existing "stream" or "topic".
+ * - `twin`: whether "twin" appends its dead letters to the same stream.
  * - `letters`: how "letters" reads the dead letters. It "trims" or "keeps" them, or a RedrivePolicy names it ("policy"). With "late", it
  *   trims them too, but is only created by a step, with `start: "now"`.
  */
 export function randomSetUp(random) {
   const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
   if (random.below(3) === 0) setUp.ordered = true;
-  if (random.below(5) === 0) setUp.twin = true;
+  if (random.below(5) === 0) setUp.twin = random.pick(["own letters", "shared letters"]);
   if (random.below(5) === 0) setUp.retention = true;
   if (random.below(2) === 0) setUp.letters = random.pick(["trims", "trims", "keeps", "policy", "late"]);
   // SQS asks that both queues be of one kind.
@@ -63,7 +64,7 @@ export async function createQueue(session, name) {
 
 function settingsOf(setUp, name) {
   if (name === "jobs") return { ordered: setUp.ordered === true };
-  if (name === "twin") return { source: "/jobs", deadLetters: "/twin-dead" };
+  if (name === "twin") return { source: "/jobs", deadLetters: setUp.twin === "shared letters" ? "/jobs/dead" : "/twin-dead" };
   if (setUp.letters === "policy") return {};
   return { source: "/jobs/dead", trim: setUp.letters !== "keeps", start: setUp.letters === "late" ? "now" : "oldest" };
 }

@@ -4,10 +4,10 @@ import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/qu
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Settlement } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
+import { type Entry, LEASE_EXPIRED } from "../state/entries.ts";
+import type { QueueState } from "../state/state.ts";
 import { jobOfEntry } from "./ending-job.ts";
 import { endEntry, endJobs, endWithoutRecords } from "./endings.ts";
-import { type Entry, LEASE_EXPIRED } from "./entries.ts";
-import type { QueueState } from "./state.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
 const JITTER = 0.25;

@@ -5,10 +5,10 @@
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
 import type { SentMessage } from "../queue-service.ts";
-import { offsetsOf } from "./delayed-blocks.ts";
-import type { Entry, Position } from "./entries.ts";
-import { digestOf, type PartialOrigin } from "./message-ids.ts";
-import type { QueueState } from "./state.ts";
+import { offsetsOf } from "../state/delayed-blocks.ts";
+import type { Entry, Position } from "../state/entries.ts";
+import { digestOf, type PartialOrigin } from "../state/message-ids.ts";
+import type { QueueState } from "../state/state.ts";
 
 export interface EndingJob {
   /** Where the queue has its entry or its bit. Null if it has neither, as for a duplicate or a dead letter. */

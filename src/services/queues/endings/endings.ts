@@ -9,11 +9,11 @@
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { Removal } from "../output-streams.ts";
 import type { LastRun } from "../queue-service.ts";
+import type { Entry } from "../state/entries.ts";
+import type { PartialOrigin } from "../state/message-ids.ts";
+import { PurgedSpans } from "../state/purged-spans.ts";
+import type { QueueState } from "../state/state.ts";
 import { type EndingJob, isComplete, jobOfEntry, originOfEntry } from "./ending-job.ts";
-import type { Entry } from "./entries.ts";
-import type { PartialOrigin } from "./message-ids.ts";
-import { PurgedSpans } from "./purged-spans.ts";
-import type { QueueState } from "./state.ts";
 
 export interface Ending {
   /** What the history remembers, if anything. */
@@ -55,8 +55,7 @@ export interface UnreadRange {
 }
 
 /**
- * Ends the jobs, and returns how many of them have ended with this cause rather than with their result. Pass many in one call, because
- * finding ids by their jobs takes a scan.
+ * Ends the jobs, and returns how many of them have ended with this cause rather than with their result.
  *
  * `sentFromMs` is a time before which none of the jobs was sent. Without it, a purged job whose own time is unknown gets no outcome.
  */
@@ -113,8 +112,6 @@ export function freeIds(state: QueueState, isFreed: (digest: string) => boolean)
 
 /** Applies endings, and collects the work that is cheaper when it is done for many jobs together. */
 class Exit {
-  /** The jobs whose ids must be found by a scan. */
-  #idOwners: PartialOrigin[] | null = null;
   #purged: PurgedSpans | null = null;
   /** The jobs that have an output stream, by their offsets. */
   #followed: Map<number, JobOrigin[]> | null = null;
@@ -168,7 +165,6 @@ class Exit {
   }
 
   finish(): void {
-    if (this.#idOwners !== null) this.state.ids.freeOfJobs(this.#idOwners);
     if (this.#purged !== null) this.state.history.addPurged(this.#purged, this.nowMs);
   }
 
@@ -204,9 +200,7 @@ class Exit {
     if (this.state.ids.size === 0) return;
     if (ids !== null && ids.digest !== null) this.state.ids.freeOne(ids.digest, origin);
     const owner = ids === null ? origin : ids.firstOrigin;
-    if (owner === null) return;
-    this.#idOwners ??= [];
-    this.#idOwners.push(owner);
+    if (owner !== null) this.state.ids.freeOfJob(owner);
   }
 
   /** A job of which the queue knows this little has an output stream only if a reader has asked for it. */

@@ -1,8 +1,8 @@
 /** Ends the jobs whose records a trim or a delete has removed. Pure. */
 import { endOf } from "../state/cursors.ts";
-import { takenJobs } from "../state/ending-job.ts";
-import { endJobs, endUnread, endWithoutRecords } from "../state/endings.ts";
 import type { QueueState } from "../state/state.ts";
+import { takenJobs } from "./ending-job.ts";
+import { endJobs, endUnread, endWithoutRecords } from "./endings.ts";
 
 /** A worker that has a job can still settle it. The job is lost only if it comes back. */
 export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number): void {

@@ -1,0 +1,55 @@
+/** Reads a queue's state from its hidden stream, and makes it fit to go on from. */
+import type { Clock } from "../../../lib/clock.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { StateLog } from "../../coordination/state-log.ts";
+import { queueOfStream } from "../queue-service.ts";
+import { LetterLedger } from "../state/letter-ledger.ts";
+import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
+import { QueueState } from "../state/state.ts";
+import { QueueTime } from "./queue-time.ts";
+import { RecordVersions } from "./record-versions.ts";
+import { type RestoreRepairDeps, repairAfterRestore } from "./restore-repair.ts";
+import { streamLookupsOf } from "./stream-lookups.ts";
+
+/** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
+const LEASE_GRACE_MS = 3000;
+/** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
+const SNAPSHOT_AFTER_BYTES = 2 * MIB;
+
+export type LoadDeps = RestoreRepairDeps & { readonly clock: Clock; readonly metadata: Metadata };
+
+export interface LoadedQueue {
+  readonly log: StateLog<QueueRecord>;
+  readonly state: QueueState;
+  readonly ledger: LetterLedger;
+  readonly time: QueueTime;
+  readonly versions: RecordVersions;
+}
+
+/** Resolves once the state is durable, with any repair that a restore has called for. */
+export async function loadQueue(deps: LoadDeps, streamName: string): Promise<LoadedQueue> {
+  const { metadata, clock } = deps;
+  const state = new QueueState(streamLookupsOf(metadata.view, streamName));
+  const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
+  if (!state.hasConfig) throw settingsLost(streamName);
+  log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
+  const versions = new RecordVersions(metadata, clock, state);
+  const time = new QueueTime(metadata, clock, state);
+  state.finishLoad(time.nowMs());
+  time.followStepBack();
+  state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
+  const ledger = new LetterLedger(state);
+  await repairAfterRestore(deps, log, state, ledger, time.nowMs());
+  const change = state.takeChange(time.nowMs());
+  if (change !== null) log.write(change);
+  await log.whenDurable();
+  return { log, state, ledger, time, versions };
+}
+
+function settingsLost(streamName: string): PicoError {
+  const problem = `the settings of queue ${JSON.stringify(queueOfStream(streamName))} were in a part of the WAL that is lost`;
+  const remedy = "delete the queue, which keeps its source, and create it again; set trim if it should remove finished messages";
+  return new PicoError("corrupt", `${problem}; ${remedy}`, { where: streamName });
+}

@@ -1,0 +1,77 @@
+/** Decides what a record becomes when the queue takes it: an entry, a bit in a delayed block, a dead letter, or a duplicate. */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { jobOfMessage } from "../endings/ending-job.ts";
+import { endJobs } from "../endings/endings.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf, previousOriginOf, wantsOutput } from "../message-format.ts";
+import { Entry } from "../state/entries.ts";
+import { keyHashOf } from "../state/key-slots.ts";
+import { messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
+import { delaysOf } from "./delays.ts";
+import { dropIfDuplicate } from "./duplicates.ts";
+
+/** A message that is due this soon gets an entry, so that a block is not read once for each of its messages. */
+export const SOON_MS = 1000;
+
+/** Takes records of the source. The caller must move the cursor past them. */
+export function takeSent(context: QueueContext, streamId: number, records: readonly StoredRecord[]): void {
+  const { state, view } = context;
+  const delayAt = delaysOf(state, streamId);
+  const settings = view.streamById(streamId)?.settings;
+  const stream = { streamId, isCompacted: settings !== undefined && isCompacted(settings) };
+  const retentionMs = state.lookups.retentionMsOf(streamId);
+  const marks = state.marks.of(streamId);
+  const nowMs = context.nowMs();
+  for (const record of records) {
+    if (record.headers.length > 0) {
+      if (dropIfDuplicate(state, stream, record, nowMs)) continue;
+      endIfMovedHere(context, record, nowMs);
+    }
+    const isRunNow = marks?.get(record.offset) === "now";
+    const due = isRunNow ? nowMs : checkRetention(record, dueTimeOf(record, delayAt(record.offset)), retentionMs, nowMs);
+    const attemptsMax = attemptsMaxOf(record);
+    if (typeof due === "string") addInvalid(context, streamId, record, due, nowMs);
+    else if (typeof attemptsMax === "string") addInvalid(context, streamId, record, attemptsMax, nowMs);
+    // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
+    else if (due > nowMs + SOON_MS && chainOf(context, record) === 0) state.blocks.add(streamId, record.offset, due);
+    else addEntry(context, streamId, record, due, nowMs);
+  }
+}
+
+/** Takes the queue's own letters below `end`. Neither the queue's delay nor deduplication applies to them. */
+export function takeRedriven(context: QueueContext, streamId: number, letters: readonly StoredRecord[], end: number): void {
+  const nowMs = context.nowMs();
+  const dueAtMs = Math.min(nowMs, context.ledger.redrivenAtMs ?? nowMs);
+  for (const letter of letters) {
+    if (letter.offset < end && isDeadLetterOf(context.queueId, letter)) addEntry(context, streamId, letter, dueAtMs, nowMs);
+  }
+}
+
+/** A message with an invalid header becomes a dead letter, where its sender can see why. */
+export function addInvalid(context: QueueContext, streamId: number, record: StoredRecord, error: string, nowMs: number): void {
+  const entry = addEntry(context, streamId, record, 0, nowMs);
+  const job = jobOfMessage(context.queue, messageOfEntry(context, entry, record), entry, 0);
+  endJobs(context.state, [{ ...job, error }], "invalid", nowMs);
+}
+
+export function addEntry(context: QueueContext, streamId: number, record: StoredRecord, dueAtMs: number, nowMs: number): Entry {
+  const { state, records } = context;
+  const entry = new Entry(streamId, record.offset, Math.max(record.timestampMs, dueAtMs), chainOf(context, record));
+  if (state.entries.slots.isTracking) entry.slotKey = keyHashOf(record.key);
+  noteOrigin(context, entry, record);
+  if (dueAtMs > nowMs) entry.dueAtMs = dueAtMs;
+  state.entries.add(entry, "waiting", nowMs);
+  if (entry.state === "ready") records.remember(entry, record);
+  return entry;
+}
+
+/** Only its copy shows that SQS has moved a job back from a dead-letter queue, or that a coordinator did so before it crashed. */
+function endIfMovedHere({ state, queue }: QueueContext, copy: StoredRecord, nowMs: number): void {
+  const origin = previousOriginOf(queue, copy);
+  if (origin !== null) endJobs(state, [{ position: null, origin, attempts: 0, hasOutput: wantsOutput(copy), ids: null }], "moved", nowMs);
+}
+
+/** Returns the hash of the key whose order the message must keep, or 0. */
+function chainOf({ state }: QueueContext, { key }: StoredRecord): number {
+  return state.config.settings.ordered ? keyHashOf(key) : 0;
+}

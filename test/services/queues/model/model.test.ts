@@ -1,0 +1,110 @@
+/** Sequences that once broke a rule, and a few random ones. `run.ts` has the whole table of places and endings, and many more seeds. */
+import { expect, test } from "bun:test";
+import { formatFailure, runSeed, runSteps } from "./search.ts";
+import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
+
+const OWN = { source: "own" };
+const RECEIVE = { do: "receive" };
+const CRASH = { do: "crash" };
+const OTHER_STREAM = { do: "set", settings: { deadLetters: "/other-dead" } };
+
+const send = (name, options = {}) => ({ do: "send", name, ...options });
+const on = (job, ...actions) => actions.map((action) => ({ do: action, job }));
+const die = (name, options = {}) => [send(name, options), RECEIVE, ...on(name, "reject")];
+const finishInLetterQueue = (job) => [{ ...RECEIVE, queue: "letters" }, { do: "ack", queue: "letters", job }, { do: "idle" }];
+
+const SEQUENCES = {
+  "a dead-letter queue does not trim a redriven job": [
+    { source: "stream", letters: "trims" },
+    [...die("a"), { do: "redrive" }, CRASH, ...finishInLetterQueue("a")],
+  ],
+  "a dead-letter queue does not delete its source while that has a redriven job": [
+    { source: "stream", letters: "trims" },
+    [...die("a"), ...on("a", "runNow"), { do: "recreate", queue: "letters" }],
+  ],
+  "a dead-letter queue that starts now neither hides nor trims the earlier letters": [
+    { source: "own", letters: "late" },
+    [...die("a"), { do: "createLetterQueue" }, ...die("b"), ...finishInLetterQueue("b"), { do: "check" }, { do: "redrive" }],
+  ],
+  "the count of dead letters leaves out those that a dead-letter queue has settled": [
+    { source: "stream", letters: "trims" },
+    [...die("a"), ...die("b"), ...finishInLetterQueue("b")],
+  ],
+  "the count of dead letters is right after a trim of a shared stream": [
+    { source: "own", twin: "shared letters" },
+    [...die("a"), { ...RECEIVE, queue: "twin" }, { do: "reject", queue: "twin", job: "a" }, ...on("a", "trim")],
+  ],
+  "a leased job whose record is trimmed can be cancelled": [OWN, [send("a", { id: "x" }), RECEIVE, ...on("a", "trim", "lookUp", "cancel")]],
+  "such a job frees its key and its id if it is snoozed": [
+    { source: "own", ordered: true },
+    [
+      send("a", { id: "x", key: "k" }),
+      RECEIVE,
+      ...on("a", "trim"),
+      { do: "describe" },
+      { do: "snooze", job: "a", forMs: LONG_MS },
+      send("b", { key: "k" }),
+      RECEIVE,
+    ],
+  ],
+  "such a job succeeds after a restart if its result is stored": [
+    OWN,
+    [send("a", { output: true }), RECEIVE, ...on("a", "result", "trim"), CRASH, { do: "wait" }],
+  ],
+  "a job that was redriven alone outlives a change of deadLetters": [
+    OWN,
+    [...die("a"), ...die("b", { output: true }), ...on("b", "runNow"), OTHER_STREAM, CRASH],
+  ],
+  "the output of a hidden letter stays open": [OWN, [...die("a", { output: true }), OTHER_STREAM, ...on("a", "follow")]],
+  "a purge after a restart finds a stored result": [
+    OWN,
+    [send("a", { output: true }), RECEIVE, ...on("a", "result"), CRASH, { do: "purge" }],
+  ],
+  "a purge of dead letters tells a page": [OWN, [...die("a", { output: true }), ...on("a", "follow"), { do: "purgeDead" }]],
+  "a purge that crashes tells a page after the restart": [
+    OWN,
+    [send("a", { output: true }), ...on("a", "follow"), { do: "purge", crashAt: 2 }],
+  ],
+  "a redriven job that is purged has that outcome": [OWN, [...die("a"), { do: "redrive" }, { do: "purge" }]],
+  "a purge does not take an unread duplicate for a purged job": [OWN, [send("a", { id: "x" }), send("b", { id: "x" }), { do: "purge" }]],
+  "a purge of dead letters does not free an id for a job that was sent before it": [
+    OWN,
+    [...die("a", { id: "x" }), send("b", { id: "x" }), { do: "purgeDead" }],
+  ],
+  "a redriven job that is lost frees its id and tells a page": [
+    OWN,
+    [...die("a", { id: "x", output: true }), ...on("a", "follow", "runNow", "trim")],
+  ],
+  "an invalid limit of attempts frees the id": [OWN, [send("a", { id: "x", header: ["pico-attempts-max", "many"] })]],
+  "a retry beyond the retention makes a dead letter": [
+    { source: "own", retention: true },
+    [send("a"), RECEIVE, { do: "retry", job: "a", forMs: VERY_LONG_MS }],
+  ],
+  "a longer window does not bring an id back after a restart": [
+    OWN,
+    [
+      { do: "set", settings: { deduplicationMs: SHORT_MS } },
+      send("a", { id: "x" }),
+      RECEIVE,
+      { do: "wait" },
+      { do: "describe" },
+      { do: "idle" },
+      { do: "set", settings: { deduplicationMs: VERY_LONG_MS } },
+      CRASH,
+    ],
+  ],
+  "a redrive takes its place in the order of a key, and keeps it through a restart": [
+    { source: "own", ordered: true },
+    [...die("a", { key: "k" }), send("before", { key: "k" }), { do: "redrive" }, send("after", { key: "k" }), { do: "describe" }, CRASH],
+  ],
+};
+
+test.each(Object.entries(SEQUENCES))("%s", async (_name, [setUp, steps]) => {
+  const failure = await runSteps(setUp, steps);
+  expect(failure && formatFailure(failure)).toBeNull();
+});
+
+test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])("the queue agrees with its model for seed %d", async (seed) => {
+  const failure = await runSeed(seed);
+  expect(failure && formatFailure(failure)).toBeNull();
+});
