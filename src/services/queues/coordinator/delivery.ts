@@ -194,6 +194,7 @@ export class Delivery {
 
   #settle(settlement: Settlement): string[] {
     const { queueId, view, nowMs } = this.context;
+    this.deps.intake.followView();
     const isDeleted = (otherId: number) => otherId < queueId && liveEntry(view, otherId) === null;
     const stale = applySettlement(this.context.state, { queueId, isDeleted }, settlement, nowMs(), () => this.deps.random.fraction());
     if (settlement.interrupt !== undefined) this.deps.receivers.interrupt(settlement.interrupt);

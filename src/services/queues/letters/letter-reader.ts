@@ -177,11 +177,12 @@ export class LetterReader {
 
   /** Looks at as many offsets as the queue reads ahead in its source. Those beyond them count as letters. */
   async #countListed(tails: Tails): Promise<number> {
-    const { ledger } = this.context;
+    const { state, ledger } = this.context;
     const holder = await this.findDeadLetterQueue();
     const streamIds = [...tails.keys()];
     const isShared = tails.values().reduce((sum, tail) => sum + tail, 0) > ledger.appendedTo(streamIds[0] ?? 0);
-    const mayHaveLostOwn = isShared && streamIds.some((streamId) => ledger.isCutByTrim(streamId));
+    // The ledger cannot tell whose records a trim has removed.
+    const mayHaveLostOwn = isShared && streamIds.some((streamId) => state.lookups.startOffsetOf(streamId) > 0);
     if (holder === null && !mayHaveLostOwn) return this.#estimate(tails);
     let count = 0;
     let offsetsLeft = QUEUE_LOOKAHEAD;

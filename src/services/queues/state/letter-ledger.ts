@@ -56,11 +56,6 @@ export class LetterLedger {
     return this.state.marks.countLeft(streamId, Math.max(from, this.firstOffset(streamId)), to);
   }
 
-  /** Whether a trim may have removed letters that `count` includes. */
-  isCutByTrim(streamId: number): boolean {
-    return this.state.lookups.startOffsetOf(streamId) > (this.#cursorOf(streamId)?.end ?? 0);
-  }
-
   /** Returns the lowest offset of a redriven job that is not settled, or null if there is none. */
   redrivenFloor(streamId: number): number | null {
     const cursor = this.#cursorOf(streamId);

@@ -34,6 +34,21 @@ const SEQUENCES = {
     { source: "own", twin: "shared letters" },
     [...die("a"), { ...RECEIVE, queue: "twin" }, { do: "reject", queue: "twin", job: "a" }, ...on("a", "trim")],
   ],
+  "that count stays right when the cursor passes the trim": [
+    { source: "own", twin: "shared letters" },
+    [
+      ...die("a"),
+      ...on("a", "trim"),
+      ...die("b"),
+      { ...RECEIVE, queue: "twin" },
+      { do: "reject", queue: "twin", job: "b" },
+      ...on("b", "cancel"),
+    ],
+  ],
+  "a late acknowledgement does not depend on whether the queue has noticed a trim": [
+    OWN,
+    [send("a"), RECEIVE, ...on("a", "release", "trim", "ack")],
+  ],
   "a leased job whose record is trimmed can be cancelled": [OWN, [send("a", { id: "x" }), RECEIVE, ...on("a", "trim", "lookUp", "cancel")]],
   "such a job frees its key and its id if it is snoozed": [
     { source: "own", ordered: true },

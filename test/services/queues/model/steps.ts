@@ -170,7 +170,7 @@ export const STEPS = {
   /** The first tick comes with the next `wait`, and no other within the hour. */
   async schedule(session, { api }, { unique }) {
     const headers = unique === undefined ? [] : [{ name: "pico-unique", value: unique }];
-    await session.send(() => api.call("PUT", "/schedules/hourly", { cron: "20 * * * *", body: "tick", headers }));
+    await session.send(() => api.call("PUT", "/schedules/hourly", { cron: "20 * * * *", body: "tick", key: "t", headers }));
   },
 
   idle: (session) => session.node.pass(UPKEEP_MS),
