@@ -1,12 +1,13 @@
-/** A throwaway certificate authority for tests, built with `openssl`. Its keys are elliptic-curve keys, which take milliseconds. */
+/** A throwaway certificate authority for tests. */
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { type CertificatePair, parseCertificatePair } from "../../src/io/tls/certificate-pair.ts";
+import { createIdentity } from "./x509.ts";
 
-const NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
+const AUTHORITY_DAYS = 3650;
 const LOOPBACK_NAMES = "DNS:localhost,IP:127.0.0.1,IP:::1";
 
 export interface IssuedCertificate {
@@ -17,12 +18,6 @@ export interface IssuedCertificate {
   readonly keyPath: string;
   /** The flags of a node that serves this certificate and trusts its authority. */
   readonly flags: readonly string[];
-}
-
-export function openssl(...args: readonly string[]): Buffer {
-  const { exitCode, stdout, stderr } = Bun.spawnSync(["openssl", ...args]);
-  if (exitCode !== 0) throw new Error(`openssl ${args.join(" ")} failed: ${stderr}`);
-  return stdout;
 }
 
 export function pairOf({ cert, key }: { readonly cert: string | Uint8Array; readonly key: string | Uint8Array }): CertificatePair {
@@ -48,34 +43,30 @@ export async function servedFingerprint(url: string, ca: string): Promise<string
 export class TestAuthority {
   readonly directory = mkdtempSync(join(tmpdir(), "pico-tls-"));
   readonly rootPath = join(this.directory, "root.crt");
-  readonly root: string;
+  readonly #root = createIdentity({ commonName: "root", issuer: null, days: AUTHORITY_DAYS, serverNames: null });
+  readonly #intermediate = createIdentity({ commonName: "intermediate", issuer: this.#root, days: AUTHORITY_DAYS, serverNames: null });
+  readonly root = this.#root.certificate;
   #issuedCount = 0;
 
   constructor() {
-    this.#create("root", null, 3650, ["basicConstraints=critical,CA:TRUE"]);
-    this.#create("intermediate", "root", 3650, ["basicConstraints=critical,CA:TRUE"]);
-    this.root = readFileSync(this.rootPath, "utf8");
+    writeFileSync(this.rootPath, this.root);
   }
 
   /** `names` is a list of subject alternative names as `openssl` writes it. */
   issue({ names = LOOPBACK_NAMES, days = 90 } = {}): IssuedCertificate {
-    const name = `leaf-${++this.#issuedCount}`;
-    const { certPath, keyPath } = this.#create(name, "intermediate", days, ["basicConstraints=CA:FALSE", `subjectAltName=${names}`]);
-    const cert = readFileSync(certPath, "utf8") + readFileSync(join(this.directory, "intermediate.crt"), "utf8");
+    const commonName = `leaf-${++this.#issuedCount}`;
+    const leaf = createIdentity({ commonName, issuer: this.#intermediate, days, serverNames: names.split(",") });
+    const cert = leaf.certificate + this.#intermediate.certificate;
+    const key = leaf.privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+    const certPath = join(this.directory, `${commonName}.crt`);
+    const keyPath = join(this.directory, `${commonName}.key`);
     writeFileSync(certPath, cert);
+    writeFileSync(keyPath, key, { mode: 0o600 });
     const flags = ["--tls-cert", certPath, "--tls-key", keyPath, "--tls-ca", this.rootPath];
-    return { cert, key: readFileSync(keyPath, "utf8"), certPath, keyPath, flags };
+    return { cert, key, certPath, keyPath, flags };
   }
 
   [Symbol.dispose](): void {
     rmSync(this.directory, { recursive: true, force: true });
-  }
-
-  #create(name: string, issuer: string | null, days: number, extensions: readonly string[]): { certPath: string; keyPath: string } {
-    const base = join(this.directory, name);
-    const signer = issuer === null ? [] : ["-CA", join(this.directory, `${issuer}.crt`), "-CAkey", join(this.directory, `${issuer}.key`)];
-    const fields = ["-subj", `/CN=${name}`, "-days", String(days), ...extensions.flatMap((extension) => ["-addext", extension])];
-    openssl("req", "-x509", ...NEW_KEY, ...signer, ...fields, "-keyout", `${base}.key`, "-out", `${base}.crt`);
-    return { certPath: `${base}.crt`, keyPath: `${base}.key` };
   }
 }

@@ -2,12 +2,18 @@ import { afterAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { coversHost, validityProblem } from "../../../src/io/tls/certificate-pair.ts";
-import { openssl, pairOf, TestAuthority } from "../../support/certificates.ts";
+import { pairOf, TestAuthority } from "../../support/certificates.ts";
 
 const authority = new TestAuthority();
 afterAll(() => authority[Symbol.dispose]());
 const { cert, key, certPath, keyPath } = authority.issue();
 const expected = pairOf({ cert, key });
+
+function openssl(...args: readonly string[]): Buffer {
+  const { exitCode, stdout, stderr } = Bun.spawnSync(["openssl", ...args]);
+  if (exitCode !== 0) throw new Error(`openssl ${args.join(" ")} failed: ${stderr}`);
+  return stdout;
+}
 
 function selfSigned(...newKey: readonly string[]): { cert: Buffer; key: Buffer; keyPath: string } {
   const path = join(authority.directory, "self-signed.key");
