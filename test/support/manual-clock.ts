@@ -48,14 +48,21 @@ export class ManualClock implements Clock {
     const endMs = this.#monotonicMs + byMs;
     for (;;) {
       await quiet();
-      const due = [...this.#timers].filter((timer) => timer.atMs <= endMs).sort((left, right) => left.atMs - right.atMs)[0];
-      if (due === undefined) break;
+      const due = this.#earliestTimer();
+      if (due === null || due.atMs > endMs) break;
       this.#timers.delete(due);
       this.#monotonicMs = Math.max(this.#monotonicMs, due.atMs);
       due.run();
     }
     this.#monotonicMs = endMs;
     await quiet();
+  }
+
+  /** Among timers for the same moment, returns the one that was scheduled first. */
+  #earliestTimer(): Scheduled | null {
+    let earliest: Scheduled | null = null;
+    for (const timer of this.#timers) if (earliest === null || timer.atMs < earliest.atMs) earliest = timer;
+    return earliest;
   }
 }
 
