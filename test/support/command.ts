@@ -3,6 +3,7 @@
  * any node that it starts.
  */
 import { cleanEnvironment } from "./clean-environment.ts";
+import { collectStream } from "./node-logs.ts";
 import { CURRENT_PROGRAM } from "./pico-program.ts";
 
 export interface CommandEnd {
@@ -32,7 +33,7 @@ export interface ServingNode {
 export async function serveNode(dataDirectory: string, flags: readonly string[] = [], listen = "127.0.0.1:0"): Promise<ServingNode> {
   const args = ["serve", "--data-dir", dataDirectory, "--listen", listen, "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
   const child = Bun.spawn([...CURRENT_PROGRAM, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
-  const errors = child.stderr.text();
+  const errors = collectStream(child.stderr);
   let stdout = "";
   const addresses = await new Promise<{ picoUrl: string; durableStreamsUrl: string } | null>((resolve) => {
     const read = async () => {

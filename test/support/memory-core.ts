@@ -7,8 +7,8 @@ import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts"
 import { coreSettings, NO_ADDRESSES } from "./core-settings.ts";
 import { CountingStore } from "./counting-store.ts";
 import { type ManualClock, settled } from "./manual-clock.ts";
+import { collectedLog } from "./node-logs.ts";
 import { SeededRandom } from "./seeded-random.ts";
-import { silentLog } from "./silent-log.ts";
 
 /** Cores that get the same backends see the same data. */
 export function memoryBackends(clock: ManualClock) {
@@ -18,7 +18,7 @@ export function memoryBackends(clock: ManualClock) {
 
 export async function startMemoryCore(clock: ManualClock, deps = memoryBackends(clock)): Promise<NodeCore> {
   const core = await settled(
-    NodeCore.open({ clock, log: silentLog, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK, ...deps }),
+    NodeCore.open({ clock, log: collectedLog, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK, ...deps }),
   );
   await settled(core.start(NO_ADDRESSES));
   return core;

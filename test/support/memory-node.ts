@@ -5,7 +5,7 @@ import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, 
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { type Settings, schemeOf } from "../../src/node/config/settings.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
-import { silentLog } from "./silent-log.ts";
+import { collectedLog } from "./node-logs.ts";
 
 const ANY_PORT = { host: "127.0.0.1", port: 0 };
 
@@ -29,7 +29,7 @@ export class MemoryNode {
     this.sqs = node.addresses.sqs === undefined ? null : `${scheme}://${node.addresses.sqs}`;
   }
 
-  static async start(settings: Partial<Settings> = {}, log: Logger = silentLog): Promise<MemoryNode> {
+  static async start(settings: Partial<Settings> = {}, log: Logger = collectedLog): Promise<MemoryNode> {
     return new MemoryNode(await startNode({ ...memorySettings(), ...settings }, log, new AbortController().signal), schemeOf(settings));
   }
 

@@ -25,7 +25,7 @@ import { StreamIdAllocator } from "../../src/services/streams/service/id-allocat
 import { Streams } from "../../src/services/streams/service/streams.ts";
 import type { AppendRequest, CreateRequest, ReadPage } from "../../src/services/streams/stream-service.ts";
 import { DirectMetadata } from "./direct-metadata.ts";
-import { silentLog } from "./silent-log.ts";
+import { collectedLog } from "./node-logs.ts";
 
 export interface TestNodeOptions {
   readonly isRetentionPaused?: boolean;
@@ -69,7 +69,7 @@ export class TestNode {
     this.clock = clock;
     const { store, metadata } = this;
     const random = systemRandom;
-    const log = options.log ?? silentLog;
+    const log = options.log ?? collectedLog;
     const wal = new ObjectWal(store, "c");
     this.wal = options.wal?.(wal) ?? wal;
     this.uploader = new Uploader({ clusterId: "c", clock, random, log, metadata, store });
@@ -128,7 +128,7 @@ export class TestNode {
     const stores = { metadata, wal, cache, uploader, trimmer, reportedNumber: async () => 0 };
     const { settings, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = this.options;
     const limits = { backlogBytesMax: settings?.backlogBytesMax ?? BACKLOG_BYTES_DEFAULT, batchBytes };
-    return new SelfRecovery({ clock, random: systemRandom, log: silentLog, ...stores, ...limits, signal, report }, victim);
+    return new SelfRecovery({ clock, random: systemRandom, log: collectedLog, ...stores, ...limits, signal, report }, victim);
   }
 
   /** Kills the node and starts a new incarnation on the same store and state. */

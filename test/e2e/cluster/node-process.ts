@@ -4,6 +4,7 @@ import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
 import { cleanEnvironment } from "../../support/clean-environment.ts";
+import { collectFile } from "../../support/node-logs.ts";
 import { HttpConnection } from "./http-connection.ts";
 
 const root = join(import.meta.dir, "../../..");
@@ -78,6 +79,7 @@ export class NodeProcess {
       stdio: ["ignore", log, log],
     });
     closeSync(log);
+    collectFile(logPath, child.exited);
     return new NodeProcess(options, child, startedMs);
   }
 

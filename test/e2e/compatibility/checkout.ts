@@ -2,6 +2,7 @@
 
 import { join } from "node:path";
 import { NO_CONFIG } from "../../support/clean-environment.ts";
+import { collectStream } from "../../support/node-logs.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
 export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
@@ -55,7 +56,7 @@ export async function runPico(checkout: string, words: readonly string[], option
 /** Starts `pico serve` and waits until it has announced its three listeners. */
 export async function startServer(checkout: string, flags: readonly string[], options: RunOptions = {}): Promise<Server> {
   const child = spawnPico(checkout, ["serve", ...flags], options);
-  const stderr = child.stderr.text();
+  const stderr = collectStream(child.stderr);
   const stop = (signal: "SIGTERM" | "SIGKILL"): Promise<number> => {
     child.kill(signal);
     return child.exited;

@@ -15,9 +15,9 @@ import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.
 import { coreSettings } from "../../support/core-settings.ts";
 import { FaultyStore } from "../../support/faulty-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { collectedLog } from "../../support/node-logs.ts";
 import { digestOf } from "../../support/payload-bytes.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
-import { silentLog } from "../../support/silent-log.ts";
 import { testContext } from "../../support/test-listener.ts";
 
 export const HOUR_MS = 3_600_000;
@@ -136,7 +136,7 @@ export class PayloadCluster {
   /** While it is true, every call of the database fails. */
   isDatabaseDown = false;
   /** Set it before a node starts. */
-  log = silentLog;
+  log = collectedLog;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
