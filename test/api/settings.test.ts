@@ -42,31 +42,37 @@ for (const setting of COMMON_SETTINGS) {
       expect(await topic.updateSettings({ [setting.name]: null })).toMatchObject(unchanged);
     });
 
-    test.if(setting.header !== undefined)("is set by its header, and reported by HEAD and the list", async () => {
-      const topic = client.topic(nameOf("header"));
-      await topic.create({ partitions, ...changed });
-      const { items } = await client.listPage({ prefix: topic.name });
-      expect([await topic.head(), await topic.settings(), ...items]).toMatchObject([changed, changed, changed]);
-    });
+    if (setting.header !== undefined) {
+      test("is set by its header, and reported by HEAD and the list", async () => {
+        const topic = client.topic(nameOf("header"));
+        await topic.create({ partitions, ...changed });
+        const { items } = await client.listPage({ prefix: topic.name });
+        expect([await topic.head(), await topic.settings(), ...items]).toMatchObject([changed, changed, changed]);
+      });
+    }
 
-    test.if(setting.header === undefined)("is rejected by the client's create, which cannot send it", async () => {
-      const error = await client
-        .topic(nameOf("create"))
-        .create({ partitions, ...changed })
-        .catch((thrown: unknown) => thrown);
-      expect(error).toMatchObject({ code: "bad_request", message: expect.stringContaining("updateSettings") });
-    });
+    if (setting.header === undefined) {
+      test("is rejected by the client's create, which cannot send it", async () => {
+        const error = await client
+          .topic(nameOf("create"))
+          .create({ partitions, ...changed })
+          .catch((thrown: unknown) => thrown);
+        expect(error).toMatchObject({ code: "bad_request", message: expect.stringContaining("updateSettings") });
+      });
+    }
 
-    test.if(setting.kafka !== undefined)("is set, described and reset as a Kafka config", async () => {
-      const name = nameOf("kafka");
-      const config = { name: setting.kafka?.name ?? "", value: String(value) };
-      const resource = { resourceType: TOPIC_RESOURCE, resourceName: name };
-      await kafka.request("CreateTopics", 7, { topics: [{ name, numPartitions: partitions, replicationFactor: -1, configs: [config] }] });
-      expect(await client.topic(name).settings()).toMatchObject(changed);
-      const { results } = await kafka.request("DescribeConfigs", 4, { resources: [{ ...resource, configurationKeys: [config.name] }] });
-      expect(results).toMatchObject([{ configs: [config] }]);
-      await kafka.request("AlterConfigs", 2, { resources: [{ ...resource, configs: [] }] });
-      expect(await client.topic(name).settings()).toMatchObject(unchanged);
-    });
+    if (setting.kafka !== undefined) {
+      test("is set, described and reset as a Kafka config", async () => {
+        const name = nameOf("kafka");
+        const config = { name: setting.kafka?.name ?? "", value: String(value) };
+        const resource = { resourceType: TOPIC_RESOURCE, resourceName: name };
+        await kafka.request("CreateTopics", 7, { topics: [{ name, numPartitions: partitions, replicationFactor: -1, configs: [config] }] });
+        expect(await client.topic(name).settings()).toMatchObject(changed);
+        const { results } = await kafka.request("DescribeConfigs", 4, { resources: [{ ...resource, configurationKeys: [config.name] }] });
+        expect(results).toMatchObject([{ configs: [config] }]);
+        await kafka.request("AlterConfigs", 2, { resources: [{ ...resource, configs: [] }] });
+        expect(await client.topic(name).settings()).toMatchObject(unchanged);
+      });
+    }
   });
 }

@@ -1,26 +1,18 @@
-/** Tests the help, typo suggestions, colours and shell completion. */
+/** Tests the help, typo suggestions and colours. */
 import { expect, test } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { runProgram } from "../../src/cli/program.ts";
+import {
+  ADMIN_COMMANDS,
+  AUTH_COMMANDS,
+  COMMANDS,
+  CONFIG_COMMANDS,
+  GROUP_COMMANDS,
+  OUTBOX_COMMANDS,
+  QUEUE_COMMANDS,
+  TOKENS_COMMANDS,
+  TOPIC_COMMANDS,
+} from "./command-names.ts";
 import { FakeProcess, type FakeProcessOptions } from "./fake-process.ts";
-
-const COMMANDS =
-  "serve create head append read tail ls close delete trim export import topic group subscription queue outbox auth config admin backup restore doctor bench completion".split(
-    " ",
-  );
-const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
-const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
-const QUEUE_COMMANDS =
-  "create set ls describe send work pause resume jobs job cancel retry result schedule schedules unschedule dead redrive purge delete".split(
-    " ",
-  );
-const OUTBOX_COMMANDS = ["sql", "status"];
-const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
-const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
-const ADMIN_COMMANDS = "cluster nodes stream space transfer set-slots remove-node scrub gc transactions tokens".split(" ");
-const TOKENS_COMMANDS = ["ls", "issue", "revoke", "usage"];
 
 async function run(words: string, options: FakeProcessOptions = {}) {
   const self = new FakeProcess(options);
@@ -132,111 +124,4 @@ test("colours appear only on a terminal, unless NO_COLOR or TERM=dumb is set", a
     expect((await run("read --help", options)).output).not.toContain("\u001b");
   }
   expect((await run(words, { ...terminal, environment: { NO_COLOR: "" } })).errors).toContain("\u001b[31m");
-});
-
-/** Partial command lines and their expected completions. */
-const COMPLETIONS: readonly (readonly [string, readonly string[]])[] = [
-  ["pico ", [...COMMANDS, "help"]],
-  ["pico ta", ["tail"]],
-  ["pico --protocol ", ["pico", "ds"]],
-  ["pico --endpoint http://h tail --fol", ["--follow"]],
-  ["pico tail --protocol d", ["ds"]],
-  ["pico completion ", ["bash", "zsh", "fish"]],
-  ["pico help tr", ["trim"]],
-  ["pico read --from ", []],
-  ["pico ls --endp", ["--endpoint"]],
-  ["pico read --delimiter n", ["newline", "nul", "none"]],
-  ["pico append --key", ["--key", "--key-field"]],
-  ["pico export /s --format ", ["parquet", "jsonl"]],
-  ["pico import /s --key", ["--key-column"]],
-  ["pico topic ", [...TOPIC_COMMANDS, "help"]],
-  ["pico group ", [...GROUP_COMMANDS, "help"]],
-  ["pico queue ", [...QUEUE_COMMANDS, "help"]],
-  ["pico queue create jobs --start ", ["oldest", "now"]],
-  ["pico topic set --ret", ["--retention", "--retention-bytes"]],
-  ["pico topic set /s --files ", ["parquet", "jsonl", "iceberg", "off"]],
-  ["pico create --seg", ["--segments"]],
-  ["pico outbox ", [...OUTBOX_COMMANDS, "help"]],
-  ["pico outbox status --ad", ["--admin-endpoint"]],
-  ["pico config ", [...CONFIG_COMMANDS, "help"]],
-  ["pico auth log", ["login", "logout"]],
-  ["pico ls --tls", ["--tls-ca"]],
-  ["pico admin ", [...ADMIN_COMMANDS, "help"]],
-  ["pico admin tokens ", [...TOKENS_COMMANDS, "help"]],
-  ["pico admin tokens issue x --exp", ["--expires-in"]],
-  ["pico admin --json st", ["stream"]],
-  ["pico admin nodes --admin", ["--admin-endpoint"]],
-];
-
-/** Runs the script from `prepare` in `shell`, with the completion script in a temporary directory. Returns its output lines. */
-async function inShell(shell: string, prepare: (completion: string) => string): Promise<string[]> {
-  const directory = mkdtempSync(join(tmpdir(), "pico-completion-"));
-  try {
-    const completion = join(directory, "completion");
-    writeFileSync(completion, (await run(`completion ${shell}`)).output);
-    const child = Bun.spawn([shell, "-c", prepare(completion)], {
-      env: { PATH: process.env.PATH ?? "", HOME: directory, TERM: "dumb" },
-      stdio: ["ignore", "pipe", "pipe"],
-    });
-    const [output, errors] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-    expect(errors).toBe("");
-    return output.split("\n").slice(0, -1);
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
-}
-
-test("bash completes commands, flags and flag values", async () => {
-  const calls = COMPLETIONS.map(
-    ([line]) =>
-      `complete_words ${line
-        .split(" ")
-        .map((word) => `'${word}'`)
-        .join(" ")}`,
-  );
-  const lines = await inShell(
-    "bash",
-    (completion) => `source ${completion}
-    complete_words() { COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _pico; echo "\${COMPREPLY[*]}"; }
-    ${calls.join("\n")}
-    complete_words pico tail --protocol = d`,
-  );
-  expect(lines.map((line) => line.split(" ").filter(Boolean).sort())).toEqual([
-    ...COMPLETIONS.map(([, words]) => [...words].sort()),
-    ["ds"],
-  ]);
-});
-
-const hasFish = Bun.which("fish") !== null || process.env.CI !== undefined;
-if (!hasFish) console.log("skipping the fish completion test: install fish");
-test.skipIf(!hasFish)("fish completes commands, flags and flag values", async () => {
-  const calls = COMPLETIONS.map(([line]) => `echo (complete -C '${line}' | string replace -r '\\t.*' '' | string join ' ')`);
-  const lines = await inShell("fish", (completion) => `source ${completion}\n${calls.join("\n")}`);
-  expect(lines.map((line) => line.split(" ").filter(Boolean).sort())).toEqual(COMPLETIONS.map(([, words]) => [...words].sort()));
-});
-
-const hasZsh = Bun.which("zsh") !== null || process.env.CI !== undefined;
-if (!hasZsh) console.log("skipping the zsh completion test: install zsh");
-test.skipIf(!hasZsh)("zsh completes commands, flags and flag values", async () => {
-  // Stub the completion builtins to capture the candidates, and set the words before the cursor as zsh does.
-  const calls = COMPLETIONS.map(
-    ([line]) =>
-      `offer ${line
-        .split(" ")
-        .map((word) => `'${word}'`)
-        .join(" ")}`,
-  );
-  const lines = await inShell(
-    "zsh",
-    (completion) => `
-    compdef() { :; }
-    found=()
-    compadd() { shift; local word; for word in "$@"; do [[ $word == "$PREFIX"* ]] && offered+=("$word"); done; }
-    _describe() { local name=\${@[-1]} one; for one in "\${(@P)name}"; do [[ \${one%%:*} == "$PREFIX"* ]] && offered+=("\${one%%:*}"); done; }
-    _message() { :; }
-    source ${completion}
-    offer() { local -a words=("$@") offered=(); local CURRENT=$# PREFIX=\${@[-1]}; _pico; print -r -- "$offered"; }
-    ${calls.join("\n")}`,
-  );
-  expect(lines.map((line) => line.split(" ").filter(Boolean).sort())).toEqual(COMPLETIONS.map(([, words]) => [...words].sort()));
 });

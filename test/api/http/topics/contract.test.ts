@@ -320,18 +320,20 @@ describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
       expect(await errorOf(fetch(`${t.url}?segment=0`))).toMatch(/^410 gone/);
     });
 
-    test.if(setup === "one node")("by size trims sealed segments as their descendants grow", async () => {
-      const t = await topic().create({ "pico-segments": "1..2", "pico-retention-bytes": "1000" });
-      await t.batch("a".repeat(40));
-      await t.reshape({ split: 0 });
-      await t.reshape({ merge: [1, 2] });
-      await t.batch("b".repeat(40));
-      await until(async () => ((await t.segments())[0]?.startSeq ?? 0) > 0);
-      const bytes = (await t.read()).records.reduce((sum, { key = "", body }) => sum + key.length + body.length, 0);
-      expect([bytes >= 1000, bytes < 1100]).toEqual([true, true]);
-      await t.batch("c".repeat(60));
-      await until(async () => (await t.segments()).length === 1);
-    });
+    if (setup === "one node") {
+      test("by size trims sealed segments as their descendants grow", async () => {
+        const t = await topic().create({ "pico-segments": "1..2", "pico-retention-bytes": "1000" });
+        await t.batch("a".repeat(40));
+        await t.reshape({ split: 0 });
+        await t.reshape({ merge: [1, 2] });
+        await t.batch("b".repeat(40));
+        await until(async () => ((await t.segments())[0]?.startSeq ?? 0) > 0);
+        const bytes = (await t.read()).records.reduce((sum, { key = "", body }) => sum + key.length + body.length, 0);
+        expect([bytes >= 1000, bytes < 1100]).toEqual([true, true]);
+        await t.batch("c".repeat(60));
+        await until(async () => (await t.segments()).length === 1);
+      });
+    }
   });
 
   test("the Durable Streams listener creates and appends to a topic, and reads one partition at a time", async () => {

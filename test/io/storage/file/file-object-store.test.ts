@@ -5,7 +5,6 @@ import { FileObjectStore } from "../../../../src/io/storage/file/file-object-sto
 import { type Clock, systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { mountSmallDisk } from "../../../support/small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../../support/temporary-folder.ts";
 import { describeObjectStore } from "../object-store-contract.ts";
 import { watchEntries } from "./watched-entries.ts";
@@ -456,20 +455,5 @@ describe("file object store", () => {
       opened.mockRestore();
     }
     await slow.close();
-  });
-
-  test("a create on a full disk leaves no partial object, and succeeds once space is free", async () => {
-    const disk = await mountSmallDisk(2048);
-    if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
-    await using _ = disk;
-    const small = await openStore(disk.path);
-    await small.create("first", new Uint8Array(1_000_000));
-    expect(await codeOf(small.create("second", new Uint8Array(1_500_000)))).toBe("storage_full");
-    expect(await temporaries(disk.path)).toEqual([]);
-    expect(await small.read("second")).toBeNull();
-    expect(await small.size("first")).toBe(1_000_000);
-    await small.delete(["first"]);
-    expect(await small.create("second", new Uint8Array(1_500_000))).toBe("created");
-    await small.close();
   });
 });

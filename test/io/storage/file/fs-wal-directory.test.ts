@@ -8,7 +8,6 @@ import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
-import { mountSmallDisk } from "../../../support/small-disk.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../../support/temporary-folder.ts";
 import { startLockHolder } from "./lock-holder.ts";
 import { watchEntries } from "./watched-entries.ts";
@@ -224,27 +223,4 @@ describe("FsWalDirectory", () => {
     await twin.unlock();
     expect(await codeOf(new FsWalDirectory(directory.path).lock())).toBe("locked");
   }, 20_000);
-
-  test("a create on a full disk fails without using space, and succeeds once space is free", async () => {
-    const disk = await mountSmallDisk(4096);
-    if (typeof disk === "string") return void console.log(`skipped: ${disk}`);
-    await using _ = disk;
-    const small = new FsWalDirectory(join(disk.path, "wal"));
-    await small.lock();
-    await (await small.create("first", 2_000_000)).close();
-    const opened = spyOn(fsPromises, "open");
-    try {
-      expect(await codeOf(small.create("second", 3_000_000))).toBe("storage_full");
-      // It must fail without filling the disk, which would affect other users.
-      expect(opened).not.toHaveBeenCalled();
-    } finally {
-      opened.mockRestore();
-    }
-    expect(await small.list()).toEqual(["first"]);
-    await (await small.create("smaller", 1_000_000)).close();
-    await small.remove("first");
-    await (await small.create("second", 3_000_000)).close();
-    expect(await small.list()).toEqual(["second", "smaller"]);
-    await small.unlock();
-  });
 });

@@ -1,0 +1,17 @@
+/** The commands that the help must list, and that the shells must complete. */
+
+export const COMMANDS =
+  "serve create head append read tail ls close delete trim export import topic group subscription queue outbox auth config admin backup restore doctor bench completion".split(
+    " ",
+  );
+export const TOPIC_COMMANDS = ["describe", "split", "merge", "set", "flush"];
+export const GROUP_COMMANDS = ["ls", "describe", "reset", "delete"];
+export const QUEUE_COMMANDS =
+  "create set ls describe send work pause resume jobs job cancel retry result schedule schedules unschedule dead redrive purge delete".split(
+    " ",
+  );
+export const OUTBOX_COMMANDS = ["sql", "status"];
+export const AUTH_COMMANDS = ["init", "login", "logout", "status", "generate", "sign"];
+export const CONFIG_COMMANDS = ["set", "get", "ls", "use", "rm", "path"];
+export const ADMIN_COMMANDS = "cluster nodes stream space transfer set-slots remove-node scrub gc transactions tokens".split(" ");
+export const TOKENS_COMMANDS = ["ls", "issue", "revoke", "usage"];
