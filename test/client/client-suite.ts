@@ -1,5 +1,5 @@
 /**
- * The client's test cases as data. They run under `bun test` (`client.test.ts`), Node (`run-node.ts`) and a browser
+ * The client's test cases as data. They run under `bun test` (`client.ci.test.ts`), Node (`run-node.ts`) and a browser
  * (`run-browser.ts`), so they use only what all three support.
  */
 import { DurableStreamsClient, isStreamError, PicoClient, type StreamError, type StreamErrorCode } from "../../src/client/index.ts";

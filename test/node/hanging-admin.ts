@@ -1,4 +1,4 @@
-/** A program for `readiness.test.ts`: an admin listener whose process hangs as soon as it reads anything from stdin. */
+/** A program for `readiness.ci.test.ts`: an admin listener whose process hangs as soon as it reads anything from stdin. */
 import { openAdmin } from "../support/admin-listener.ts";
 
 const { address } = openAdmin();

@@ -1,4 +1,4 @@
-/** What the statements accept and reject. `delivery.test.ts` runs them on Postgres, and the outbox guide's test type-checks this file. */
+/** What the statements accept and reject. `delivery.ci.test.ts` runs them on Postgres, and the outbox guide's test type-checks this file. */
 import { describe, expect, test } from "bun:test";
 import { type Fetch, type OutboxStatement, PicoClient } from "../../../src/client/index.ts";
 import { OUTBOX_ROW_BYTES_MAX } from "../../../src/lib/limits.ts";
