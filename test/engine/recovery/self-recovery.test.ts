@@ -14,7 +14,7 @@ import { KIB, MIB } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { watchCloses } from "../../support/commits.ts";
 import { holdUpload } from "../../support/held-upload.ts";
-import { silentLog } from "../../support/silent-log.ts";
+import { collectedLog } from "../../support/node-logs.ts";
 import { bodiesOf, record, TestNode, type TestNodeOptions } from "../../support/test-node.ts";
 
 interface ForgedEntry {
@@ -388,7 +388,7 @@ describe("the warning about a torn WAL tail", () => {
     ["names a truncated segment", 2, 5, [{ lastKeptNumber: 1, firstDiscardedNumber: 2, segments: 1 }]],
     ["names an intact segment after a gap", 3, 0, [{ lastKeptNumber: 1, firstDiscardedNumber: 3, segments: 1 }]],
   ])("%s", async (_, number, cutBytes, expected) => {
-    using warn = spyOn(silentLog, "warn");
+    using warn = spyOn(collectedLog, "warn");
     const node = await new TestNode().start(1);
     const { streamId } = (await node.create("/a")).info;
     node.kill();
