@@ -73,6 +73,10 @@ export interface SuiteResult {
   readonly skipped: number;
 }
 
+/** Thrown by a case whose set-up took so long that its result would mean nothing. The case then runs again. */
+export class SlowMachineError extends Error {}
+
+const ATTEMPTS_MAX = 10;
 /** Cases that run concurrently. They spend most of their time waiting. */
 const PARALLEL_MAX = 8;
 
@@ -111,11 +115,14 @@ async function runCase(target: Target, testCase: PicoCase, prefix: string): Prom
     },
     newName: () => `${prefix}/${names++}`,
   };
-  try {
-    await testCase.run(context);
-    return null;
-  } catch (error) {
-    return error instanceof Error ? (error.stack ?? error.message) : String(error);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await testCase.run(context);
+      return null;
+    } catch (error) {
+      if (error instanceof SlowMachineError && attempt < ATTEMPTS_MAX) continue;
+      return error instanceof Error ? (error.stack ?? error.message) : String(error);
+    }
   }
 }
 

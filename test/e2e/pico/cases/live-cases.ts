@@ -1,9 +1,11 @@
 /** Long polls and server-sent events. */
 import { equal, isTrue, matches, rejected, status } from "../expect.ts";
 import type { SseEvent } from "../pico-client.ts";
-import type { CaseList } from "../suite.ts";
+import { type CaseList, SlowMachineError } from "../suite.ts";
 
 const TEXT = { "content-type": "text/plain" };
+/** Just below the shortest timeout of a live read that `run.ts` sets. */
+const WRITE_MS_MAX = 1900;
 
 function bodies(events: readonly SseEvent[]): unknown[] {
   return events
@@ -289,8 +291,12 @@ export const liveCases: CaseList = [
 
 /** Gives the reader time to start waiting. No case depends on the delay: either order must have the same result. */
 async function soon<T>(run: () => Promise<T>): Promise<T> {
+  const startedMs = performance.now();
   await Bun.sleep(100);
-  return run();
+  const result = await run();
+  const elapsedMs = Math.round(performance.now() - startedMs);
+  if (elapsedMs > WRITE_MS_MAX) throw new SlowMachineError(`the write took ${elapsedMs} ms, so the reader may have timed out first`);
+  return result;
 }
 
 type Poster = { post(name: string, body: string, headers?: Record<string, string>): Promise<unknown> };
