@@ -1,4 +1,4 @@
-/** What a group coordinator answers. The cases run against PicoMQ, and against a real broker in `real-broker.check.ts`. */
+/** What a group coordinator answers. The cases run against PicoMQ, and against a real broker in `real-broker.long.test.ts`. */
 import { expect, test } from "bun:test";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";

@@ -1,4 +1,4 @@
-/** Batches that a Produce request must reject, each with our error. `real-broker.check.ts` compares them with Kafka's. */
+/** Batches that a Produce request must reject, each with our error. `real-broker.long.test.ts` compares them with Kafka's. */
 
 import type { KafkaErrorName } from "../../../../src/api/kafka/wire/errors.ts";
 import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";

@@ -2,14 +2,14 @@
 import { expect, test } from "bun:test";
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { PostgresServer } from "../../../scripts/postgres.ts";
-import { describeOnMinio } from "../../support/minio.ts";
-import { describeOnPostgres } from "../../support/postgres.ts";
-import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { eventually } from "./eventually.ts";
-import { freePorts } from "./node-process.ts";
-import { PicoCommand } from "./pico-command.ts";
-import { TestNode } from "./test-node.ts";
+import type { PostgresServer } from "../../../../scripts/postgres.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { eventually } from "../eventually.ts";
+import { freePorts } from "../node-process.ts";
+import { PicoCommand } from "../pico-command.ts";
+import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 120_000;
 /** Long enough for a heartbeat to report what is durable. */

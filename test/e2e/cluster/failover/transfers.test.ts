@@ -1,8 +1,8 @@
 /** Three real nodes on one host: transfers under appends, a drain and a rolling restart. */
 import { expect, test } from "bun:test";
-import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
-import { HttpConnection } from "./http-connection.ts";
-import { TestNode } from "./test-node.ts";
+import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
+import { HttpConnection } from "../http-connection.ts";
+import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 240_000;
 const STREAMS = 2000;

@@ -1,14 +1,14 @@
 /** Identical replicas with `--node-id auto`, as real processes on Postgres and a bucket. */
 import { expect, test } from "bun:test";
-import type { PostgresServer } from "../../../scripts/postgres.ts";
-import type { NodesResponse } from "../../../src/node/admin/schemas/cluster.ts";
-import { AUTOMATIC_NODE_ID_MIN as FIRST } from "../../../src/node/config/node-id.ts";
-import { describeOnMinio } from "../../support/minio.ts";
-import { describeOnPostgres } from "../../support/postgres.ts";
-import { ClusterClient } from "./cluster-client.ts";
-import { eventually } from "./eventually.ts";
-import type { HttpRequest, HttpResponse } from "./http-connection.ts";
-import { TestNode } from "./test-node.ts";
+import type { PostgresServer } from "../../../../scripts/postgres.ts";
+import type { NodesResponse } from "../../../../src/node/admin/schemas/cluster.ts";
+import { AUTOMATIC_NODE_ID_MIN as FIRST } from "../../../../src/node/config/node-id.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { ClusterClient } from "../cluster-client.ts";
+import { eventually } from "../eventually.ts";
+import type { HttpRequest, HttpResponse } from "../http-connection.ts";
+import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 600_000;
 const WAIT_MS = 120_000;

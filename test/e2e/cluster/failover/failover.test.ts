@@ -1,14 +1,14 @@
 /** Failover of three nodes on a real Postgres and bucket: a node is killed, paused or cut off, or the database goes down. */
 import { afterAll, expect, test } from "bun:test";
-import type { PostgresServer } from "../../../scripts/postgres.ts";
-import type { ClusterResponse } from "../../../src/node/admin/schemas/cluster.ts";
-import { startLatencyProxy } from "../../io/sql/postgres/wire.ts";
-import { describeOnMinio } from "../../support/minio.ts";
-import { describeOnPostgres } from "../../support/postgres.ts";
-import { ClusterClient, ClusterProducer } from "./cluster-client.ts";
-import { eventually } from "./eventually.ts";
-import { HttpConnection } from "./http-connection.ts";
-import { PostgresCluster } from "./postgres-cluster.ts";
+import type { PostgresServer } from "../../../../scripts/postgres.ts";
+import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
+import { startLatencyProxy } from "../../../io/sql/postgres/wire.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { ClusterClient, ClusterProducer } from "../cluster-client.ts";
+import { eventually } from "../eventually.ts";
+import { HttpConnection } from "../http-connection.ts";
+import { PostgresCluster } from "../postgres-cluster.ts";
 
 const TEST_MS = 180_000;
 const STREAMS = 12;

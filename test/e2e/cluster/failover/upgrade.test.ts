@@ -1,20 +1,20 @@
 /** Real nodes of each release are upgraded one at a time, under appends, reads and creates. */
 import { expect, test } from "bun:test";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
-import { freePort } from "../../../scripts/free-port.ts";
-import { PicoClient } from "../../../src/client/index.ts";
-import { describeOnMinio } from "../../support/minio.ts";
-import { describeOnPostgres } from "../../support/postgres.ts";
-import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
-import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE, THIRD_RELEASE } from "../compatibility/release.ts";
-import { ClusterLoad } from "./cluster-load.ts";
-import { eventually } from "./eventually.ts";
-import type { HttpRequest } from "./http-connection.ts";
-import type { Program } from "./node-process.ts";
-import { PostgresCluster } from "./postgres-cluster.ts";
-import { program } from "./test-node.ts";
-import { settingsRequest } from "./topics/topic-requests.ts";
-import { WrittenTopic } from "./topics/written-topic.ts";
+import { freePort } from "../../../../scripts/free-port.ts";
+import { PicoClient } from "../../../../src/client/index.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { describeOnPostgres } from "../../../support/postgres.ts";
+import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
+import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/release.ts";
+import { ClusterLoad } from "../cluster-load.ts";
+import { eventually } from "../eventually.ts";
+import type { HttpRequest } from "../http-connection.ts";
+import type { Program } from "../node-process.ts";
+import { PostgresCluster } from "../postgres-cluster.ts";
+import { program } from "../test-node.ts";
+import { settingsRequest } from "../topics/topic-requests.ts";
+import { WrittenTopic } from "../topics/written-topic.ts";
 
 const TEST_MS = 400_000;
 const START_MS_MAX = 90_000;

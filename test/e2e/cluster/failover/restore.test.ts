@@ -4,10 +4,10 @@ import { expect, test } from "bun:test";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { CopyObjectCommand, ListObjectsV2Command, type S3Client } from "@aws-sdk/client-s3";
-import { MINIO_BUCKET } from "../../../scripts/minio.ts";
-import { describeOnMinio } from "../../support/minio.ts";
-import { type CommandEnd, PicoCommand } from "./pico-command.ts";
-import { TestNode } from "./test-node.ts";
+import { MINIO_BUCKET } from "../../../../scripts/minio.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { type CommandEnd, PicoCommand } from "../pico-command.ts";
+import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 180_000;
 /** The mirror lags by a little over a second. */

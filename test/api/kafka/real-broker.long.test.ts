@@ -1,8 +1,4 @@
-/**
- * Checks the codec and the test support against a real Kafka broker. It needs Java and Maven, so it runs only when it is named:
- *
- *   bun test ./test/api/kafka/real-broker.check.ts
- */
+/** Checks the codec and the test support against a real Kafka broker. It needs Java and Maven. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { APIS } from "../../../src/api/kafka/wire/apis.ts";
 import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";

@@ -3,11 +3,11 @@ import { Database } from "bun:sqlite";
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { describeOnMinio } from "../../support/minio.ts";
-import { FaultProxy } from "../store-faults/fault-proxy.ts";
-import { HttpConnection } from "./http-connection.ts";
-import { freePorts } from "./node-process.ts";
-import { TestNode } from "./test-node.ts";
+import { describeOnMinio } from "../../../support/minio.ts";
+import { FaultProxy } from "../../store-faults/fault-proxy.ts";
+import { HttpConnection } from "../http-connection.ts";
+import { freePorts } from "../node-process.ts";
+import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 120_000;
 /** Each writer has a request in flight when the process is paused. */
