@@ -6,9 +6,12 @@
  *
  * DIRECTORY/client gets the ES modules, and DIRECTORY/commonjs the CommonJS modules. The type declarations are with the latter, because
  * an ES module may import CommonJS but not the reverse. The test suite checks the types; this script only writes the output.
+ *
+ * It does nothing if the output is up to date, because an install from git runs it twice.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, relative, resolve, sep } from "node:path";
 import { PACKAGE_ROOT } from "../bin/bun-process.mjs";
 
@@ -17,6 +20,8 @@ const SOURCES = join(PACKAGE_ROOT, "src");
 const OUTPUT = resolve(process.argv[2] ?? join(PACKAGE_ROOT, "dist"));
 const ES_MODULES = join(OUTPUT, "client");
 const COMMONJS = join(OUTPUT, "commonjs");
+/** Has the hash of the inputs from which the output was made. */
+const STAMP = join(OUTPUT, "client.sha256");
 
 /**
  * A private member makes a class incompatible with every other declaration of it. Without them, the client of `picomq/testing` can be
@@ -32,6 +37,18 @@ async function loadCompiler() {
   }
   return (await import("typescript")).default;
 }
+
+/** package.json counts because it pins the compiler's version. */
+function hashInputs() {
+  const sources = readdirSync(SOURCES, { recursive: true }).filter((name) => /\.(ts|json)$/.test(name));
+  const paths = ["package.json", "tsconfig.json", "scripts/build-client.mjs", ...sources.sort().map((name) => join("src", name))];
+  const hash = createHash("sha256");
+  for (const path of paths) hash.update(`${path}\0`).update(readFileSync(join(PACKAGE_ROOT, path)));
+  return hash.digest("hex");
+}
+
+const inputHash = hashInputs();
+if ([ES_MODULES, COMMONJS, STAMP].every(existsSync) && readFileSync(STAMP, "utf8") === inputHash) process.exit(0);
 
 const ts = await loadCompiler();
 
@@ -71,7 +88,7 @@ function write(path, text) {
 
 const files = compile();
 // Otherwise the output of sources that no longer exist would be packed.
-for (const directory of [ES_MODULES, COMMONJS]) rmSync(directory, { recursive: true, force: true });
+for (const path of [STAMP, ES_MODULES, COMMONJS]) rmSync(path, { recursive: true, force: true });
 
 for (const path of findReachable(files, ".js")) {
   const code = files.get(path);
@@ -82,3 +99,4 @@ for (const path of findReachable(files, ".js")) {
 for (const path of findReachable(files, ".d.ts")) write(join(COMMONJS, path), files.get(path).replaceAll(PRIVATE_MEMBER, ""));
 for (const entry of ENTRIES) write(join(ES_MODULES, entry, "index.d.ts"), `export * from "../../commonjs/${entry}/index.js";\n`);
 write(join(COMMONJS, "package.json"), '{ "type": "commonjs", "sideEffects": false }\n');
+write(STAMP, inputHash);
