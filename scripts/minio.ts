@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { CreateBucketCommand, S3Client } from "@aws-sdk/client-s3";
 import { freePort } from "./free-port.ts";
+import { GO_BUILD_ENVIRONMENT } from "./go-build.ts";
 
 const root = dirname(import.meta.dir);
 const MODULE = "github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c";
@@ -53,7 +54,8 @@ export async function buildMinio(): Promise<string> {
     throw new Error("building MinIO needs Go; install it (https://go.dev/dl/), or set PICO_TEST_MINIO to a MinIO executable");
   mkdirSync(FOLDER, { recursive: true });
   console.error(`building ${MODULE}; this takes a few minutes`);
-  const child = Bun.spawn([go, "install", MODULE], { env: { ...process.env, GOBIN: FOLDER }, stdio: ["ignore", "ignore", "inherit"] });
+  const env = { ...GO_BUILD_ENVIRONMENT, ...process.env, GOBIN: FOLDER };
+  const child = Bun.spawn([go, "install", "-ldflags=-s -w", MODULE], { env, stdio: ["ignore", "ignore", "inherit"] });
   if ((await child.exited) !== 0) throw new Error(`go install ${MODULE} failed; see its output above`);
   return MINIO_PATH;
 }

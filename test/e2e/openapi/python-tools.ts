@@ -27,7 +27,7 @@ export async function installPythonTool(name: string, requirementsPath: string):
   if (existsSync(join(bin, name)) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === wanted) return { tool, problem: null };
   rmSync(home, { recursive: true, force: true });
   mkdirSync(dirname(home), { recursive: true });
-  const pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", requirementsPath];
+  const pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", requirementsPath];
   for (const command of [
     ["python3", "-m", "venv", home],
     [python, ...pip],

@@ -14,7 +14,7 @@ import { startPico } from "./servers.ts";
 
 const TOKEN = formatToken(generateToken("suite", systemRandom));
 const AUTH_FLAGS = ["--auth", "required", "--auth-bootstrap-token", TOKEN];
-const PYTHON_ENVIRONMENT = { PYTHONDONTWRITEBYTECODE: "1", C_FORCE_ROOT: "true" };
+const PYTHON_ENVIRONMENT = { C_FORCE_ROOT: "true" };
 
 const cleanup = new AsyncDisposableStack();
 let target: Target;

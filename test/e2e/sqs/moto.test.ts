@@ -40,7 +40,6 @@ test("moto's tests pass, apart from the known differences", async () => {
     OUTCOMES: outcomesPath,
     SKIPS_SLEEPERS: String(!IS_LONG),
     PYTHONPATH: PYTHON_SOURCES,
-    PYTHONDONTWRITEBYTECODE: "1",
   };
   const words = [join(await installPython(), "python"), "-m", "pytest", "-q", "--tb=short", "-p", "moto_plugin", "-p", "no:cacheprovider"];
   await new Program([...words, ...FILES], { url: server.sqsUrl, environment, directory: await installMotoTests() }).finish([0, 1]);

@@ -1,6 +1,7 @@
 /** Builds the drivers under `.cache/interop/`, installing the pinned clients at first use. Each function returns a driver's command line. */
 import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { GO_BUILD_ENVIRONMENT } from "../../../../scripts/go-build.ts";
 
 const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
 const GO_PLACES = ["go", "/usr/local/go/bin/go"];
@@ -24,7 +25,7 @@ export async function installPythonDriver(source = join(import.meta.dir, "python
   if (!existsSync(python) || !existsSync(markPath) || readFileSync(markPath, "utf8") !== requirements) {
     rmSync(home, { recursive: true, force: true });
     await runTool(["python3", "-m", "venv", home]);
-    await runTool([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", requirementsPath]);
+    await runTool([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", requirementsPath]);
     writeFileSync(markPath, requirements);
   }
   return [python, join(source, "main.py")];
@@ -66,12 +67,19 @@ async function buildWithGo(command: readonly string[], source: string, packagePa
   const go = GO_PLACES.find((path) => Bun.which(path) !== null);
   if (go === undefined) throw new Error(`cannot build ${name}: install Go 1.26 or later (https://go.dev/dl/)`);
   const program = join(FOLDER, name);
-  await runTool([go, "-C", source, ...command, "-buildvcs=false", ...GO_QUICK_BUILD_FLAGS, "-o", program, packagePath]);
+  await runTool(
+    [go, "-C", source, ...command, "-buildvcs=false", ...GO_QUICK_BUILD_FLAGS, "-o", program, packagePath],
+    GO_BUILD_ENVIRONMENT,
+  );
   return program;
 }
 
-export async function runTool(words: readonly string[]): Promise<void> {
-  const child = Bun.spawn([...words], { stdio: ["ignore", "ignore", "pipe"], timeout: INSTALL_MS_MAX });
+export async function runTool(words: readonly string[], defaults: Readonly<Record<string, string>> = {}): Promise<void> {
+  const child = Bun.spawn([...words], {
+    env: { ...defaults, ...process.env },
+    stdio: ["ignore", "ignore", "pipe"],
+    timeout: INSTALL_MS_MAX,
+  });
   const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
   if (exitCode !== 0) throw new Error(`${words.join(" ")} exited with ${exitCode}:\n${errors}`);
 }
