@@ -1,4 +1,4 @@
-/** Parses, adds and formats the test counts in test runners' reports. */
+/** Reads test runners' reports, and adds and formats their counts. */
 
 export interface Counts {
   readonly passed: number;
@@ -6,16 +6,26 @@ export interface Counts {
   readonly skipped: number;
 }
 
+export interface FileTime {
+  readonly file: string;
+  readonly seconds: number;
+}
+
+export interface FailedTest {
+  readonly file: string;
+  readonly name: string;
+}
+
 export const NO_COUNTS: Counts = { passed: 0, failed: 0, skipped: 0 };
+
+const XML_ENTITIES: Readonly<Record<string, string>> = { amp: "&", apos: "'", gt: ">", lt: "<", quot: '"' };
 
 export function addCounts(left: Counts, right: Counts): Counts {
   return { passed: left.passed + right.passed, failed: left.failed + right.failed, skipped: left.skipped + right.skipped };
 }
 
-/** For example `3 passed, 0 failed`. Skipped tests are mentioned only if there are any. */
 export function formatCounts(counts: Counts): string {
-  const skipped = counts.skipped === 0 ? "" : `, ${counts.skipped} skipped`;
-  return `${counts.passed} passed, ${counts.failed} failed${skipped}`;
+  return `${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`;
 }
 
 /** Reads the totals from a JUnit report's root element. Returns null if the text is not a JUnit report. */
@@ -29,6 +39,18 @@ export function readJunitCounts(xml: string): Counts | null {
   if (tests === null || failures === null || skipped === null) return null;
   const failed = failures + errors;
   return { passed: tests - failed - skipped, failed, skipped };
+}
+
+/** Reads the duration of each file, including its hooks, from Bun's JUnit report. */
+export function readFileTimes(xml: string): FileTime[] {
+  // The suites of `describe` blocks are nested in that of their file, and are not named after it.
+  const files = [...xml.matchAll(/<testsuite [^>]*>/g)].filter(([suite]) => readText(suite, "name") === readText(suite, "file"));
+  return files.map(([suite]) => ({ file: readText(suite, "file"), seconds: Number(readText(suite, "time")) }));
+}
+
+export function readFailedTests(xml: string): FailedTest[] {
+  const failed = [...xml.matchAll(/(<testcase [^>]*[^/]>)\s*<(?:failure|error)\b/g)];
+  return failed.map(([, element = ""]) => ({ file: readText(element, "file"), name: readText(element, "name") }));
 }
 
 /** Reads `{"passed": N, "failed": N, "skipped": N}`. Returns null for anything else. */
@@ -48,6 +70,13 @@ export function readJsonCounts(text: string): Counts | null {
 function readAttribute(element: string, name: string): number | null {
   const text = new RegExp(`\\b${name}="(\\d+)"`).exec(element)?.[1];
   return text === undefined ? null : Number(text);
+}
+
+function readText(element: string, name: string): string {
+  const text = new RegExp(` ${name}="([^"]*)"`).exec(element)?.[1] ?? "";
+  return text.replaceAll(/&(?:#(\d+)|(\w+));/g, (entity, code?: string, word?: string) =>
+    code === undefined ? (XML_ENTITIES[word ?? ""] ?? entity) : String.fromCodePoint(Number(code)),
+  );
 }
 
 function isCount(value: unknown): value is number {

@@ -13,7 +13,20 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
+  # As on a newcomer's machine: only Node and npm, and no root.
+  first-tier:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: npm test
+
+  second-tier:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # Debian 12 is the system on which the tests are developed. In a container, its servers do not start when they are installed.
@@ -37,8 +50,8 @@ jobs:
           go-version: "1.26"
           cache: false
       - name: Keep MinIO, which takes minutes to build
-        uses: actions/cache@v4
+        uses: actions/cache@v5
         with:
           path: .cache/minio
           key: minio-${{ hashFiles('scripts/minio.ts') }}
-      - run: .ci/run
+      - run: .ci/run --tier=second

@@ -1,0 +1,43 @@
+/** Chooses the first-tier tests of the folders that have changed. */
+import { posix } from "node:path";
+import { isWithin, ROOT, tierOf } from "./test-files.ts";
+
+const MAIN_BRANCH = "main";
+const SOURCE_RULES = "test/source-rules.test.ts";
+const DOCS_TESTS = "test/docs";
+
+/** Returns the files that differ from the point where this branch left the main one, including uncommitted and untracked ones. */
+export function findChangedFiles(): string[] {
+  const base = git("merge-base", "HEAD", MAIN_BRANCH)?.trim() ?? "HEAD";
+  const changed = git("diff", "--name-only", "--no-renames", "-z", base);
+  const untracked = git("ls-files", "--others", "--exclude-standard", "-z");
+  if (changed === null || untracked === null) throw new Error("cannot list the changed files: git failed; run npm test instead");
+  return `${changed}${untracked}`.split("\0").filter((file) => file !== "");
+}
+
+/** Returns the first-tier files among `testFiles` that lie in the test folder of any changed file. */
+export function selectTests(changedFiles: readonly string[], testFiles: readonly string[]): string[] {
+  const candidates = testFiles.filter((file) => tierOf(file) === "first");
+  const selected = new Set(changedFiles.flatMap((file) => nearestTests(testFolderOf(file), candidates)));
+  for (const file of changedFiles) selected.add(isWithin(file, "src") ? SOURCE_RULES : file);
+  return candidates.filter((file) => selected.has(file));
+}
+
+/** `test/` mirrors `src/`, and also has folders for `public`, `deploy` and `scripts`. */
+function testFolderOf(file: string): string {
+  if (file.endsWith(".md")) return DOCS_TESTS;
+  return posix.join("test", posix.dirname(file.replace(/^(src|test)\//, "")));
+}
+
+/** A folder that has no tests of its own is tested by those in the folder above it. */
+function nearestTests(folder: string, candidates: readonly string[]): string[] {
+  if (folder === "test") return [];
+  const own = candidates.filter((file) => posix.dirname(file) === folder);
+  return own.length > 0 ? own : nearestTests(posix.dirname(folder), candidates);
+}
+
+/** Returns null if the command fails. */
+function git(...words: readonly string[]): string | null {
+  const { success, stdout } = Bun.spawnSync(["git", ...words], { cwd: ROOT, stderr: "ignore" });
+  return success ? stdout.toString() : null;
+}

@@ -1,0 +1,21 @@
+import { expect, test } from "bun:test";
+import { selectTests } from "../../scripts/test-changes.ts";
+
+const CLIENT = "test/client/limits.test.ts";
+const LINKS = "test/docs/links.test.ts";
+const READER = "test/engine/wal/reader.test.ts";
+const WRITER = "test/engine/wal/writer.test.ts";
+const RULES = "test/source-rules.test.ts";
+const OTHERS = ["test/engine/engine.test.ts", "test/engine/wal/load.ci.test.ts", "test/engine/wal/stores/local.test.ts"];
+const TEST_FILES = [CLIENT, LINKS, READER, WRITER, ...OTHERS, RULES];
+
+test.each<[string, string[], string[]]>([
+  ["a source selects the first-tier tests of its folder, and the source rules", ["src/engine/wal/writer.ts"], [READER, WRITER, RULES]],
+  ["a source in a folder without tests selects those of the folder above", ["src/client/core/retry.ts"], [CLIENT, RULES]],
+  ["a test selects its folder", [WRITER], [READER, WRITER]],
+  ["a test at the top selects itself", [RULES], [RULES]],
+  ["a page selects the tests of the documentation", ["README.md", "docs/guides/queues.md"], [LINKS]],
+  ["a file that no folder tests selects nothing", ["package.json", "bench/http.ts"], []],
+])("a change of %s", (_, changed, selected) => {
+  expect(selectTests(changed, TEST_FILES)).toEqual(selected);
+});
