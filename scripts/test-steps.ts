@@ -12,23 +12,23 @@ const secondTierTests = testsOfTier("second");
 const longTierTests = testsOfTier("long");
 
 /** Every tier starts with it. */
-export const build: Step = check("build", ["./compile.sh"], 3);
+export const build: Step = check("build", ["./compile.sh"], 5);
 
 /** The unit tests run as several steps, because one process uses only one core. */
 const quick: Stage = [
-  { ...firstTierTests("queues", ["test/services/queues"], 200, 5), runsSources: true },
-  { ...firstTierTests("other services", ["test/services", "!test/services/queues"], 700, 5), runsSources: true },
+  { ...firstTierTests("queues", ["test/services/queues"], 200, 8), runsSources: true },
+  { ...firstTierTests("other services", ["test/services", "!test/services/queues"], 700, 8), runsSources: true },
   program("Durable Streams conformance", "test/e2e/conformance/run.ts", [], 337, 4),
-  firstTierTests("Kafka and SQS", ["test/api", "!test/api/http"], 300, 5),
-  firstTierTests("client and command line", ["test/client", "test/cli"], 1000, 5),
-  firstTierTests("HTTP protocols", ["test/api/http", "test/wire"], 300, 5),
-  firstTierTests("node", ["test/node"], 300, 5),
-  firstTierTests("engine", ["test/engine"], 700, 5),
+  firstTierTests("Kafka and SQS", ["test/api", "!test/api/http"], 300, 8),
+  firstTierTests("client and command line", ["test/client", "test/cli"], 1000, 8),
+  firstTierTests("HTTP protocols", ["test/api/http", "test/wire"], 300, 8),
+  firstTierTests("node", ["test/node"], 300, 8),
+  firstTierTests("engine", ["test/engine"], 700, 8),
   firstTierTests(
     "metadata, stores and the rest",
     ["test", "!test/api", "!test/cli", "!test/client", "!test/engine", "!test/node", "!test/services", "!test/wire"],
     700,
-    5,
+    8,
   ),
   program("Pico protocol", "test/e2e/pico/run.ts", [], 135, 4),
   program("smoke test", "test/e2e/smoke/run.ts", ["dist/pico"], 14, 3),
