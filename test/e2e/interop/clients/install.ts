@@ -25,7 +25,8 @@ export async function installPythonDriver(source = join(import.meta.dir, "python
   if (!existsSync(python) || !existsSync(markPath) || readFileSync(markPath, "utf8") !== requirements) {
     rmSync(home, { recursive: true, force: true });
     await runTool(["python3", "-m", "venv", home]);
-    await runTool([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", requirementsPath]);
+    const flags = ["--quiet", "--disable-pip-version-check", "--no-compile"];
+    await runTool([python, "-m", "pip", "install", ...flags, "--requirement", requirementsPath]);
     writeFileSync(markPath, requirements);
   }
   return [python, join(source, "main.py")];
