@@ -21,10 +21,15 @@ import type { Router } from "../ownership/router.ts";
 
 /** Only the sender knows whether the client is still there. So a call that has waited longer than this at the owner goes back to it. */
 const OWNER_WAIT_MS_MAX = 100;
+/**
+ * So does one that has taken longer than this to arrive, as it does if the owner was frozen. That is measured between two nodes' clocks,
+ * and a busy cluster is slow too, so each further attempt gets twice as long.
+ */
+const TRANSIT_MS_MAX = 500;
 
 export interface OwnerCallsDeps {
   readonly clock: Clock;
-  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly router: Pick<Router, "route">;
   readonly holds: Pick<RequestHolds, "begin">;
   readonly peers: Pick<PeerChannel, "define">;
@@ -53,8 +58,8 @@ interface Packed {
 interface PeerRequest extends Packed {
   readonly streamId: number;
   readonly index: number;
-  /** An older node neither sends nor reads it. */
-  readonly hasClient?: boolean;
+  /** The cluster's time after which a client's call may not begin. Absent if there is no client. An older node neither sends nor reads it. */
+  readonly beginByMs?: number;
 }
 
 /** Has neither a value nor an error if the call has not begun, and must be routed again. */
@@ -107,7 +112,9 @@ export function defineTargetCall<Target, Request, Result>(
       await metadata.catchUp();
       return serve(message, signal, arrivedMs, false);
     }
-    const mayBegin = (): boolean => message.hasClient !== true || clock.monotonicMs() - arrivedMs <= OWNER_WAIT_MS_MAX;
+    const { beginByMs } = message;
+    const mayBegin = (): boolean =>
+      beginByMs === undefined || (clock.monotonicMs() - arrivedMs <= OWNER_WAIT_MS_MAX && metadata.databaseNowMs() <= beginByMs);
     try {
       const done = isHere ? await runHere(entry, unpack(message), signal, mayBegin) : null;
       return { ...(done !== null && pack(done)), index: view.appliedIndex };
@@ -119,6 +126,7 @@ export function defineTargetCall<Target, Request, Result>(
   const send = peers.define<PeerRequest, PeerReply>(type, (message, signal) => serve(message, signal, clock.monotonicMs()));
 
   return async (streamId, request, signal, clientGone) => {
+    let transitMsMax = TRANSIT_MS_MAX;
     for (const reroutes = new Reroutes(clock); ; ) {
       const entry = liveEntry(view, streamId);
       if (entry === null) return null;
@@ -130,7 +138,9 @@ export function defineTargetCall<Target, Request, Result>(
         if (done !== null) return done;
       } else {
         if (signal?.aborted === true) throw unavailable("the request was interrupted");
-        const message = { ...pack(request), streamId, index: view.appliedIndex, hasClient: clientGone !== undefined };
+        const deadline = clientGone === undefined ? {} : { beginByMs: Math.floor(metadata.databaseNowMs()) + transitMsMax };
+        const message = { ...pack(request), streamId, index: view.appliedIndex, ...deadline };
+        transitMsMax *= 2;
         const { error, json, records = [], index } = await send(route, message, signal);
         if (error !== undefined) throw error;
         if (json !== undefined) return unpack({ json, records });

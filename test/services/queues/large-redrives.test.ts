@@ -65,3 +65,24 @@ test("letters are stored while the database is down, and their stream names thei
   // If this text has to change, streams that are marked already must still be recognized.
   expect(queue.node.core.metadata.view.streamByName("/letters").settings.options).toEqual({ [`deadLettersOf:${queueId}`]: true });
 });
+
+test("after a crash, every page learns of a purge of its dead letter, however many there are", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  await sendMany(queue, 1200, () => ({ body: "a", headers: [{ name: "pico-output", value: "true" }] }));
+  const jobs = queue.node.core.queues.jobs("jobs");
+  const messages = [...(await queue.receive({ max: 1000 })), ...(await queue.receive({ max: 1000 }))];
+  const streams = await Promise.all(messages.map(({ ref }) => jobs.openOutput(ref)));
+  await queue.settle({ reject: messages.map(({ receipt }) => ({ receipt })) });
+  expect(await queue.describe()).toMatchObject({ dead: 1200 });
+  // The node dies before it has appended any event.
+  queue.node.core.cluster.append = () => new Promise(() => {});
+  await cluster.during(queue.call("POST", "/purge", { dead: true }));
+  await cluster.clock.advance(10);
+  const restarted = await queue.restart();
+  await restarted.describe();
+  const { streams: service } = restarted.node.core;
+  await cluster.clock.advance(5000);
+  const heads = await Promise.all(streams.map((name) => service.head(name)));
+  expect(heads.filter(({ isClosed }) => !isClosed)).toHaveLength(0);
+});

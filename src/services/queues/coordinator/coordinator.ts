@@ -113,6 +113,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       nowMs: () => time.nowMs(),
       store: () => this.#store(),
       react: () => this.react(),
+      decideLosses: () => {
+        state.hasUndecidedLosses = false;
+        return this.#deadLetters.appender.catchUp();
+      },
       inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
     };
     this.#versions = versions;
@@ -199,9 +203,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   purge(what: "messages" | "dead"): Promise<number> {
-    return this.#changeMany(() =>
-      what === "dead" ? this.#deadLetters.taker.takeAll("purge") : purgeMessages(this.#context, this.#intake),
-    );
+    if (what === "dead") return this.#changeMany(() => this.#deadLetters.taker.takeAll("purge"));
+    const requestedAtMs = this.#context.nowMs();
+    return this.#changeMany(() => purgeMessages(this.#context, this.#intake, requestedAtMs));
   }
 
   redrive(): Promise<number> {
@@ -342,6 +346,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       return;
     }
     records.clear();
+    this.#intake.duplicates.index.prune();
     inBackground(this.scheduler.keepUp());
     this.#deadLetters.mark.setInBackground();
     const takenUntilMs = this.#intake.horizonMs - UPKEEP_MS;

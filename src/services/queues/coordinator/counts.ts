@@ -10,13 +10,16 @@ type Counts = Omit<QueueDescription, keyof QueueInfo | "stalled" | "nodeId">;
 
 /** The records that the queue has not taken count as ready. */
 export async function countMessages(context: QueueContext, intake: Intake, deadLetters: DeadLetters): Promise<Counts> {
-  const { state, cluster, view, nowMs } = context;
+  const { state, ledger, cluster, view, nowMs } = context;
   await deadLetters.appender.catchUp();
   intake.followView();
+  // Letters may be appended while the others are counted, so these two are read together.
+  const storedMax = ledger.count;
+  const unstored = state.entries.dead.size;
   const sealedEndOf = (streamId: number): number | undefined => view.streamById(streamId)?.segment?.seal?.finalOffset;
   const growing = [...state.cursors].filter(([streamId, { kind }]) => kind === "source" && sealedEndOf(streamId) === undefined);
   const [tails, letterCount] = await Promise.all([cluster.tails(growing.map(([streamId]) => streamId)), deadLetters.reader.count()]);
-  const dead = letterCount + state.entries.dead.size;
+  const dead = Math.min(letterCount, storedMax) + unstored;
   const held = await findHeld(context);
   const busiestKey = await findBusiestKey(context);
   let untaken = 0;

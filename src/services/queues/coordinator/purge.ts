@@ -9,12 +9,14 @@ import { learnResults } from "../messages/stored-result.ts";
 import { isRedriving } from "../state/cursors.ts";
 
 const PAGE_RECORDS = 2000;
+/** Records get their times from several nodes. So a purge goes by time only if it is this late, and then allows this much. */
+const LATE_MS = 500;
 
 /** Discards the messages that have been sent or redriven, and returns their number. The caller must store the change. */
-export async function purgeMessages(context: QueueContext, intake: Intake): Promise<number> {
+export async function purgeMessages(context: QueueContext, intake: Intake, requestedAtMs: number): Promise<number> {
   const { state, cluster, nowMs } = context;
   intake.followView();
-  const tails = await cluster.requireTails(state.config.settings.source);
+  const tails = await tailsAsOf(context, requestedAtMs);
   const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
   // A reference from before the oldest unsettled message names another job, which once had the same offset.
   const oldestSentAtMs = await cluster.timestampsAt(floors);
@@ -35,6 +37,14 @@ export async function purgeMessages(context: QueueContext, intake: Intake): Prom
   }
   intake.noteMove();
   return count;
+}
+
+/** If the database or an owner has stalled, the purge's client may have given up meanwhile, and sent jobs that it wants to keep. */
+async function tailsAsOf({ state, cluster, nowMs }: QueueContext, requestedAtMs: number): Promise<Map<number, number>> {
+  const { source } = state.config.settings;
+  const tails = await cluster.requireTails(source);
+  const sinceMs = requestedAtMs + LATE_MS;
+  return nowMs() < sinceMs ? tails : cluster.requireTails(source, { sinceMs });
 }
 
 /** Purges the redriven jobs that the queue has not taken yet. Only their letters say where they were sent, and whose they are. */

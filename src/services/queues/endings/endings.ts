@@ -92,7 +92,10 @@ function* withKnownResults(state: QueueState, jobs: Iterable<EndingJob>): Genera
   for (const job of jobs) {
     const entry = job.position === null ? undefined : state.entries.find(job.position.streamId, job.position.offset);
     if (entry?.result !== "unknown") yield job;
-    else if (entry.state !== "dead") state.entries.kill(entry, "its record has been removed");
+    else {
+      if (entry.state !== "dead") state.entries.kill(entry, "its record has been removed");
+      state.hasUndecidedLosses = true;
+    }
   }
 }
 

@@ -68,7 +68,10 @@ export class Jobs {
       const { streamId, offset, record } = found;
       const entry = state.entries.find(streamId, offset);
       if (entry !== undefined && record !== null) noteOrigin(this.context, entry, record);
-      if (entry !== undefined && action === "cancel") await learnResults(this.context, [entry]);
+      if (action === "cancel") {
+        await this.intake.duplicates.dropOf(origin, found.job.record);
+        await learnResults(this.context, entry === undefined ? [] : [entry]);
+      }
       const job = jobAt(this.context, found);
       if (job?.state !== found.job.state) continue;
       if (job.state === "dead") {

@@ -9,6 +9,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { type JobOrigin, TRIMMED_ORIGIN } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
 import { ENDINGS } from "../endings/endings.ts";
 import { wantsOutput } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -45,7 +46,7 @@ const RECENT_END_MS = 30_000;
 /** Older ends are not passed on again, because that would keep their streams from expiring. */
 const NOTICE_AGE_MS_MAX = 3600 * 1000;
 /** The streams that are looked at after a crash, in case their jobs have just ended. */
-const RECHECKED_STREAMS_MAX = 1000;
+const RECHECKED_STREAMS_MAX = 100_000;
 
 export interface NamedPage {
   /** The stream, which for a duplicate is the original's. */
@@ -180,19 +181,25 @@ export class Outputs {
 
   /**
    * Passes on the ends that were stored last before this coordinator began. The history says which those are, but it leaves out purges,
-   * losses and deaths. So after a crash, this also looks at the latest streams whose jobs have left the source for no known reason.
+   * losses and deaths. So after a crash, this also looks at the streams that are still open although their jobs have left the source.
    */
   repeatRecentNotices(lastWrittenAtMs: number, followsCrash: boolean): void {
     const { state, nowMs } = this.context;
     const sinceMs = Math.max(lastWrittenAtMs - RECENT_END_MS, nowMs() - NOTICE_AGE_MS_MAX);
     const notices = Array.from(state.history.owingEvents(sinceMs), ({ origin, outcome }): Notice => ({ origin, ...ENDINGS[outcome] }));
-    if (followsCrash && lastWrittenAtMs >= sinceMs) {
-      for (const origin of settledFollowedJobs(state).slice(0, RECHECKED_STREAMS_MAX)) {
-        const outcome = state.history.find(origin)?.outcome ?? "unknown";
-        if (outcome === "unknown" || outcome === "purged") notices.push({ origin, event: outcome, createsOutput: false });
-      }
-    }
     this.#passOnAll(notices);
+    if (followsCrash && lastWrittenAtMs >= sinceMs) this.#track(this.#recheckOpenStreams());
+  }
+
+  /** Most streams are closed by a result, and a peek shows that without opening them or keeping them from expiring. */
+  async #recheckOpenStreams(): Promise<void> {
+    const { state, view, cluster } = this.context;
+    const streams = settledFollowedJobs(state)
+      .slice(0, RECHECKED_STREAMS_MAX)
+      .flatMap((origin) => streamsOf(view, this.#nameOf(origin)).map(({ streamId }) => ({ origin, streamId })));
+    const tails = await cluster.peek(streams.map(({ streamId }) => streamId).sort((left, right) => left - right));
+    const open = streams.filter(({ streamId }) => tails.get(streamId)?.isClosed !== true);
+    await mapConcurrently(open, CONCURRENT_NOTICES_MAX, ({ origin }) => this.#passOn({ origin, event: "unknown", createsOutput: false }));
   }
 
   /** Passes the state's notices on to the jobs' streams and readers. This is the one path for every end but a result. */
@@ -209,7 +216,10 @@ export class Outputs {
       if (event !== "dead") this.#causes.set(name, event);
       this.#wake(name);
     }
-    const passing = mapConcurrently(notices, CONCURRENT_NOTICES_MAX, (notice) => this.#passOn(notice));
+    this.#track(mapConcurrently(notices, CONCURRENT_NOTICES_MAX, (notice) => this.#passOn(notice)));
+  }
+
+  #track(passing: Promise<unknown>): void {
     this.#passing.add(passing);
     this.context.inBackground(passing.finally(() => this.#passing.delete(passing)));
   }

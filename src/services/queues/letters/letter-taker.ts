@@ -129,6 +129,7 @@ export class LetterTaker {
     let taken = 0;
     let left = 0;
     for await (const page of this.deps.reader.pages(holder, tails)) {
+      if (action === "purge") await this.deps.intake.duplicates.dropOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
       await this.#withdraw(action, holder, page.streamId, page.listed);
       taken += this.#enter(action, true, page);
       left += page.leased.length;
@@ -148,6 +149,7 @@ export class LetterTaker {
       return { taken, left: 0 };
     }
     const jobs = await this.#jobsWithIdsOrOutput(tails);
+    await this.deps.intake.duplicates.dropOfLetters(jobs);
     if (tails.entries().some(([streamId, tail]) => !ledger.canPurgeBelow(streamId, tail))) {
       throw new PicoError("conflict", "the queue is still taking the dead letters of a redrive; purge the newer ones after that");
     }

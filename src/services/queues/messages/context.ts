@@ -52,6 +52,8 @@ export interface QueueContext {
   store(): Promise<void>;
   /** Call it after a change of the state that no request follows up, such as a message that has become ready or dead. */
   react(): void;
+  /** Waits briefly until it is known whether the jobs that have just lost their records had stored a result. */
+  decideLosses(): Promise<void>;
   /** Runs work that no request waits for. A `PicoError` is dropped, so the work must be tried again by some later event. */
   inBackground(work: Promise<unknown>): void;
 }

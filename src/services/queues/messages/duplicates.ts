@@ -11,13 +11,25 @@ export interface SourceStream {
   readonly isCompacted: boolean;
 }
 
+interface DeduplicationKeys {
+  readonly id: Uint8Array | null;
+  readonly name: Uint8Array | null;
+}
+
+/** Returns the record's id and unique name, as far as they have an effect in this queue. */
+export function deduplicationKeysOf(state: QueueState, isCompacted: boolean, record: StoredRecord): DeduplicationKeys {
+  return {
+    id: state.config.settings.deduplicationMs === 0 ? null : messageIdOf(record),
+    // Compaction may remove the job that waits in favour of the one that was dropped, and then neither would run.
+    name: state.canStoreVersion3 && !isCompacted ? uniqueNameOf(record) : null,
+  };
+}
+
 /** Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record. */
 export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: SourceStream, record: StoredRecord, nowMs: number): boolean {
   const { ids, originals, uniques, canStoreVersion3 } = state;
   const { deduplicationMs } = state.config.settings;
-  const id = deduplicationMs === 0 ? null : messageIdOf(record);
-  // Compaction may remove the job that waits in favour of the one that was dropped, and then neither would run.
-  const name = canStoreVersion3 && !isCompacted ? uniqueNameOf(record) : null;
+  const { id, name } = deduplicationKeysOf(state, isCompacted, record);
   if (id === null && name === null) return false;
 
   const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };

@@ -19,6 +19,7 @@ import { followDelete, followTrim } from "../endings/removals.ts";
 import { attemptsMaxOf, dueTimeOf } from "../message-format.ts";
 import { endOf, isRedriving } from "../state/cursors.ts";
 import { type Block, offsetsOf } from "../state/delayed-blocks.ts";
+import { BacklogDuplicates } from "./backlog-duplicates.ts";
 import { endMissing, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { addEntry, addInvalid, SOON_MS, takeRedriven, takeSent } from "./new-jobs.ts";
@@ -64,6 +65,7 @@ interface Progress {
 }
 
 export class Intake {
+  readonly duplicates: BacklogDuplicates;
   readonly #progress = new Map<number, Progress>();
   /** The streams that may be read now. */
   #openIds: readonly number[] = [];
@@ -78,7 +80,9 @@ export class Intake {
   #lookahead: Promise<void> | null = null;
   #takenBytes = 0;
 
-  constructor(private readonly context: QueueContext) {}
+  constructor(private readonly context: QueueContext) {
+    this.duplicates = new BacklogDuplicates(context);
+  }
 
   /** Why no more messages are taken, or null. */
   get stall(): string | null {
@@ -270,6 +274,9 @@ export class Intake {
 
   async #runRound(): Promise<Outcome> {
     const { clock, state, cluster, nowMs, store, inBackground } = this.context;
+    this.followView();
+    // A lost job frees its id and a finished one does not, so the next records must wait for that decision.
+    if (state.hasUndecidedLosses) await this.context.decideLosses();
     const readable = this.#readableParts();
     const parts = this.stall === null ? readable.filter(({ streamId }) => !this.#progressOf(streamId).isBeingRead) : [];
     let hasMore = false;

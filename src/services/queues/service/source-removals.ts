@@ -1,6 +1,9 @@
 /**
- * Tells a queue when its source or its dead letters are trimmed, or its source is deleted, if any of its jobs has an output stream. A queue
- * without workers is not in memory, so a page that follows one of its jobs would otherwise wait for a job that is gone.
+ * Tells a queue that records of its source or of its dead letters are gone, if that cannot wait until it is next used. A queue without
+ * workers is not in memory.
+ *
+ * - If any of its jobs has an output stream, a page would otherwise wait for a job that is gone.
+ * - If its dead letters are deleted, it would take them for ones that a restore has lost after the next crash, and append them again.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
@@ -38,13 +41,12 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
   };
 
   onOwnershipEvent(metadata, (event) => {
-    const source = metadata.registration === null ? null : changedSourceOf(view, event);
-    if (source === null) return;
-    const senderIds = event.type === "stream_trimmed" ? letterSendersOf(event.entry) : [];
-    const senders = senderIds.flatMap((senderId) => liveEntry(view, senderId) ?? []);
-    for (const queue of [...queuesOf(view, source), ...senders]) {
+    if (metadata.registration === null) return;
+    const isDelete = event.type === "stream_changed";
+    for (const queue of affectedQueues(view, event)) {
       const { streamId } = queue;
-      if (due.has(streamId) || !isResponsibleFor(queue) || listOutputs(view, sourceOfQueue(queue), streamId, 1).length === 0) continue;
+      if (due.has(streamId) || !isResponsibleFor(queue)) continue;
+      if (!isDelete && listOutputs(view, sourceOfQueue(queue), streamId, 1).length === 0) continue;
       // An older coordinator does not know the call.
       if (!hasFeature(view, "thirdQueueRecord")) return;
       due.add(streamId);
@@ -53,10 +55,16 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
   });
 }
 
-/** Returns the name of the stream or topic that may have lost records, or null. A delete is among the changes of a layout. */
-function changedSourceOf(view: View, event: OwnershipEvent): string | null {
-  if (event.type === "layout_changed") return event.name;
-  if (event.type !== "stream_trimmed") return null;
+/** A delete of a source is among the changes of a layout. Only the deleted entry names the queues that have sent dead letters to it. */
+function affectedQueues(view: View, event: OwnershipEvent): readonly StreamEntry[] {
+  const sendersOf = (stream: StreamEntry): StreamEntry[] => letterSendersOf(stream).flatMap((queueId) => liveEntry(view, queueId) ?? []);
+  if (event.type === "layout_changed") return queuesOf(view, event.name);
+  if (event.type === "stream_changed") {
+    const { before, after } = event;
+    return before !== null && (after === null || after.isDeleted) ? sendersOf(before) : [];
+  }
+  if (event.type !== "stream_trimmed") return [];
   const { name, segment } = event.entry;
-  return segment === undefined ? name : (view.topics.byId(segment.topicId)?.name ?? null);
+  const source = segment === undefined ? name : view.topics.byId(segment.topicId)?.name;
+  return [...(source === undefined ? [] : queuesOf(view, source)), ...sendersOf(event.entry)];
 }

@@ -54,6 +54,11 @@ export class MessageIds {
     return timestampMs === undefined || segmentId === undefined || offset === undefined ? null : { segmentId, offset, timestampMs };
   }
 
+  isHeldBy(digest: string, job: PartialOrigin): boolean {
+    const row = this.#rows.get(digest);
+    return row !== undefined && isOfJob(row, job);
+  }
+
   /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job if that is given. */
   admit(id: Uint8Array, timestampMs: number, windowMs: number, position?: Pick<JobOrigin, "segmentId" | "offset">): boolean {
     const digest = digestOf(id);
@@ -96,8 +101,7 @@ export class MessageIds {
 
   /** Does nothing if another job has the id. */
   freeOne(digest: string, job: PartialOrigin): void {
-    const row = this.#rows.get(digest);
-    if (row === undefined || !isOfJob(row, job)) return;
+    if (!this.isHeldBy(digest, job)) return;
     this.#rows.delete(digest);
     this.#removed.push(digest);
   }

@@ -63,6 +63,8 @@ export class QueueState {
   readonly notices: Notice[] = [];
   /** Set when jobs have ended that may have output. A reader may be waiting for one that has no stream yet, and so gets no notice. */
   hasEndedUnknownJobs = false;
+  /** Set when a job has lost its record, and has been made dead so that its result is looked for. */
+  hasUndecidedLosses = false;
   /** False while an older node may have to read the records. Until then, details and originals are only in memory. */
   canStoreVersion2 = false;
   /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */

@@ -35,12 +35,23 @@ export class UniqueNames {
   /** Returns the earlier job if this one is its duplicate. Otherwise this one becomes the holder, and the result is null. */
   admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueHolder | null {
     const digest = digestOf(name);
+    const holder = this.holderAt(digest, sentAtMs);
+    if (holder === null) this.#change(digest, { ...job, leasedAtMs: 0 });
+    return holder;
+  }
+
+  /** Returns the job of which one with this name, sent at this time, is a duplicate. Returns null if there is none. */
+  holderAt(digest: string, sentAtMs: number): UniqueHolder | null {
     const undelivered = this.#undelivered.get(digest);
     if (undelivered !== undefined && this.isWaiting(undelivered)) return undelivered;
     const delivered = this.#delivered.get(digest);
-    if (delivered !== undefined && sentAtMs < delivered.leasedAtMs - DOUBT_MS) return delivered;
-    this.#change(digest, { ...job, leasedAtMs: 0 });
-    return null;
+    return delivered !== undefined && sentAtMs < delivered.leasedAtMs - DOUBT_MS ? delivered : null;
+  }
+
+  /** Whether the job at this position holds the name, and still waits for its first delivery. */
+  isWaitingAs(digest: string, streamId: number, offset: number): boolean {
+    const holder = this.#undelivered.get(digest);
+    return holder?.streamId === streamId && holder.offset === offset && this.isWaiting(holder);
   }
 
   /** Call it for each delivery of a job with a unique name. */

@@ -90,6 +90,14 @@ const SEQUENCES = {
     OWN,
     [...die("a", { id: "x", output: true }), ...on("a", "follow", "runNow", "trim")],
   ],
+  "a job that is lost after a restart frees its id before the next job is read": [
+    OWN,
+    [send("a", { id: "x", output: true }), RECEIVE, ...on("a", "release"), CRASH, ...on("a", "trim"), send("b", { id: "x" }), RECEIVE],
+  ],
+  "dead letters that were deleted while their queue was not in memory do not come back after a crash": [
+    { source: "own", letters: "policy" },
+    [...die("a"), CRASH, { do: "recreate", queue: "letters" }, CRASH, RECEIVE],
+  ],
   "an invalid limit of attempts frees the id": [OWN, [send("a", { id: "x", header: ["pico-attempts-max", "many"] })]],
   "a retry beyond the retention makes a dead letter": [
     { source: "own", retention: true },

@@ -35,10 +35,13 @@ export class Session {
     if (queue === undefined || (step.job !== undefined && job === undefined)) return;
     // The second queue gets a letter only once the first has read the record.
     if (queue.name === "letters" || STEPS_OF_LETTERS.includes(step.do)) await this.#readInvalidJobs();
-    if (queue.inState("leased").some(({ record }) => record.isRemoved)) await this.readWhatDependsOnReading();
+    const leased = [...world.queues.values()].flatMap((each) => each.inState("leased"));
+    if (leased.some(({ record }) => record.isRemoved)) await this.readWhatDependsOnReading();
     // Two queues cannot change in one write. If the dead-letter queue has given a letter up, a repeat takes that for its own doing.
     const changesTwoQueues = queue.movesLetters && ["cancel", "purgeDead", "runNow"].includes(step.do);
-    this.#crashAt = changesTwoQueues ? undefined : step.crashAt;
+    // The copy of an invalid job dies again, so a repeated redrive would move it twice.
+    const isRepeatable = !(queue.movesLetters && step.do === "redrive" && queue.inState("dead").some(({ isInvalid }) => isInvalid));
+    this.#crashAt = changesTwoQueues || !isRepeatable ? undefined : step.crashAt;
     await STEPS[step.do](this, { api: this.api(queue.name), queue, job }, step);
     await node.jump(1);
     await world.observe();

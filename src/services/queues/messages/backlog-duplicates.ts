@@ -1,0 +1,151 @@
+/**
+ * Drops the duplicates of a job that lie deeper in the backlog than the queue reads ahead. Call it before a request frees that job's id or
+ * unique name. Otherwise a duplicate would run in the job's place, and the corrected job that its sender sends next would be dropped.
+ *
+ * It drops only what the queue would drop when it got there, so it does no harm if the request then fails.
+ */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { PicoError } from "../../../lib/errors.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { type EndingJob, isComplete } from "../endings/ending-job.ts";
+import { endJobs } from "../endings/endings.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, wantsOutput } from "../message-format.ts";
+import { MARKS_MAX } from "../state/marks.ts";
+import { digestOf } from "../state/message-ids.ts";
+import { BacklogIndex } from "./backlog-index.ts";
+import type { QueueContext } from "./context.ts";
+import { delaysOf } from "./delays.ts";
+import { deduplicationKeysOf } from "./duplicates.ts";
+
+/** Each duplicate needs a mark, and users' own changes of single jobs must still find room. */
+const DUPLICATES_MAX = MARKS_MAX / 2;
+const PAGE_BYTES_MAX = 4 * MIB;
+
+/** A job with the digests of its id and of its unique name. */
+interface KeyedJob {
+  readonly origin: JobOrigin;
+  readonly hasOutput: boolean;
+  readonly id: string | null;
+  readonly name: string | null;
+}
+
+export class BacklogDuplicates {
+  readonly index: BacklogIndex;
+
+  constructor(private readonly context: QueueContext) {
+    this.index = new BacklogIndex(context);
+  }
+
+  /** For dead letters, which have no unique names. */
+  async dropOfLetters(jobs: readonly EndingJob[]): Promise<void> {
+    const { ids } = this.context.state;
+    const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
+      const id = own?.digest ?? null;
+      return id !== null && isComplete(origin) && ids.isHeldBy(id, origin)
+        ? [{ origin, hasOutput: hasOutput === true, id, name: null }]
+        : [];
+    });
+    for (const [segmentId, ofSegment] of Map.groupBy(holders, ({ origin }) => origin.segmentId)) {
+      const streamId = this.#streamIdOf(segmentId);
+      if (streamId !== undefined) this.#drop(streamId, ofSegment, await this.#findNamesakes(streamId, ofSegment));
+    }
+  }
+
+  /** For a job in any state. `record` is as it was sent. */
+  async dropOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
+    const { ids, uniques } = this.context.state;
+    const streamId = this.#streamIdOf(origin.segmentId);
+    if (streamId === undefined) return;
+    const job = this.#describe(streamId, origin, record);
+    if (job.id === null && job.name === null) return;
+    const namesakes = await this.#findNamesakes(streamId, [job]);
+    if (this.#isUnread(streamId, origin.offset)) {
+      if (this.#willHold(streamId, job, record, namesakes)) this.#drop(streamId, [job], namesakes);
+      return;
+    }
+    const id = job.id !== null && ids.isHeldBy(job.id, origin) ? job.id : null;
+    const name = job.name !== null && uniques.isWaitingAs(job.name, streamId, origin.offset) ? job.name : null;
+    this.#drop(streamId, [{ ...job, id, name }], namesakes);
+  }
+
+  /** Whether a job that the queue has not taken is certain to be neither invalid nor itself a duplicate. */
+  #willHold(streamId: number, job: KeyedJob, record: StoredRecord, namesakes: readonly KeyedJob[]): boolean {
+    const { state, nowMs } = this.context;
+    const due = dueTimeOf(record, delaysOf(state, streamId)(record.offset));
+    if (typeof checkRetention(record, due, state.lookups.retentionMsOf(streamId), nowMs()) === "string") return false;
+    if (typeof attemptsMaxOf(record) === "string") return false;
+    if (job.id !== null && this.#isWithinWindow(job.origin, state.ids.sentAtMs(job.id))) return false;
+    if (job.name !== null && state.uniques.holderAt(job.name, job.origin.timestampMs) !== null) return false;
+    return !namesakes.some((other) => other.origin.offset < job.origin.offset && this.#repeats(job, other));
+  }
+
+  #drop(streamId: number, holders: readonly KeyedJob[], namesakes: readonly KeyedJob[]): void {
+    const { state, nowMs } = this.context;
+    const byId = Map.groupBy(holders, ({ id }) => id);
+    const named = holders.filter(({ name }) => name !== null);
+    for (const namesake of namesakes) {
+      const { origin, hasOutput } = namesake;
+      const candidates = [...(namesake.id === null ? [] : (byId.get(namesake.id) ?? [])), ...named];
+      const holder = candidates.find((each) => each.origin.offset < origin.offset && this.#repeats(namesake, each));
+      if (holder === undefined || !this.#isUnread(streamId, origin.offset)) continue;
+      if ((state.marks.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
+      state.marks.put([streamId, origin.offset, "skip"]);
+      if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
+      const ids = { digest: null, firstOrigin: null };
+      endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin }], "duplicate", nowMs());
+    }
+  }
+
+  #repeats(later: KeyedJob, earlier: KeyedJob): boolean {
+    if (later.name !== null && later.name === earlier.name) return true;
+    return later.id !== null && later.id === earlier.id && this.#isWithinWindow(later.origin, earlier.origin.timestampMs);
+  }
+
+  #isWithinWindow({ timestampMs }: JobOrigin, otherMs: number | undefined): boolean {
+    return otherMs !== undefined && Math.abs(timestampMs - otherMs) < this.context.state.config.settings.deduplicationMs;
+  }
+
+  #isUnread(streamId: number, offset: number): boolean {
+    const { cursors, marks } = this.context.state;
+    return offset >= (cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY) && marks.of(streamId)?.get(offset) !== "skip";
+  }
+
+  /** Reads nothing if the queue has taken the whole stream. */
+  async #findNamesakes(streamId: number, holders: readonly KeyedJob[]): Promise<KeyedJob[]> {
+    const { state, cluster, records } = this.context;
+    const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
+    if (tail instanceof PicoError) throw tail;
+    if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
+    const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
+    const latestMs = holders.reduce((latest, { origin }) => Math.max(latest, origin.timestampMs), 0);
+    const untilMs = holders.some(({ name }) => name !== null) ? Number.POSITIVE_INFINITY : latestMs + state.config.settings.deduplicationMs;
+    const offsets = (await this.index.find(streamId, tail, digests, untilMs)).filter((offset) => this.#isUnread(streamId, offset));
+    const segmentId = state.segmentIdOf(streamId) ?? 0;
+    const namesakes: KeyedJob[] = [];
+    for (let left = offsets.slice(0, DUPLICATES_MAX).map((offset) => ({ streamId, offset })); left.length > 0; ) {
+      const found = await records.load(left, PAGE_BYTES_MAX);
+      for (const [{ offset }, record] of found) {
+        if (record instanceof PicoError) throw record;
+        if (record !== "missing") namesakes.push(this.#describe(streamId, { segmentId, offset, timestampMs: record.timestampMs }, record));
+      }
+      left = left.filter((position) => !found.has(position));
+    }
+    return namesakes.sort((left, right) => left.origin.offset - right.origin.offset);
+  }
+
+  #describe(streamId: number, origin: JobOrigin, record: StoredRecord): KeyedJob {
+    const { id, name } = deduplicationKeysOf(
+      this.context.state,
+      isCompacted(this.context.view.streamById(streamId)?.settings ?? {}),
+      record,
+    );
+    return { origin, hasOutput: wantsOutput(record), id: id === null ? null : digestOf(id), name: name === null ? null : digestOf(name) };
+  }
+
+  #streamIdOf(segmentId: number): number | undefined {
+    const { state } = this.context;
+    return state.cursors.keys().find((streamId) => state.isSource(streamId) && state.segmentIdOf(streamId) === segmentId);
+  }
+}

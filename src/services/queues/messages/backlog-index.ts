@@ -1,0 +1,95 @@
+/**
+ * Finds the records beyond a cursor that have a given id or unique name. The index is not stored: the first search reads the backlog, and
+ * later ones read only what is new. It keeps two hashes of four bytes for each record, until the queue has taken it.
+ */
+import type { StoredRecord } from "../../../engine/records/record.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { messageIdOf, uniqueNameOf } from "../message-format.ts";
+import { digestOf } from "../state/message-ids.ts";
+import type { QueueContext } from "./context.ts";
+
+const PAGE_RECORDS = 1000;
+/** For each stream. */
+const INDEXED_RECORDS_MAX = 1_000_000;
+/** What one search may read. The next goes on from there. */
+const SEARCH_BYTES_MAX = 256 * MIB;
+
+interface Page {
+  readonly from: number;
+  readonly next: number;
+  /** Those of each record's id and name in turn, or 0 where it has none. */
+  readonly hashes: Uint32Array;
+  readonly lastTimestampMs: number;
+}
+
+export class BacklogIndex {
+  readonly #pages = new Map<number, Page[]>();
+  #reading: Promise<unknown> = Promise.resolve();
+
+  constructor(private readonly context: QueueContext) {}
+
+  /**
+   * Returns the offsets whose records may have an id or a name with one of these digests, in order. It looks from the cursor to `tail`,
+   * within its limits, and may stop after the records that were sent until `untilMs`.
+   */
+  async find(streamId: number, tail: number, digests: readonly string[], untilMs: number): Promise<number[]> {
+    const read = (): Promise<void> => this.#readUpTo(streamId, tail, untilMs);
+    this.#reading = this.#reading.then(read, read);
+    await this.#reading;
+    const wanted = new Set(digests.map(hashOf));
+    const offsets = new Set<number>();
+    for (const { from, hashes } of this.#pages.get(streamId) ?? []) {
+      for (let at = 0; at < hashes.length; at++) {
+        const hash = hashes[at] ?? 0;
+        if (hash !== 0 && wanted.has(hash)) offsets.add(from + Math.floor(at / 2));
+      }
+    }
+    return [...offsets];
+  }
+
+  /** Forgets the records that the queue has taken. */
+  prune(): void {
+    for (const [streamId, pages] of this.#pages) {
+      const position = this.context.state.cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY;
+      const kept = pages.filter(({ next }) => next > position);
+      if (kept.length === 0) this.#pages.delete(streamId);
+      else this.#pages.set(streamId, kept);
+    }
+  }
+
+  async #readUpTo(streamId: number, tail: number, untilMs: number): Promise<void> {
+    const { state, cluster, clock } = this.context;
+    const position = state.cursors.get(streamId)?.position ?? tail;
+    const end = Math.min(tail, position + INDEXED_RECORDS_MAX);
+    for (let sizeBytes = 0; sizeBytes < SEARCH_BYTES_MAX; ) {
+      const last = this.#pages.get(streamId)?.at(-1);
+      const from = Math.max(position, last?.next ?? 0);
+      if (from >= end || (last?.lastTimestampMs ?? 0) > untilMs) return;
+      const { records, next } = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
+      const pages = this.#pages.get(streamId) ?? [];
+      pages.push(toPage(records, from, Math.min(next, from + PAGE_RECORDS)));
+      this.#pages.set(streamId, pages);
+      for (const record of records) sizeBytes += sizeOf(record);
+      // Reads from the cache never wait for I/O, so the loop would block other requests.
+      await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+  }
+}
+
+function toPage(records: readonly StoredRecord[], from: number, next: number): Page {
+  const hashes = new Uint32Array(2 * (next - from));
+  let lastTimestampMs = 0;
+  for (const record of records.filter(({ offset }) => offset < next)) {
+    const id = messageIdOf(record);
+    const name = uniqueNameOf(record);
+    if (id !== null) hashes[2 * (record.offset - from)] = hashOf(digestOf(id));
+    if (name !== null) hashes[2 * (record.offset - from) + 1] = hashOf(digestOf(name));
+    lastTimestampMs = record.timestampMs;
+  }
+  return { from, next, hashes, lastTimestampMs };
+}
+
+function hashOf(digest: string): number {
+  return Bun.hash.crc32(digest) || 1;
+}
