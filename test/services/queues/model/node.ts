@@ -132,11 +132,6 @@ export class ModelNode {
     if (this.#failure !== null) throw new Error(`the node has failed: ${this.#failure.stack}`);
   }
 
-  /** Lets time pass, and runs the timers in each second of it. Running each at its exact time would take ten times as long. */
-  async pass(durationMs) {
-    for (let leftMs = durationMs; leftMs > 0; leftMs -= 1000) await this.jump(Math.min(leftMs, 1000));
-  }
-
   /** Lets time pass at once, and then runs the timers that are overdue. */
   async jump(durationMs) {
     this.clock.stall(durationMs);

@@ -11,6 +11,8 @@ import { createQueue, HOUR_MS } from "./set-ups.ts";
 
 /** A queue does its upkeep, such as trimming, every 10 s. */
 const UPKEEP_MS = 11_000;
+/** No lease ends in the first 3 s after a queue is loaded. */
+const LEASE_GRACE_MS = 4000;
 
 export const STEPS = {
   async send(session, { api, queue }, { name, via, header, ...options }) {
@@ -132,7 +134,7 @@ export const STEPS = {
     if (world.queues.get("jobs").deadLetterQueue !== letters || session.setUp.letters !== "policy") return;
     await session.readWhatDependsOnReading();
     await session.api("letters").sqs("StartMessageMoveTask", { SourceArn: session.api("letters").arn });
-    await node.pass(1000);
+    await node.jump(1000);
     letters.moveBack();
     session.hasMovedThroughSqs = true;
     // The queue learns of the move from the copies.
@@ -173,7 +175,7 @@ export const STEPS = {
     await session.send(() => api.call("PUT", "/schedules/hourly", { cron: "20 * * * *", body: "tick", key: "t", headers }));
   },
 
-  idle: (session) => session.node.pass(UPKEEP_MS),
+  idle: (session) => session.node.jump(UPKEEP_MS),
 
   /** Goes to the next full hour, in two halves so that leases end before retention trims. */
   async wait(session) {
@@ -183,7 +185,7 @@ export const STEPS = {
       // After a restart, leases only run once their queue is loaded.
       for (const queue of world.queues.values()) await session.api(queue.name).call("POST", "/settle", {});
       await node.jump(HOUR_MS / 2 - (world.nowMs % (HOUR_MS / 2)));
-      await node.pass(4000);
+      await node.jump(LEASE_GRACE_MS);
       for (const queue of world.queues.values()) queue.expireLeases();
       await world.observe();
     }
