@@ -105,6 +105,8 @@ const computations: Stage = [
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   check("type check", ["node_modules/.bin/tsc", "-p", "."], 6),
   secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 39, 20),
+  // One for each place with each ending, and one per seed.
+  program("model of queues, 200 seeds", "test/services/queues/model/run.ts", ["--seeds", "200"], 800, 15),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 40 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "40", "--jobs", "1"], 40, 20),
   program("simulation, 40 seeds", "test/simulation/run.ts", ["--seeds", "40", "--jobs", "1"], 40, 15),
@@ -118,6 +120,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   second: [[...processes, ...computations], quickstart],
   long: [
     [program("broken variants", "test/simulation/variants.ts", [], 40, 20)],
+    [program("model of queues, 20,000 seeds", "test/services/queues/model/run.ts", ["--seeds", "20000", "--every-set-up"], 21_000, 120)],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
     [
       program(

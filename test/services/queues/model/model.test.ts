@@ -127,7 +127,7 @@ test.each(Object.entries(SEQUENCES))("%s", async (_name, [setUp, steps]) => {
   expect(failure && formatFailure(failure)).toBeNull();
 });
 
-test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])("the queue agrees with its model for seed %d", async (seed) => {
+test.each([1, 2, 3])("the queue agrees with its model for seed %d", async (seed) => {
   const failure = await runSeed(seed);
   expect(failure && formatFailure(failure)).toBeNull();
 });

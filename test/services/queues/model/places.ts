@@ -44,12 +44,13 @@ export const ENDINGS = {
   "ack in the dead-letter queue": (job) => [{ do: "receive", queue: "letters" }, { do: "ack", queue: "letters", job }, { do: "idle" }],
 };
 
+/** In the first, a redrive moves the letters. In the second, it delivers them from their stream. */
 export const SET_UPS = [
-  { source: "own" },
-  { source: "topic", ordered: true, retention: true },
-  { source: "stream", letters: "trims" },
   { source: "own", letters: "policy" },
+  { source: "topic", ordered: true, retention: true, letters: "trims" },
 ];
+
+export const MORE_SET_UPS = [{ source: "own" }, { source: "stream", letters: "trims" }, { source: "own", twin: "shared letters" }];
 
 /** Yields each place with each ending, with and without a restart between them. */
 export function* placesAndEndings(setUp) {

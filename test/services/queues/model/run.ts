@@ -1,15 +1,22 @@
 /**
  * Checks queues against their model: first the table of places and endings, and then random sequences.
  *
- *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--no-table]
+ *   bun test/services/queues/model/run.ts [--seeds COUNT] [--from SEED] [--no-table | --every-set-up]
+ *
+ * The table runs in two set-ups, or in five with `--every-set-up`.
  */
 import { parseArgs } from "node:util";
 import { closeSuite } from "../../../support/test-report.ts";
-import { placesAndEndings, SET_UPS } from "./places.ts";
+import { MORE_SET_UPS, placesAndEndings, SET_UPS } from "./places.ts";
 import { formatFailure, runSeed, runSteps, shorten } from "./search.ts";
 
 const { values } = parseArgs({
-  options: { seeds: { type: "string", default: "300" }, from: { type: "string", default: "1" }, "no-table": { type: "boolean" } },
+  options: {
+    seeds: { type: "string", default: "300" },
+    from: { type: "string", default: "1" },
+    "no-table": { type: "boolean" },
+    "every-set-up": { type: "boolean" },
+  },
 });
 
 let passed = 0;
@@ -28,7 +35,7 @@ async function judge(name, failure) {
   console.log(`FAILED ${name}\n${formatFailure(await shorten(failure))}\n`);
 }
 
-for (const setUp of values["no-table"] ? [] : SET_UPS) {
+for (const setUp of values["no-table"] ? [] : values["every-set-up"] ? [...SET_UPS, ...MORE_SET_UPS] : SET_UPS) {
   for (const { name, steps } of placesAndEndings(setUp)) await judge(name, await runSteps(setUp, steps));
 }
 const first = Number(values.from);
