@@ -1,11 +1,14 @@
 /** The official clients count only the values' bytes toward their 1 MiB batch, so one request may hold over a million values. */
-import { afterEach, describe, expect, test } from "bun:test";
+import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { DurableStream, IdempotentProducer } from "@durable-streams/client";
 import { BATCH_RECORDS_MAX, MIB } from "../../../src/lib/limits.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";
+
+// A million values take about ten seconds of CPU time.
+setDefaultTimeout(240_000);
 
 const PRODUCER = { "producer-id": "p", "producer-epoch": "0", "producer-seq": "0" };
 const open: TestListeners[] = [];
