@@ -22,10 +22,10 @@ import type { Step } from "./test-step.ts";
 const BACKGROUND_PRIORITY = ["nice", "-n", "5"];
 const BUN_TEST_FLAGS = ["--no-orphans", "--timeout=60000", "--preload=./test/support/print-node-logs.ts", "--reporter=junit"];
 /**
- * A test process is short, and shares the cores with others. The runtime's last compiler tier and its threads for garbage collection
+ * Quick tests share the cores with others, and have few hot loops. The runtime's last compiler tier and its threads for garbage collection
  * then cost more CPU time than they save. `cleanEnvironment` keeps these variables from the `pico` processes under test.
  */
-const BUN_TEST_ENVIRONMENT = {
+const QUICK_TEST_ENVIRONMENT = {
   BUN_JSC_useFTLJIT: "0",
   BUN_JSC_useConcurrentGC: "0",
   BUN_JSC_numberOfGCMarkers: "1",
@@ -66,7 +66,7 @@ export async function runStep(step: Step, { executable, allowsSkips, signal }: S
     const child = Bun.spawn([...priority, ...commandOf(step, reportPath)], {
       cwd: ROOT,
       env: {
-        ...(step.kind === "bun-test" ? BUN_TEST_ENVIRONMENT : {}),
+        ...(step.kind === "bun-test" && step.isQuick ? QUICK_TEST_ENVIRONMENT : {}),
         ...(executable === null ? {} : { PICO_TEST_PROGRAM: executable }),
         ...process.env,
         PICO_TEST_REPORT: reportPath,

@@ -24,7 +24,7 @@ import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
 import { formatFailure, formatSlowestFiles, formatStepLine } from "./test-output.ts";
 import { runStep, type StepResult } from "./test-process.ts";
 import { addCounts, formatCounts, NO_COUNTS, readJsonCounts } from "./test-report.ts";
-import { asPath, type Stage, type Step } from "./test-step.ts";
+import { asPath, type BunTestStep, type Stage, type Step } from "./test-step.ts";
 import { build, stages } from "./test-steps.ts";
 
 /** More concurrent steps would need more memory than a small machine has. */
@@ -90,7 +90,7 @@ async function runSelection({ isChangedOnly, bunTestArguments }: Options): Promi
 
 function stepsOfChangedFolders(): Step[] {
   const filesByFolder = Map.groupBy(selectTests(findChangedFiles(), findTestFiles("test")), (file) => posix.dirname(file));
-  return [...filesByFolder].map(([folder, files]) => selection(folder, files.map(asPath)));
+  return [...filesByFolder].map(([folder, files]) => ({ ...selection(folder, files.map(asPath)), isQuick: true }));
 }
 
 /** A test of the long tier runs only if an argument names it. */
@@ -98,7 +98,7 @@ function withoutLongTests(words: readonly string[]): readonly string[] {
   return words.some((word) => word.includes(".long.")) ? words : [...words, "--path-ignore-patterns=**/*.long.test.ts"];
 }
 
-function selection(name: string, words: readonly string[]): Step {
+function selection(name: string, words: readonly string[]): BunTestStep {
   return { kind: "bun-test", name, arguments: words, passedMin: 1, minutesMax: 60, isSelection: true };
 }
 
