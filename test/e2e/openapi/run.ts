@@ -27,8 +27,8 @@ const NODE_FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1
 const REQUEST_SECONDS = "10";
 /** A flush may wait for a minute, which would count as a hang. */
 const FLUSHES = ["POST /pico/_streams/{name}", "POST /_streams/{name}"];
-/** Extra time after a run's budget, to finish its last request and shrink its failures. */
-const GRACE_MS = 30_000;
+/** Extra time beyond a run's budget, to load the document on a busy machine, finish its last request and shrink its failures. */
+const GRACE_MS = 180_000;
 
 interface Target {
   readonly name: string;
