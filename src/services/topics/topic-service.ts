@@ -65,7 +65,7 @@ export interface TopicAppendRequest {
   readonly listener: ListenerKind;
   /** Return `elsewhere` instead of passing the records on, if they all belong to one segment on another node. */
   readonly mayRedirect: boolean;
-  /** Ends a wait for a failover. */
+  /** Aborts when the client has gone. The append then stops waiting and trying, unless a part is already stored. */
   readonly signal?: AbortSignal | undefined;
 }
 

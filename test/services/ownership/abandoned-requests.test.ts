@@ -248,12 +248,13 @@ describe.each([
 
 test.each([
   ["a stream", {}],
-  ["a topic", { "pico-partitions": "1" }],
+  ["a topic", { "pico-partitions": "2" }],
 ])("a send to %s and a purge are held only until their clients leave", async (_, headers) => {
   await using cluster = new PayloadCluster();
-  const survivor = await cluster.start(1);
   const victim = await cluster.start(2);
   await victim.create("/jobs", headers);
+  // It starts later, so that it has none of the partitions.
+  const survivor = await cluster.start(1);
   const atVictim = new QueueRequests(cluster, victim);
   await atVictim.call("PUT", "");
   await atVictim.call("POST", "/messages", { body: "kept" });
@@ -330,4 +331,20 @@ test("a held append does not run if its client leaves while it is routed again",
   routed.resolve({ kind: "here" });
   await cluster.clock.advance(1000);
   expect(await cluster.during(survivor.records("/a"))).toEqual([]);
+});
+
+test("an append to a topic does not follow a partition that has moved once its client has left", async () => {
+  await using cluster = new PayloadCluster();
+  const node = await cluster.start();
+  await node.create("/jobs", { "pico-partitions": "2" });
+  await cluster.during(node.core.queues.create("jobs", {}));
+  const leaving = new AbortController();
+  using _ = spyOn(node.core.topics.dispatcher, "send").mockImplementationOnce(async () => {
+    leaving.abort();
+    return [{ kind: "outdated" }];
+  });
+  const sending = node.core.queues.forClient(leaving.signal).send("jobs", [record("late")]);
+  const [outcome] = await cluster.during(Promise.allSettled([sending]));
+  expect(outcome).toMatchObject({ status: "rejected", reason: { message: "the client disconnected; try again" } });
+  expect(await cluster.during(node.core.queues.describe("jobs"))).toMatchObject({ ready: 0 });
 });

@@ -19,6 +19,7 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 import type { SegmentDetails, TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { requireClient } from "../../ownership/client-gone.ts";
 import type { RequestHolds } from "../../ownership/request-holds.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
 import type { RouteElsewhere, Router } from "../../ownership/router.ts";
@@ -136,6 +137,7 @@ export class TopicAppender {
       }
       try {
         if (errors.length === 0 && (stopping.aborted || !(await reroutes.next()))) throw outage ?? keepsMoving(name);
+        if (errors.length === 0 && !isAnyStored) requireClient(request.signal);
         if (errors.length === 0) topic = currentTopic(metadata.view, topic);
       } catch (error) {
         if (!isPicoError(error)) throw error;
