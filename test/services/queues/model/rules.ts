@@ -74,7 +74,8 @@ export class QueueModel {
       job.original = job.hasOutput && job.duplicateOf.hasOutput ? job.duplicateOf : null;
       this.#end(job, "duplicate");
     } else if (!(job.dueAtMs <= timestamp + DELAY_MS_MAX) || Number.isNaN(job.attemptsMax) || this.#outlivesRecord(job)) {
-      Object.assign(job, { isInvalid: true, attemptsMax: null });
+      job.isInvalid = true;
+      if (Number.isNaN(job.attemptsMax)) job.attemptsMax = null;
       this.#die(job);
     } else if (job.id !== null) {
       this.ids.set(job.id, job);

@@ -132,6 +132,8 @@ export const STEPS = {
     const { node, world } = session;
     const letters = world.queues.get("letters");
     if (world.queues.get("jobs").deadLetterQueue !== letters || session.setUp.letters !== "policy") return;
+    // A message that has died a second time, in the dead-letter queue, no longer names its first queue.
+    if (letters.unfinished.some(({ record, origin }) => record !== origin)) return;
     await session.readWhatDependsOnReading();
     await session.api("letters").sqs("StartMessageMoveTask", { SourceArn: session.api("letters").arn });
     await node.jump(1000);

@@ -59,6 +59,8 @@ export class World {
       if (!mayRemove(record) && this.nowMs - record.timestamp <= stream.retentionMs) this.#checkNotNeeded(record);
       record.isRemoved = true;
     }
+    // A tick that comes after retention has removed the previous one is not its duplicate.
+    for (const queue of this.queues.values()) queue.noteRemovals();
     if (next > Math.max(part.next, start)) {
       const page = await this.node.request("GET", `${path}&seq=${Math.max(part.next, start)}`);
       for (const read of page.body) this.#addRecord(stream, part.segment, read);
@@ -89,7 +91,10 @@ export class World {
 
   #addLetter(letter) {
     const { headers, body } = letter;
-    const isOrigin = ({ origin }) => origin.body === body && String(origin.timestamp) === headers["pico-dead-timestamp"];
+    const isOrigin = ({ origin }) =>
+      origin.body === body &&
+      String(origin.offset) === headers["pico-dead-seq"] &&
+      String(origin.timestamp) === headers["pico-dead-timestamp"];
     const job = this.queues
       .get(headers["pico-dead-queue"])
       ?.jobs.find((job) => isOrigin(job) && job.letter === null && job.state !== "waiting" && job.state !== "leased");
