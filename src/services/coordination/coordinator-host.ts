@@ -39,6 +39,8 @@ export class CoordinatorHost<Coordinator extends Hosted> {
   readonly #running = new Map<number, Coordinator>();
   /** By stream id. */
   readonly running: ReadonlyMap<number, Coordinator> = this.#running;
+  /** By stream name, the writes that an ended coordinator still has in flight. */
+  readonly #lastWrites = new Map<string, Promise<unknown>>();
   #lossNoticeCount = 0;
 
   constructor(
@@ -87,6 +89,8 @@ export class CoordinatorHost<Coordinator extends Hosted> {
 
   async #load(streamName: string): Promise<Coordinator> {
     const { metadata, streams, stopping } = this.deps;
+    // A read would miss those writes, and the new coordinator's first write would then fail.
+    if (this.#lastWrites.has(streamName)) await this.#lastWrites.get(streamName);
     // This acquires the stream if necessary, so that its epoch is known before its records are read.
     const { streamId } = await streams.head(streamName);
     const streamEpoch = metadata.view.streamById(streamId)?.streamEpoch;
@@ -103,6 +107,8 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     coordinator.ended.addEventListener("abort", () => {
       this.#loads.delete(streamName);
       this.#running.delete(streamId);
+      const forget = (): boolean => this.#lastWrites.delete(streamName);
+      this.#lastWrites.set(streamName, coordinator.log.whenDurable().then(forget, forget));
       this.options.onRemoved?.(coordinator);
     });
     this.options.onAdded?.(coordinator);

@@ -116,6 +116,19 @@ const SEQUENCES = {
       CRASH,
     ],
   ],
+  "a queue that leaves memory during a write, and is loaded again at once, responds to its next request": [
+    { source: "own", twin: "shared letters" },
+    [
+      send("a"),
+      { do: "purge", queue: "twin" },
+      send("b", { output: true }),
+      RECEIVE,
+      { do: "follow", queue: "twin", job: "b" },
+      ...on("a", "reject"),
+      { ...RECEIVE, queue: "twin" },
+      { do: "wait" },
+    ],
+  ],
   "a redrive takes its place in the order of a key, and keeps it through a restart": [
     { source: "own", ordered: true },
     [...die("a", { key: "k" }), send("before", { key: "k" }), { do: "redrive" }, send("after", { key: "k" }), { do: "describe" }, CRASH],
