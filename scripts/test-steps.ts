@@ -147,6 +147,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ]),
     // One per seed, and two checks of the list of differences.
     [program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8)],
+    [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],

@@ -52,6 +52,8 @@ export interface MetadataLogOptions {
   readonly logger: Logger;
   /** Heartbeats are more frequent, and announce the store's presence. @default false */
   readonly hasFastFailover?: boolean;
+  /** `--pause-retention`. @default false */
+  readonly isRetentionPaused?: boolean;
   /** Called if this node is fenced, or the log or state cannot be trusted. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -165,6 +167,10 @@ export class MetadataLog implements Metadata {
     return this.#databaseClock.isSteady;
   }
 
+  get isRetentionPaused(): boolean {
+    return this.#options.isRetentionPaused === true;
+  }
+
   get databaseSteppedAtMs(): number {
     return this.#databaseClock.steppedAtMs;
   }
@@ -249,7 +255,8 @@ export class MetadataLog implements Metadata {
    * For a `fence` command, `fences` holds the victim and its observed heartbeat counter. If that has changed, the outcome is
    * `node_alive`.
    */
-  propose(command: Command, fences: readonly FenceMark[] = []): Proposal {
+  propose(given: Command, fences: readonly FenceMark[] = []): Proposal {
+    const command = this.#withoutExpiry(given);
     return this.#propose(command, (proposer) => proposer.propose(command, fences));
   }
 
@@ -268,6 +275,13 @@ export class MetadataLog implements Metadata {
     // permanently claim the registration's name in the log.
     if (this.#membership !== null && this.registration !== null) return send(this.#membership.proposer, this.#membership.lease);
     return neverSent(this.#failure ?? new PicoError("unavailable", "this node is not registered", { retryAfterSeconds: 1 }));
+  }
+
+  /** While retention is paused, no acquire may delete its stream. Streams without a deadline keep the command that every node knows. */
+  #withoutExpiry(command: Command): Command {
+    if (command.type !== "acquire_stream" || !this.isRetentionPaused) return command;
+    const entry = this.#state.streamById(command.streamId);
+    return entry === null || this.#state.unownedDeadlineMs(entry) === null ? command : { ...command, type: "acquire_expired_stream" };
   }
 
   /** Whether the command is an acquire that would delete an expired stream based on an unsteady database clock. */
@@ -385,6 +399,7 @@ export class MetadataLog implements Metadata {
       name,
       failoverTimeoutMs,
       hasFastFailover,
+      isRetentionPaused: this.isRetentionPaused,
       store,
       heartbeatReader: this.heartbeatReader,
       clock,

@@ -1,5 +1,6 @@
 /** Selects the settings that a node's core needs. */
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
+import { isFilesRootGiven } from "./backends/file-store.ts";
 import { isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
 
@@ -38,6 +39,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     isRetentionPaused: settings.isRetentionPaused ?? false,
     kafkaOffsetsRetentionMs: settings.kafkaOffsetsRetentionMs,
     payloadEndpoint: settings.payloadEndpoint ?? null,
+    isFilesRootGiven: isFilesRootGiven(settings),
     scrubIntervalMs: settings.scrubIntervalSeconds * 1000,
   };
 }

@@ -30,12 +30,14 @@ export type Method = Exclude<keyof SqlStore, "description" | "onAppended" | "clo
 
 /** A database that any number of stores can share. */
 export class MemoryDatabase {
-  readonly database: Database = openMemoryDatabase();
   readonly statements: SqliteStatements;
   /** Added to the clock's wall time. */
   clockOffsetMs = 0;
 
-  constructor(clock: Clock) {
+  constructor(
+    clock: Clock,
+    readonly database: Database = openMemoryDatabase(),
+  ) {
     this.statements = new SqliteStatements(this.database, () => clock.nowMs() + this.clockOffsetMs);
   }
 }

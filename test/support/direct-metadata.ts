@@ -15,6 +15,7 @@ import { MetadataState } from "../../src/metadata/tables/state.ts";
 export class DirectMetadata implements Metadata {
   registration: RegistrationName | null = null;
   isDatabaseClockSteady = true;
+  isRetentionPaused = false;
   databaseSteppedAtMs = 0;
   isLeaseHeld = false;
   isProposalOverdue = false;

@@ -3,6 +3,7 @@
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../src/node/core/node-core.ts";
+import { LOSS_WAIT_MS } from "../../src/services/coordination/history-break.ts";
 import { MemoryDatabase, MemorySqlStore } from "../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "./core-settings.ts";
 import { CountingStore } from "./counting-store.ts";
@@ -20,6 +21,16 @@ export async function startMemoryCore(clock: ManualClock, deps = memoryBackends(
   const core = await settled(
     NodeCore.open({ clock, log: collectedLog, settings: coreSettings(), incarnationLock: EXCLUSIVE_INCARNATION_LOCK, ...deps }),
   );
-  await settled(core.start(NO_ADDRESSES));
+  await startCore(clock, core);
   return core;
+}
+
+/** No time passes, unless the node waits for its readers after an accepted loss. */
+export async function startCore(clock: ManualClock, core: NodeCore, addresses = NO_ADDRESSES): Promise<void> {
+  const starting = core.start(addresses);
+  await settled(starting).catch(async (error) => {
+    if (!core.waitingFor.includes("accepted loss")) throw error;
+    await clock.advance(LOSS_WAIT_MS);
+    await settled(starting);
+  });
 }

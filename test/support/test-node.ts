@@ -60,6 +60,7 @@ export class TestNode {
     const base = options.clock ?? systemClock;
     this.store = options.store ?? new MemoryObjectStore(base);
     this.metadata = options.metadata ?? new DirectMetadata(base);
+    this.metadata.isRetentionPaused = options.isRetentionPaused ?? false;
     const clock: Clock = {
       nowMs: () => base.nowMs() + this.clockOffsetMs,
       monotonicMs: () => base.monotonicMs(),
@@ -107,7 +108,6 @@ export class TestNode {
       ids: this.ids,
       isOwn,
       gate: options.gate ?? OPEN_GATE,
-      isRetentionPaused: options.isRetentionPaused,
     });
   }
 

@@ -1,6 +1,7 @@
 /** `pico admin`: operator commands that call a node's admin API. */
 
 import type { CommandGroup } from "../framework/command-group.ts";
+import { ADMIN_CLAIM_FILES_COMMAND } from "./claim-files.ts";
 import { ADMIN_CLUSTER_COMMAND } from "./cluster.ts";
 import { ADMIN_FLAGS } from "./flags.ts";
 import { ADMIN_GC_COMMAND } from "./gc.ts";
@@ -31,6 +32,7 @@ export const ADMIN_GROUP: CommandGroup = {
     ADMIN_REMOVE_NODE_COMMAND,
     ADMIN_SCRUB_COMMAND,
     ADMIN_GC_COMMAND,
+    ADMIN_CLAIM_FILES_COMMAND,
     ADMIN_TRANSACTIONS_COMMAND,
     ADMIN_TOKENS_GROUP,
   ],

@@ -14,6 +14,7 @@ import { type ErrorResponse, type HttpRequest, type HttpResponse, Transport } fr
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { ClusterResponse, NodeResponse, NodesResponse, StreamResponse } from "../../node/admin/schemas/cluster.ts";
+import { FilesClaimResponse } from "../../node/admin/schemas/files.ts";
 import { type GcRequest, GcResponse } from "../../node/admin/schemas/gc.ts";
 import { OutboxResponse, type OutboxStatus } from "../../node/admin/schemas/outbox.ts";
 import { ScrubResponse, type StartScrubRequest } from "../../node/admin/schemas/scrub.ts";
@@ -107,6 +108,11 @@ export class AdminClient {
   /** Rejects with status 409 if a scrub is already running. */
   startScrub(request: Static<typeof StartScrubRequest>): Promise<AdminReply<Static<typeof ScrubResponse>>> {
     return this.#call(ScrubResponse, { method: "POST", path: "/admin/scrub", ...jsonBody(request) }, "scrub --show");
+  }
+
+  /** Idempotent. */
+  claimFiles(): Promise<AdminReply<Static<typeof FilesClaimResponse>>> {
+    return this.#call(FilesClaimResponse, { method: "POST", path: "/admin/files", ...jsonBody({ claim: true }) });
   }
 
   gcHold(): Promise<AdminReply<Static<typeof GcResponse>>> {

@@ -16,12 +16,15 @@ export async function listBackups({ values, self }: CommandCall, place: StorageS
   const ageMsMax = readMaxAge(values);
   const isVerifying = values.isOn("--verify");
   const nowMs = self.clock.nowMs();
-  const generations = await withProgress(self, readClusterId(values), (deps) => listGenerations(deps, place, isVerifying));
+  const { generations, pruningFault } = await withProgress(self, readClusterId(values), (deps) =>
+    listGenerations(deps, place, isVerifying),
+  );
   await printLines(self, generations.map(describeGeneration));
 
   const [newest, ...earlier] = generations;
   const failures = newest === undefined ? [] : checkNewest(newest, nowMs, ageMsMax);
   if (isVerifying && earlier.some(({ faults }) => faults.length > 0)) failures.push("an earlier generation is damaged");
+  if (pruningFault !== null) failures.push(pruningFault);
   for (const failure of failures) printNote(self, failure);
   return failures.length === 0 ? 0 : 1;
 }
@@ -34,9 +37,10 @@ function readMaxAge(values: FlagValues): number {
   return ageMs;
 }
 
-function checkNewest({ atMs, faults, losses }: GenerationStatus, nowMs: number, ageMsMax: number): string[] {
+function checkNewest({ atMs, faults, losses, frozen }: GenerationStatus, nowMs: number, ageMsMax: number): string[] {
   const failures: string[] = [];
   if (faults.length > 0) failures.push("the newest generation is damaged; repair it by running pico backup with --verify");
+  if (frozen !== null) failures.push("the newest generation cannot be restored until its objects are thawed");
   if (losses.length > 0) failures.push("the newest backup found data missing; repair that, or accept it with pico backup --force");
   if (nowMs - atMs > ageMsMax) {
     const age = formatDuration(Math.ceil((nowMs - atMs) / 1000) * 1000);
@@ -45,9 +49,9 @@ function checkNewest({ atMs, faults, losses }: GenerationStatus, nowMs: number, 
   return failures;
 }
 
-function describeGeneration({ atMs, objects, objectBytes, faults, losses }: GenerationStatus): string {
+function describeGeneration({ atMs, objects, objectBytes, faults, losses, frozen }: GenerationStatus): string {
   const start = `${formatMoment(atMs)}  ${formatCount(objects, "object")} (${formatBytes(objectBytes)})`;
   if (faults.length > 0) return `${start}  damaged: ${summarize(faults)}`;
   if (losses.length > 0) return `${start}  data missing: ${summarize(losses)}`;
-  return `${start}  ok`;
+  return frozen === null ? `${start}  ok` : `${start}  frozen: ${frozen}`;
 }

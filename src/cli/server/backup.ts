@@ -1,14 +1,17 @@
 /** `pico backup`: copies a running node or cluster. Prints a report on stdout, and progress on stderr. */
+import { join } from "node:path";
+import { formatFileUrl } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
 import { holdsArchive } from "../../node/ops/backup/place.ts";
-import { isOnFiles, type Setup } from "../../node/ops/backup/setup.ts";
+import { DATABASE_FILE_NAME, isOnFiles, type Setup } from "../../node/ops/backup/setup.ts";
 import { type ArchiveOptions, backUpToArchive } from "../../node/ops/backup/to-archive.ts";
 import { backUpToDirectory, type Total } from "../../node/ops/restore/copy-setup.ts";
 import type { FillOptions } from "../../node/ops/restore/empty-setup.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
+import { variableOf } from "../framework/flag-values.ts";
 import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
@@ -26,7 +29,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
       "The backup contains every record acknowledged before the command began, with the payloads and tables. If it is interrupted, run " +
       "it again.",
     "The destination becomes an archive, which pico restore --from restores into any setup. Each backup adds a generation, copies only " +
-      "what is new, and then deletes the generations beyond --keep. If the cluster has lost data, it deletes nothing and exits with 1.",
+      "what is new, and then deletes the generations beyond --keep; if it does not fit, it deletes those first. If the cluster has lost data, it deletes nothing and exits with 1.",
     "There is one exception. A node on files, given a new directory and no --keep, gets a data directory. The last line of output is " +
       "then the command that starts a node on it.",
   ],
@@ -82,6 +85,18 @@ async function writeArchive(self: ProgramProcess, setup: Setup, place: StorageSe
   return faults.length + losses.length === 0 ? 0 : 1;
 }
 
+/** The same shell may go on to start the copy, and its variables would lead that to the locations of the original. */
+function overridingFlags({ environment }: ProgramProcess, directory: string): string {
+  const own = {
+    "--meta-url": `sqlite:${join(directory, DATABASE_FILE_NAME)}`,
+    "--storage": formatFileUrl(join(directory, "objects")),
+    "--wal": formatFileUrl(join(directory, "wal")),
+    "--files": join(directory, "files"),
+  };
+  const overridden = Object.entries(own).filter(([flag]) => environment[variableOf(flag)]);
+  return overridden.map(([flag, value]) => ` ${flag} ${shellQuote(value)}`).join("");
+}
+
 async function writeDataDirectory(self: ProgramProcess, setup: Setup, directory: string, options: FillOptions): Promise<number> {
   const { clusterId } = setup;
   const { report, summary, notes } = await withProgress(self, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
@@ -99,7 +114,7 @@ async function writeDataDirectory(self: ProgramProcess, setup: Setup, directory:
     report.warnings.length === 0
       ? "the backup contains everything acknowledged before the command started"
       : "the backup is incomplete: it lacks what the warnings name",
-    `start a node on it: pico serve --data-dir ${shellQuote(directory)}${node}${cluster}`,
+    `start a node on it: pico serve --data-dir ${shellQuote(directory)}${node}${cluster}${overridingFlags(self, directory)}`,
   ]);
   return 0;
 }

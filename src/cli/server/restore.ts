@@ -20,7 +20,8 @@ export const RESTORE_COMMAND: CommandDefinition = {
   description: [
     "With --from, fills an empty setup from an archive or a data directory. The setup may be of any kind, so this also moves a node " +
       "on files to Postgres and a bucket, or back. Name it with the flags of pico serve. If the command is interrupted, run it again. " +
-      "Afterwards, nodes and clients can start in any order. If --files still has the tables, --force takes them back to the backup.",
+      "Afterwards, nodes and clients can start in any order. If data is missing, or if --files still has the tables, it restores nothing, " +
+      "and lists what --force would do about each.",
     "Without --from, rebuilds a lost SQLite file. Reads the newest snapshot and the command log after it from the mirror in the node's " +
       "bucket, verifies them against the object store, and writes a new database. Then run pico serve with the same flags, which " +
       "replays the write-ahead log. The mirror is on by default with s3:// storage and SQLite; otherwise it requires pico serve " +
@@ -38,7 +39,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
     defineCallFlag("--at", "TIME", "with --from, the last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
     NODE_ID_FLAG,
     ...LOCATION_FLAGS,
-    defineCallFlag("--force", null, "restore what is available, even if some data is permanently missing", null),
+    defineCallFlag("--force", null, "pass all that a refusal lists: missing data, and tables that --files still has", null),
     defineCallFlag("--json", null, "print the report as JSON", null),
   ],
   isClient: false,

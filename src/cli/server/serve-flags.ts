@@ -229,6 +229,6 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
       "with --wal meta, confirms that the database has moved from this address and is not a copy, so that the WALs written there are recovered",
       null,
     ),
-    defineFlag("--pause-retention", null, "remove nothing by retention or compaction, for example to read an old backup", null),
+    defineFlag("--pause-retention", null, "trim, compact and expire nothing, for example to read an old backup", null),
   ]),
 ];

@@ -6,6 +6,7 @@
  * Invariants:
  * - A registration is trimmed only on positive evidence: this node has applied its commit or its end. Segments that the
  *   metadata does not know about are never deleted.
+ * - A copy of a cluster trims no WAL of its original. The restore has ended those registrations, but their nodes may still be running.
  * - Tombstones are kept (`WalStore.trim`).
  * - If no trim is pending and there are no leftovers, no request is sent.
  */
@@ -17,6 +18,7 @@ import { formatRegistration, type RegistrationName } from "../../lib/identity/re
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { isRegisteredBefore, lastRestore } from "../../metadata/state/restores.ts";
 import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal/wal-store.ts";
 import type { DeleteGuard } from "./delete-guard.ts";
 import { LATE_WRITE_MS } from "./plan.ts";
@@ -181,7 +183,10 @@ export class WalTrimmer {
     const { metadata, wal } = this.#options;
     const endedBeforeMs = metadata.databaseNowMs() - LATE_WRITE_MS;
     const due = new Set<string>();
-    for (const { name, state, endedAtMs } of metadata.view.registrations()) {
+    const restore = lastRestore(metadata.view);
+    for (const entry of metadata.view.registrations()) {
+      if (restore !== null && isRegisteredBefore(entry, restore)) continue;
+      const { name, state, endedAtMs } = entry;
       const key = formatRegistration(name);
       const canComeLate = wal.kind !== "local" && (endedAtMs ?? 0) > endedBeforeMs;
       if (state === "ended" && !canComeLate && !this.#clean.has(key)) due.add(key);

@@ -40,8 +40,8 @@ export type KeyClassification =
   | { readonly kind: "unexplained"; readonly reason: UnexplainedReason };
 
 const KNOWN: KeyClassification = { kind: "known" };
-/** Prefixes that other components manage: fence notices, accepted losses, markers, the log mirror, node markers and startup probes. */
-const OTHER_PREFIXES = ["fence/", "loss/", "marker/", "mirror/", "node/", "probe/"];
+/** Prefixes that other components manage: marks of copies, fence notices, accepted losses, markers, the log mirror, node markers and startup probes. */
+const OTHER_PREFIXES = ["copy/", "fence/", "loss/", "marker/", "mirror/", "node/", "probe/"];
 /** Matches `<node id>/<epoch>/<number>`. The largest integer that a double holds exactly has 16 digits. */
 const SEGMENT_KEY_PATTERN = /^(-?\d{1,10})\/(\d{1,16})\/\d{16}$/;
 

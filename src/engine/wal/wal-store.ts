@@ -34,6 +34,21 @@ export interface WalReplicas {
   listSegments(registration: RegistrationName, above: number): Promise<readonly number[]>;
 }
 
+/** Small texts beside the WALs, which say that a registration belongs to a copy of the cluster (`node/backends/copy-marks.ts`). */
+export interface CopyMarks {
+  /** Does nothing if the registration has a mark. */
+  create(registration: RegistrationName, bytes: Uint8Array): Promise<unknown>;
+  read(registration: RegistrationName): Promise<Uint8Array | null>;
+}
+
+export function copyMarkPrefix(clusterId: string): string {
+  return `${clusterId}/copy/`;
+}
+
+export function copyMarkKey(clusterId: string, { nodeId, nodeEpoch }: RegistrationName): string {
+  return `${copyMarkPrefix(clusterId)}${nodeId}/${nodeEpoch}`;
+}
+
 export interface StoredSegment {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -47,6 +62,8 @@ export interface WalStore {
   /** The object store, if segments are stored as objects under `<cluster>/wal/`. */
   readonly objects?: ObjectStore;
   readonly replicas?: WalReplicas;
+  /** Absent on a local disk, where the lock keeps out a second cluster. */
+  readonly copyMarks?: CopyMarks | undefined;
   /** Maximum number of concurrent creates. */
   readonly inFlightMax: number;
 

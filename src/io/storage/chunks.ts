@@ -5,19 +5,35 @@ import type { Digest, ObjectStore } from "./object-store.ts";
 
 const READ_CHUNK_BYTES = MIB;
 
+export interface ChunkReading {
+  readonly chunkBytes: number;
+  /** How many reads may be in flight, or waiting for the consumer. */
+  readonly readsMax: number;
+}
+
 /** Yields the bytes `[start, end)` of an object, with one read per chunk. Throws `storage_failed` if the object is absent or shorter. */
 export async function* readChunks(
   store: Pick<ObjectStore, "read">,
   key: string,
   { start, end }: { readonly start: number; readonly end: number },
+  { chunkBytes, readsMax }: ChunkReading = { chunkBytes: READ_CHUNK_BYTES, readsMax: 1 },
 ): AsyncGenerator<Uint8Array> {
-  for (let at = start; at < end; at += READ_CHUNK_BYTES) {
-    const range = { start: at, end: Math.min(end, at + READ_CHUNK_BYTES) };
+  const read = async (at: number): Promise<Uint8Array> => {
+    const range = { start: at, end: Math.min(end, at + chunkBytes) };
     const chunk = await store.read(key, range);
-    if (chunk === null || chunk.length !== range.end - range.start) {
-      throw new PicoError("storage_failed", `read of ${key} failed at byte ${at}: the object was deleted or is truncated`, { key });
+    if (chunk?.length === range.end - range.start) return chunk;
+    throw new PicoError("storage_failed", `read of ${key} failed at byte ${at}: the object was deleted or is truncated`, { key });
+  };
+  const reads: Promise<Uint8Array>[] = [];
+  for (let at = start; ; ) {
+    for (; at < end && reads.length < readsMax; at += chunkBytes) {
+      reads.push(read(at));
+      // The error is thrown in its turn, unless the consumer has stopped by then.
+      reads.at(-1)?.catch(() => {});
     }
-    yield chunk;
+    const next = reads.shift();
+    if (next === undefined) return;
+    yield await next;
   }
 }
 

@@ -22,6 +22,8 @@ export interface ListedObject {
   readonly sizeBytes: number;
   /** Creation time by the store's clock, in ms since 1970. */
   readonly modifiedMs: number;
+  /** Its storage class, such as Glacier, allows no reads unless the object has been thawed. @default false */
+  readonly isFrozen?: boolean;
 }
 
 export interface ListPage {
@@ -77,6 +79,9 @@ export interface ObjectStore {
   readonly description: string;
   /** Absent if clients cannot reach the store. */
   readonly presigner?: Presigner | undefined;
+
+  /** Only a bucket has these. They describe the lifecycle rules that delete the objects below `prefix`, or freeze them. */
+  bucketSettings?(prefix: string): Promise<{ readonly expiring: readonly string[] | null; readonly archiving: readonly string[] }>;
 
   /** Creates the object if the key is absent. Otherwise returns `exists` and leaves the existing object unchanged. */
   create(key: string, bytes: Uint8Array): Promise<"created" | "exists">;

@@ -64,6 +64,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   set_retention: applySetRetention,
   trim_for_retention: applyRetentionTrim,
   acquire_stream: applyAcquire,
+  acquire_expired_stream: applyAcquire,
   release_stream: applyRelease,
   hand_over_stream: applyHandOver,
   start_transfer: applyStartTransfer,

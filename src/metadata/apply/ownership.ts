@@ -17,10 +17,13 @@ import type { ApplyContext } from "./context.ts";
 import { dropStream, isRejection, ownedStream } from "./stream.ts";
 
 /**
- * Returns the `streamEpoch`. If the stream is past its deadline, deletes it and rejects with `expired`. Acquiring a stream that
- * the proposer already owns succeeds and changes nothing.
+ * Returns the `streamEpoch`. If the stream is past its deadline, `acquire_stream` deletes it and rejects with `expired`. Acquiring a
+ * stream that the proposer already owns succeeds and changes nothing.
  */
-export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: CommandOf<"acquire_stream">): Outcome {
+export function applyAcquire(
+  { state, atMs, proposer }: ApplyContext,
+  command: CommandOf<"acquire_stream" | "acquire_expired_stream">,
+): Outcome {
   const entry = state.streamById(command.streamId);
   if (entry === null || entry.isDeleted) return rejected("unknown_stream");
   const owner = state.ownerOf(entry);
@@ -29,7 +32,7 @@ export function applyAcquire({ state, atMs, proposer }: ApplyContext, command: C
     return sameRegistration(owner.owner.name, proposer.name) ? done({ streamEpoch: entry.streamEpoch }) : rejected("owned");
   }
   const deadlineMs = state.unownedDeadlineMs(entry);
-  if (deadlineMs !== null && atMs >= deadlineMs) {
+  if (deadlineMs !== null && atMs >= deadlineMs && command.type === "acquire_stream") {
     dropStream(state, entry);
     return rejected("expired");
   }

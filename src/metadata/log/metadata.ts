@@ -32,6 +32,8 @@ export interface Metadata {
   databaseNowMs(): number;
   /** True while that estimate is reliable: the database clock has not recently jumped relative to the monotonic clock. */
   readonly isDatabaseClockSteady: boolean;
+  /** True with `--pause-retention`. This node then removes no stream and no record unless a client asks for that. */
+  readonly isRetentionPaused: boolean;
   /** Database time just after the last jump, or 0 if there was none. Ages cannot be computed from earlier database timestamps. */
   readonly databaseSteppedAtMs: number;
   /** Returns a database time such that every earlier timestamp was taken at least `ageMs` ago, even if that clock has jumped. */

@@ -15,6 +15,8 @@ export interface MaintenanceOptions {
   readonly state: MetadataState;
   /** Nothing is proposed while this returns false, even in the middle of a round. */
   readonly isAllowed: () => boolean;
+  /** No stream expires. @default false */
+  readonly isRetentionPaused?: boolean;
   readonly databaseNowMs: () => number;
   /** Whether this node is using the stream. If so, `apply` would trust the expiry as the owner's, although the deadline has moved. */
   readonly isInUse: (streamId: number) => boolean;
@@ -53,7 +55,7 @@ export class Maintenance {
 
   /** Commands that the caller does not consume are generated again in a later round. */
   *#commands(): Generator<Command> {
-    yield* this.#dueStreams();
+    if (this.#options.isRetentionPaused !== true) yield* this.#dueStreams();
     yield* this.#abandonedObjects();
   }
 

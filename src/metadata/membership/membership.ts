@@ -39,6 +39,7 @@ export interface MembershipOptions {
   /** This registration's failover timeout. */
   readonly failoverTimeoutMs: number;
   readonly hasFastFailover: boolean;
+  readonly isRetentionPaused: boolean;
   readonly store: SqlStore;
   readonly heartbeatReader: HeartbeatReader;
   readonly clock: Clock;
@@ -137,6 +138,7 @@ export class Membership {
     this.#maintenance = new Maintenance({
       state,
       isAllowed: () => this.lease.isHeld && databaseClock.isSteady,
+      isRetentionPaused: options.isRetentionPaused,
       databaseNowMs: () => databaseClock.nowMs(),
       isInUse: (streamId) => this.#sources?.isInUse?.(streamId) === true,
       withhold: (streamId, applied) => this.#sources?.withhold?.(streamId, applied),

@@ -5,7 +5,7 @@ import { formatFileUrl } from "../../io/storage/file/paths.ts";
 import { MemoryObjectStore } from "../../io/storage/memory-object-store.ts";
 import type { DeleteOutcome, Digest, ListPage, ReplacingStore } from "../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../io/storage/s3/open.ts";
-import { formatS3Location } from "../../io/storage/s3/transport/config.ts";
+import { formatS3Location, sameS3Location } from "../../io/storage/s3/transport/config.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { systemRandom } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -29,6 +29,19 @@ export function defaultFilesRoot({
   };
 }
 
+/** Whether `--files` names another root than the default one, which belongs to the node's own store. */
+export function isFilesRootGiven(settings: Pick<Settings, "files" | "storage" | "dataDirectory" | "clusterId">): boolean {
+  const { files } = settings;
+  const own = defaultFilesRoot(settings);
+  if (files?.kind === "s3" && own.kind === "s3") return !sameS3Location(files.config, own.config);
+  return files !== undefined && files.kind !== "memory" && describeRoot(files) !== describeRoot(own);
+}
+
+function describeRoot(root: StorageSettings): string {
+  if (root.kind === "memory") return "mem://files";
+  return root.kind === "s3" ? formatS3Location(root.config) : formatFileUrl(root.directory);
+}
+
 export class LazyFileStore implements FileStore {
   readonly description: string;
   #store: Promise<ReplacingStore> | null = null;
@@ -37,8 +50,7 @@ export class LazyFileStore implements FileStore {
     private readonly root: StorageSettings,
     private readonly log: Logger,
   ) {
-    this.description =
-      root.kind === "s3" ? formatS3Location(root.config) : root.kind === "file" ? formatFileUrl(root.directory) : "mem://files";
+    this.description = describeRoot(root);
   }
 
   createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {

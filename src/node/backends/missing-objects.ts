@@ -12,6 +12,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
+import type { Obstacle } from "./obstacles.ts";
 
 /** How many of the newest data objects startup looks for in the bucket. */
 export const NEWEST_OBJECTS_CHECKED = 8;
@@ -38,13 +39,18 @@ export async function findMissingObjects(deps: MissingObjectsDeps): Promise<read
     .map((entry) => objectKey(clusterId, entry));
 }
 
+export function missingObjectsObstacle(store: ObjectStore, missing: readonly string[]): Obstacle {
+  return {
+    kind: "late_objects",
+    message: `${store.description} is older than the database: of the newest data objects it lacks ${missing.join(", ")}`,
+    remedy: "stop this node, copy the bucket again from a complete source, and restart",
+    consequence: "the streams of all missing objects return 500, until those are back or the streams are deleted",
+  };
+}
+
 /** A start waits after this error, because a copy or a replication may still deliver the objects. */
-export function missingObjectsError(store: ObjectStore, missing: readonly string[]): PicoError {
-  return new PicoError(
-    "unavailable",
-    `${store.description} is older than the database: of the newest data objects it lacks ${missing.join(", ")}. Stop this node, copy the bucket again from a complete source, and restart; if the objects are permanently lost, start once with --accept-missing`,
-    { retryAfterSeconds: 60, where: NEWEST_OBJECTS },
-  );
+export function waitForObjectsError(message: string): PicoError {
+  return new PicoError("unavailable", message, { retryAfterSeconds: 60, where: NEWEST_OBJECTS });
 }
 
 export function isMissingObjectsError(error: unknown): boolean {

@@ -27,6 +27,7 @@ import { checkBucket } from "./bucket-check.ts";
 import { openDiskSpace } from "./disks.ts";
 import { defaultFilesRoot, LazyFileStore } from "./file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
+import { assertMayWrite, checkIgnoredDatabase } from "./local-files-check.ts";
 import { assertDatabaseNotMissing } from "./missing-database.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
@@ -53,7 +54,7 @@ export interface OpenedBackends extends Backends {
  * Acquires the lock before touching any data, because it proves that no other process with this node id runs on this host.
  * Opens the database last, so that a missing one is not created if the stores already contain data.
  *
- * Throws `locked`, `storage_failed`, `storage_full`, and the errors of `checkBucket`, `awaitDatabase` and
+ * Throws `settings`, `locked`, `storage_failed`, `storage_full`, and the errors of `checkBucket`, `awaitDatabase` and
  * `assertDatabaseNotMissing`.
  */
 export async function openBackends(
@@ -66,6 +67,9 @@ export async function openBackends(
   const close = closerOf(opened);
   let lock: NodeIdLock | null = null;
   try {
+    const ignoredDatabase = await checkIgnoredDatabase(settings);
+    if (ignoredDatabase !== null) log.warn(ignoredDatabase);
+    await assertMayWrite(settings);
     const space = await openDiskSpace(settings, log);
     opened.push(space);
     if (settings.metadata.kind === "sqlite-file" && settings.wal.kind !== "local") {

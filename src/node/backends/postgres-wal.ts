@@ -50,18 +50,20 @@ export async function openPostgresWalToRead(settings: PostgresWalSettings, clust
   return new PostgresWal(await openSegmentTable(settings, clusterId, clock), clusterId, settings.parameters.inFlightMax);
 }
 
-/** Lists the registrations that have a WAL in Postgres, without creating the table. */
-export async function inspectPostgresWal(settings: PostgresWalSettings, clusterId: string, clock: Clock): Promise<ListedWal> {
-  const table = await openSegmentTable(settings, clusterId, clock);
-  try {
-    const found = await table.registrations();
-    const identity = await table.identity();
-    const location = postgresWalLocation(table.description, clusterId);
-    const description = identity === null ? location : withWalIdentity(location, identity);
-    return { kind: "postgres", description, registrations: async () => found };
-  } finally {
-    await table.close();
-  }
+/** Lists the registrations that have a WAL in Postgres, without creating the table. `opened` closes the connections. */
+export async function inspectPostgresWal(
+  settings: PostgresWalSettings,
+  clusterId: string,
+  clock: Clock,
+  opened: AsyncDisposableStack,
+): Promise<ListedWal> {
+  const { PostgresWal } = await import("../../engine/wal/stores/postgres.ts");
+  const table = opened.adopt(await openSegmentTable(settings, clusterId, clock), (each) => each.close());
+  const found = await table.registrations();
+  const identity = await table.identity();
+  const location = postgresWalLocation(table.description, clusterId);
+  const description = identity === null ? location : withWalIdentity(location, identity);
+  return { kind: "postgres", description, registrations: async () => found, copyMarks: new PostgresWal(table, clusterId, 1).copyMarks };
 }
 
 export async function openSegmentTable(

@@ -1,8 +1,8 @@
 /**
- * Bucket URIs with the scheme `s3`: `s3://bucket[/prefix][?region=&endpoint=&pathStyle=&s3Express=&sse=&kmsKeyId=]`.
+ * Bucket URIs with the scheme `s3`: `s3://bucket[/prefix][?region=&endpoint=&pathStyle=&s3Express=&sse=&kmsKeyId=&profile=]`.
  *
  * Values are not percent-decoded, and unknown names are ignored. Omitted settings come from the environment (`AWS_*`) and the AWS
- * profile. Credentials always come from there.
+ * profile. So do the credentials, unless `profile` names the profile that has them.
  */
 
 import { isObjectKey } from "../../io/storage/object-key.ts";
@@ -36,6 +36,7 @@ export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Config {
       `the prefix ${JSON.stringify(prefix)} is invalid; expected segments of A-Z a-z 0-9 . _ - separated by /, at most ${PREFIX_BYTES_MAX} bytes`,
     );
   }
+  const profile = read.text("profile");
   return {
     bucket,
     prefix: prefix === "" ? "" : `${prefix}/`,
@@ -44,6 +45,7 @@ export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Config {
     isPathStyle: read.boolean("pathStyle"),
     isExpress: read.boolean("s3Express") ?? EXPRESS_BUCKET.test(bucket),
     encryption: readEncryption(read),
+    ...(profile !== null && { profile }),
   };
 }
 

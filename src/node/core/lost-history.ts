@@ -34,8 +34,9 @@ export async function skipPossiblyUsedIds({
   log,
 }: Pick<NodeContext, "wal" | "metadata" | "store" | "settings" | "log">): Promise<readonly Command[]> {
   const { clusterId } = settings;
-  const { objectIdMax, losses } = await compareObjects({ store, clusterId, onProgress: () => undefined }, { metadata });
-  for (const lost of losses) log.error("data objects that the database references are missing; their records cannot be read", { lost });
+  const { objectIdMax, obstacles } = await compareObjects({ store, clusterId, onProgress: () => undefined }, { metadata });
+  for (const { message: lost } of obstacles)
+    log.error("data objects that the database references are missing; their records cannot be read", { lost });
   return [raiseIds(metadata, { streamIdMax: await highestStreamId(wal), objectIdMax }), { type: "reserve_ids" }];
 }
 

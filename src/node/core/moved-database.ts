@@ -14,11 +14,13 @@ import { awaitHeartbeatStall, type PredecessorMonitorDeps } from "../../metadata
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { emptyPeerMessage } from "../../services/ownership/peer-channel.ts";
+import type { Obstacle } from "../backends/obstacles.ts";
 import type { NodeContext } from "./components.ts";
 
 /** How long a recorded node has to respond. */
 const RESPONSE_WAIT_MS = 5000;
 const FLAG = "--database-moved-from";
+const COPY_REMEDY = "To run a copy of a cluster, use pico backup and pico restore";
 
 type MovedDatabaseDeps = Pick<NodeContext, "clock" | "log" | "sql" | "wal" | "settings" | "metadata" | "peers" | "stopping">;
 
@@ -29,15 +31,16 @@ type Registrations = Pick<View, "registrations" | "unendedRegistrations">;
 export const MIXED_ADDRESSES_WARNING =
   "other nodes know the database by another address, so they and this node cannot take over from each other; give all nodes the same hosts in --meta-url";
 
-/** Call before registering. Throws `settings` if the database may be a clone. */
-export async function assertNotClone(deps: MovedDatabaseDeps): Promise<void> {
+/** Call before registering. Returns an obstacle if the database may be a clone, and throws `settings` if its original is running. */
+export async function findPossibleClone(deps: MovedDatabaseDeps): Promise<Obstacle[]> {
   const { log, sql, wal, settings, metadata } = deps;
-  if (settings.isWalInMetadata !== true) return;
+  if (settings.isWalInMetadata !== true) return [];
   const from = findOtherAddress(metadata.view, wal.description, settings.databaseMovedFrom);
-  if (from === null) return;
-  if (!isWalRecorded(metadata.view, wal.description)) await assertMoved(deps, from);
+  if (from === null) return [];
+  if (!isWalRecorded(metadata.view, wal.description) && !(await hasMoved(deps, from))) return [possibleClone(sql.description, from)];
   if (from === settings.databaseMovedFrom) log.warn("the database has a new address", { from, to: sql.description });
   else log.warn(MIXED_ADDRESSES_WARNING, { other: from, own: sql.description });
+  return [];
 }
 
 /** Returns another address at which an unended registration knew the database of this WAL, and prefers `movedFrom`. */
@@ -50,30 +53,34 @@ export function isWalRecorded(view: Registrations, walDescription: string): bool
   return [...view.registrations()].some(({ wal }) => wal.description === walDescription);
 }
 
-async function assertMoved(deps: MovedDatabaseDeps, from: string): Promise<void> {
+async function hasMoved(deps: MovedDatabaseDeps, from: string): Promise<boolean> {
   const { sql, settings, metadata } = deps;
-  const isConfirmed = from === settings.databaseMovedFrom || settings.acceptsMissing === true;
   const responses = await Promise.all(Array.from(metadata.view.unendedRegistrations(), (entry) => respondingAddress(deps, entry)));
   const running = responses.find((address) => address !== null);
-  if (isConfirmed && running === undefined) return;
+  if (running === undefined && from === settings.databaseMovedFrom) return true;
+  if (running === undefined && settings.acceptsMissing === true) return false;
   // The response may be from a node that has just registered here.
   await metadata.catchUp();
   // Heartbeats show that the cluster runs on this very database, as when its nodes change the address one by one.
-  if (await hasHeartbeats(metadata.view, deps)) return;
-  throw possibleCloneError(sql.description, from, running);
+  if (await hasHeartbeats(metadata.view, deps)) return true;
+  if (running === undefined) return false;
+  const problem = `${describeClone(sql.description, from)} the node at ${running} is still running without it`;
+  const remedy = `If the database has moved, stop all nodes that use the old address, and start with ${FLAG} '${from}'. ${COPY_REMEDY}`;
+  throw new PicoError("settings", `${problem}. ${remedy}`, { flag: FLAG, isStartup: true });
 }
 
-/** `running` is the address of a node that responds, but does not use this database. */
-export function possibleCloneError(database: string, from: string, running?: string): PicoError {
-  const problem =
-    running === undefined
-      ? `its nodes did not shut down cleanly, and a copy would lack their latest records. If both addresses lead to one database, or it has moved and no node uses the old one any more, start with ${FLAG} '${from}'`
-      : `the node at ${running} is still running without it. If the database has moved, stop all nodes that use the old address, and start with ${FLAG} '${from}'`;
-  return new PicoError(
-    "settings",
-    `${database} is the database ${from} or a copy of it, but ${problem}. To run a copy of a cluster, use pico backup and pico restore`,
-    { flag: FLAG, isStartup: true },
-  );
+export function possibleClone(database: string, from: string): Obstacle {
+  return {
+    kind: "other_database",
+    message: `${describeClone(database, from)} its nodes did not shut down cleanly, and a copy would lack their latest records`,
+    remedy: `if both addresses lead to one database, or it has moved and no node uses the old one any more, start with ${FLAG} '${from}'. ${COPY_REMEDY}`,
+    consequence: "this database replaces that one, and whatever only that one has is lost",
+    flag: FLAG,
+  };
+}
+
+function describeClone(database: string, from: string): string {
+  return `${database} is the database ${from} or a copy of it, but`;
 }
 
 /** Returns the registration's address if a node of this cluster serves there. It may be a later run, which a clone does not know. */

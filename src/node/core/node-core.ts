@@ -38,6 +38,7 @@ import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
 import { EncodingPriority } from "../../services/export/formats/encoding-priority.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
+import { withRootGuard } from "../../services/export/root-guard.ts";
 import { withSpaceChecks } from "../../services/export/space-checked-store.ts";
 import { TableCommitter } from "../../services/export/table-committer.ts";
 import { GroupExpiry } from "../../services/groups/expiry.ts";
@@ -146,8 +147,8 @@ export class NodeCore {
   static async open(deps: NodeDeps): Promise<NodeCore> {
     const { sql, clock, random, log } = deps;
     const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
-    const { hasFastFailover = false } = deps.settings;
-    const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, hasFastFailover, onFatal });
+    const { hasFastFailover = false, isRetentionPaused = false } = deps.settings;
+    const metadata = await MetadataLog.open({ store: sql, clock, random, logger: log, hasFastFailover, isRetentionPaused, onFatal });
     const stopping = sharedAbortController();
     const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
     return new NodeCore({ ...deps, ...built }, stopping, failed);
@@ -203,7 +204,6 @@ export class NodeCore {
       ids,
       isOwn,
       stats: context.streamStats,
-      isRetentionPaused: settings.isRetentionPaused,
       onCompactedAppend: (entry) => this.cleaner.noteAppend(entry),
       sessionsMax: settings.sessionsMax,
       abortedPageRangesMin: settings.abortedPageRangesMin,
@@ -306,9 +306,10 @@ export class NodeCore {
     this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
     this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
-    const store = withSpaceChecks(fileStore, context.space);
+    const checkedStore = withSpaceChecks(fileStore, context.space);
+    const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;
     const { clusterId, fileBytes, tableUpkeep } = settings;
-    this.files = new Files({ ...shared, store });
+    this.files = new Files({ ...shared, store, ids });
     const nameOf = (scopeId: number): string | null =>
       (metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId))?.name ?? null;
     this.schemas = new Schemas({ ...shared, nameOf, schemaRegistry: context.schemaRegistry });
@@ -421,10 +422,8 @@ export class NodeCore {
    * (`fenced_node`, `corrupt`, `incompatible`) or a stop.
    */
   async start(addresses: Addresses, onDegraded: () => void = () => {}): Promise<void> {
-    const mayLoseRecords = this.#context.settings.acceptsMissing === true && this.#start.previousIncarnations.names.length > 0;
     try {
       await this.#start.run(addresses, (self) => this.#serve(self), onDegraded);
-      if (mayLoseRecords) await this.#start.announceLoss(this.streams);
     } catch (error) {
       if (this.#stopping.signal.reason != null) await this.failed;
       throw error;

@@ -46,7 +46,7 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly databaseMovedFrom?: string | undefined;
   /** Stored with the root scope when the node registers. @default none */
   readonly bootstrapToken?: Token | null;
-  /** Trim nothing by retention. @default false */
+  /** See `Metadata.isRetentionPaused`. @default false */
   readonly isRetentionPaused?: boolean;
   /** @default CLEANING_LIMITS */
   readonly cleaning?: Partial<CleaningLimits>;
@@ -64,6 +64,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly merging?: MergeSettings;
   /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default RECOVERY_BATCH_BYTES */
   readonly recoveryBatchBytes?: number;
+  /** `--files` names another root than the default, so another cluster may use it too (`root-guard.ts`). @default false */
+  readonly isFilesRootGiven?: boolean;
   /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
   readonly fileBytes?: number;
   /** @default UPKEEP_LIMITS */

@@ -8,22 +8,19 @@ import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
-import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
-import { assertDatabaseFitsStores } from "../backends/consistency-check.ts";
+import { markStore } from "../backends/copy-marks.ts";
 import { tieStoreToDatabase } from "../backends/first-marker.ts";
-import { acceptMissingObjects } from "../backends/missing-objects.ts";
 import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";
 import { skipPossiblyUsedIds } from "./lost-history.ts";
-import { assertNotClone } from "./moved-database.ts";
 import { assertStoresShared, writeNodeMarkers } from "./shared-store-check.ts";
 
-type RegistrationDeps = Pick<
+export type RegistrationDeps = Pick<
   NodeContext,
   | "clock"
   | "random"
@@ -54,6 +51,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
   const predecessor = metadata.view.currentRegistration(nodeId);
   const counter = await awaitPredecessor(predecessor, deps, probeAddressOf(addresses));
   await tieStoreToDatabase({ store: deps.store, clusterId: settings.clusterId, clusterIdentity: metadata.clusterIdentity });
+  await markStore(deps.store, settings.clusterId, metadata.view);
   // Not earlier: a process rejected as a duplicate must not leave a node marker under the running node's id.
   await writeNodeMarkers(deps);
   // An operator's setting was meant for an earlier holder of an automatic id, which was a different node.
@@ -95,31 +93,7 @@ function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean
 }
 
 /**
- * Call before registering. Returns the result of `assertDatabaseFitsStores`, and throws its errors and those of the other checks. Once all
- * have passed, it records a loss of data objects that the operator accepts.
- */
-export async function assertStoresFit(deps: RegistrationDeps): Promise<string | null> {
-  const { metadata, mirror, sql, settings } = deps;
-  await mirror?.check();
-  await assertNotClone(deps);
-  const { clusterId, nodeId, acceptsMissing = false } = settings;
-  const lostHistory = await assertDatabaseFitsStores({
-    ...deps,
-    clusterId,
-    clusterIdentity: metadata.clusterIdentity,
-    nodeId,
-    lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
-    assertDead: (entry) => awaitPredecessor(entry, deps, null),
-    acceptsMissing,
-    databaseMovedFrom: settings.databaseMovedFrom,
-  });
-  await assertStoresShared(deps);
-  if (acceptsMissing) await acceptMissingObjects({ ...deps, clusterId }, deps.log);
-  return lostHistory;
-}
-
-/**
- * Call after registering and before recovering or serving, because a peer may have registered since `assertStoresFit`. A node that
+ * Call after registering and before recovering or serving, because a peer may have registered since `checkStart`. A node that
  * fails the check ends its registration, which has written nothing, so that it does not block other nodes from starting.
  */
 export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
@@ -140,7 +114,7 @@ export async function assertPeersFit(deps: RegistrationDeps): Promise<void> {
  * dead. An automatic node never waits for an id: it throws `NodeIdTakenError` and chooses another. `boundAddress`
  * is the address at which this process listens, or null if that is not known.
  */
-async function awaitPredecessor(
+export async function awaitPredecessor(
   predecessor: RegistrationEntry | null,
   deps: RegistrationDeps,
   boundAddress: string | null,

@@ -17,8 +17,9 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { hasWalLocation, type ListedWal } from "../backends/consistency-check.ts";
+import { hasWalLocation, type ListedWal, startRefusal } from "../backends/consistency-check.ts";
 import { nodeMarkerPrefix } from "../backends/first-marker.ts";
+import type { Obstacle } from "../backends/obstacles.ts";
 import type { NodeContext } from "./components.ts";
 
 /** The content is for operators who come across the object; no program reads it. */
@@ -43,41 +44,65 @@ export async function writeNodeMarkers(deps: SharedStoreDeps): Promise<void> {
   }
 }
 
-/**
- * Throws `settings` if a store lacks the marker of an unended peer. Store errors are rethrown. With `acceptsMissing`, the operator
- * confirms that the store is the right one and the marker is created, unless that peer is still running.
- */
+/** Returns an obstacle for each store that lacks the marker of an unended peer. Store errors are rethrown. Writes nothing. */
+export async function findUnsharedStores(deps: SharedStoreDeps): Promise<Obstacle[]> {
+  return (await findMissingMarkers(deps)).map(obstacleOf);
+}
+
+/** With `acceptsMissing`, the operator confirms that the store is the right one. Without it, this throws `settings` for a missing marker. */
 export async function assertStoresShared(deps: SharedStoreDeps): Promise<void> {
-  const { store, wal, settings, metadata } = deps;
-  const walBucket = walBucketOf(deps);
-  const others = [...metadata.view.unendedRegistrations()].filter(({ name }) => name.nodeId !== settings.nodeId);
-  for (const other of others) {
-    await assertNodeMarker(deps, other, store, "--storage");
-    // This node never takes over a WAL at a different location.
-    if (walBucket !== null && hasWalLocation(other, wal)) await assertNodeMarker(deps, other, walBucket, "--wal");
+  if (deps.settings.acceptsMissing === true) return acceptUnsharedStores(deps);
+  const obstacles = await findUnsharedStores(deps);
+  if (obstacles.length > 0) throw startRefusal(obstacles);
+}
+
+/** Creates the missing markers. Throws `settings` if their node is still running. */
+export async function acceptUnsharedStores(deps: SharedStoreDeps): Promise<void> {
+  for (const missing of await findMissingMarkers(deps)) {
+    const { message, remedy } = obstacleOf(missing);
+    if (await isRunning(missing.other, deps)) {
+      throw new PicoError("settings", `${message}, and that node is running; ${remedy}`, { flag: missing.flag, isStartup: true });
+    }
+    await missing.store.create(missing.key, NODE_MARKER_BYTES);
   }
+}
+
+interface MissingMarker {
+  readonly other: RegistrationEntry;
+  readonly store: ObjectStore;
+  readonly key: string;
+  readonly flag: string;
+}
+
+async function findMissingMarkers(deps: SharedStoreDeps): Promise<MissingMarker[]> {
+  const { wal, settings, metadata } = deps;
+  const walBucket = walBucketOf(deps);
+  const missing: MissingMarker[] = [];
+  const check = async (other: RegistrationEntry, store: ObjectStore, flag: string): Promise<void> => {
+    const key = nodeMarkerKey(settings.clusterId, other.name.nodeId);
+    if ((await store.size(key)) === null) missing.push({ other, store, key, flag });
+  };
+  for (const other of [...metadata.view.unendedRegistrations()].filter(({ name }) => name.nodeId !== settings.nodeId)) {
+    await check(other, deps.store, "--storage");
+    // This node never takes over a WAL at a different location.
+    if (walBucket !== null && hasWalLocation(other, wal)) await check(other, walBucket, "--wal");
+  }
+  return missing;
+}
+
+function obstacleOf({ other: { name }, store, key, flag }: MissingMarker): Obstacle {
+  return {
+    kind: "other_store",
+    message: `${store.description} is not the store that node ${name.nodeId} uses: it lacks ${key}`,
+    remedy: `all nodes of one database need the same ${flag} and --cluster-id, and the address must resolve to the same store from every host`,
+    consequence: `it counts as that node's store, which is right if node ${name.nodeId} is down, and its store was copied here or is lost`,
+    flag,
+  };
 }
 
 /** Returns the WAL's bucket, or null if the WAL has no bucket separate from the object store. */
 function walBucketOf({ store, wal, settings }: SharedStoreDeps): ObjectStore | null {
   return wal instanceof ObjectWal && wal.objects !== store && settings.isWalPrivate !== true ? wal.objects : null;
-}
-
-async function assertNodeMarker(deps: SharedStoreDeps, other: RegistrationEntry, store: ObjectStore, flag: string): Promise<void> {
-  const { settings, log } = deps;
-  const { nodeId } = other.name;
-  const key = nodeMarkerKey(settings.clusterId, nodeId);
-  if ((await store.size(key)) !== null) return;
-  const problem = `${store.description} is not the store that node ${nodeId} uses: it lacks ${key}`;
-  if (settings.acceptsMissing !== true || (await isRunning(other, deps))) {
-    throw new PicoError(
-      "settings",
-      `${problem}. All nodes of one database need the same ${flag} and --cluster-id, and the address must resolve to the same store from every host. If node ${nodeId} is down and this is a copy of its store, or its store is permanently lost, start once with --accept-missing`,
-      { flag, isStartup: true },
-    );
-  }
-  log.warn(`${problem}; continuing because of --accept-missing`);
-  await store.create(key, NODE_MARKER_BYTES);
 }
 
 /** Takes up to the peer's failover timeout. */

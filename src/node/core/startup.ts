@@ -6,6 +6,7 @@
  * ```
  *
  * - Registering fences the previous incarnation. Only fenced registrations are recovered.
+ * - A loss that the operator accepts is announced to the readers before the recovery discards anything.
  * - The registration is mirrored before anything is acknowledged, so that a restore fences this incarnation too.
  * - Previous incarnations are recovered before the WAL starts: their files may fill the disk, and are deleted once uploaded.
  *
@@ -22,12 +23,14 @@ import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../../lib/limits.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import type { Addresses } from "../../metadata/commands/command.ts";
-import { announceLoss } from "../../services/coordination/accepted-loss.ts";
-import type { StreamService } from "../../services/streams/stream-service.ts";
+import { postNotice } from "../../metadata/log/notices.ts";
+import { LOSS_WAIT_MS, lossNoticeName, servesAfterLossAtMs } from "../../services/coordination/history-break.ts";
+import { markRun } from "../backends/copy-marks.ts";
 import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
 import { PreviousIncarnations } from "./previous-incarnations.ts";
-import { assertPeersFit, assertStoresFit, registerNode } from "./registration.ts";
+import { assertPeersFit, registerNode } from "./registration.ts";
+import { checkStart } from "./start-check.ts";
 import { recoverAllFenced } from "./takeover.ts";
 
 /** `degraded` means read-only until startup can write. */
@@ -86,20 +89,13 @@ export class NodeStartup {
     });
   }
 
-  /** Call it once the node is serving, if it has recovered a WAL with `--accept-missing`. */
-  async announceLoss(streams: Pick<StreamService, "create">): Promise<void> {
-    const { clock, random, metadata, stopping } = this.#deps;
-    const self = metadata.registration;
-    if (self === null) return;
-    const delayMs = [START_RETRY_MS_MIN, START_RETRY_MS_MAX] as const;
-    await retry({ clock, random, signal: stopping, delayMs, isRetryable: isTransientError }, () => announceLoss(streams, self));
-  }
-
   async #tryOnce(addresses: Addresses, serve: (self: RegistrationName) => void): Promise<void> {
     const { metadata, wal, engine, space, settings } = this.#deps;
     const self = metadata.registration ?? (await this.#register(addresses));
     this.#waitingFor = "the check that all nodes share the stores";
     await assertPeersFit(this.#deps);
+    this.#waitingFor = "the database to record the accepted loss";
+    await this.#announceLoss(self);
     if (this.#isHistoryLost) await replaceLostMarkers(this.#deps);
     this.#isHistoryLost = false;
     this.#waitingFor = "the mirror of the command log in the object store";
@@ -116,20 +112,36 @@ export class NodeStartup {
     this.#waitingFor = "the WAL to accept writes";
     if (wal.kind === "local") await this.#freeDiskSpace();
     await space.refresh();
+    await markRun(wal, metadata.view, self);
+    await this.#awaitReaders();
     await engine.start(self);
     serve(self);
   }
 
   async #register(addresses: Addresses): Promise<RegistrationName> {
     this.#waitingFor = "the checks of the database and the stores";
-    const lost = await assertStoresFit(this.#deps);
-    this.#isHistoryLost = lost !== null;
-    if (lost !== null)
-      this.#deps.log.warn("the database is older than the stored data; accepting the loss because of --accept-missing", { lost });
+    const accepted = await checkStart(this.#deps);
+    this.#isHistoryLost = accepted.some(({ kind }) => kind === "lost_commands");
     const { metadata, settings } = this.#deps;
     const isPreviousLive = metadata.view.currentRegistration(settings.nodeId)?.state === "live";
     this.#waitingFor = isPreviousLive ? "the previous run of this node id to be fenced" : "the database to register this node";
     return registerNode(this.#deps, addresses, this.#isHistoryLost);
+  }
+
+  /** This comes before anything is discarded, because a later start would find no sign of the loss. */
+  async #announceLoss(self: RegistrationName): Promise<void> {
+    const { metadata, settings, ids } = this.#deps;
+    const mayLoseRecords = this.#isHistoryLost || (settings.acceptsMissing === true && this.previousIncarnations.names.length > 0);
+    if (mayLoseRecords) await postNotice(metadata, lossNoticeName(self), ids.take());
+  }
+
+  /** The wait is limited, because the notice may come from a clock that was ahead. */
+  async #awaitReaders(): Promise<void> {
+    const { clock, metadata, stopping } = this.#deps;
+    const waitMs = servesAfterLossAtMs(metadata.view) - metadata.databaseNowMs();
+    if (waitMs <= 0) return;
+    this.#waitingFor = "the readers on all nodes to learn of the accepted loss";
+    await sleep(clock, Math.min(waitMs, LOSS_WAIT_MS), stopping);
   }
 
   /**

@@ -44,7 +44,7 @@ export interface SourcePage {
   readonly isEnd: boolean;
 }
 
-interface TailOptions {
+export interface TailOptions {
   /** Also counts the records in and behind an open transaction. @default false */
   readonly isUncommitted?: boolean;
   /** Finds the first record from this time on, and the tail only if there is none. */

@@ -11,8 +11,8 @@ import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamService } from "../streams/stream-service.ts";
-import { isLossNotice } from "./accepted-loss.ts";
 import type { BaseCoordinator } from "./base-coordinator.ts";
+import { isLossNotice } from "./history-break.ts";
 import { changed } from "./state-log.ts";
 
 export interface HostDeps {

@@ -27,6 +27,7 @@ import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
 import { dayEndMs } from "./formats/paths.ts";
+import { isClaimNotice } from "./root-guard.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 const CONCURRENT_STREAMS_MAX = 4;
@@ -137,6 +138,8 @@ export class Exporter {
   #noteEvent(event: OwnershipEvent): void {
     const exportedIds = this.deps.metadata.view.streamIdsWithFiles();
     if (event.type === "nodes_changed" && event.hasEnded) for (const streamId of exportedIds) this.#markStale(streamId);
+    if (event.type === "stream_created" && isClaimNotice(event.entry.name))
+      for (const streamId of exportedIds) this.#markStale(streamId, true);
     if (event.type !== "stream_changed" || !exportedIds.has(event.streamId)) return;
     const [before, after] = [event.before?.files, event.after?.files];
     // A user has changed the settings or asked for a flush.
@@ -265,7 +268,7 @@ export class Exporter {
     let written: WrittenFile = { to: plan?.to ?? from, misfits: [] };
     if (plan !== null) {
       // Compaction may have removed all of the plan's records while the export was off. A table's committer still looks for the file.
-      if (!isGap || sample.gapEnd < plan.to || format === "iceberg") written = await this.#writer.resume(entry, from, plan);
+      if (!isGap || sample.gapEnd < plan.to || format === "iceberg") written = await this.#writer.resume(entry, from, end, plan);
     } else if (watch.sample !== null && (isFlushing || info.isClosed || this.#isDue(entry, watch))) {
       const { waiting = [] } = tableExportOf(metadata.view, scopeIdOf(entry))?.table ?? {};
       if (format === "iceberg" && waiting.length >= WAITING_FILES_MAX) throw new Superseded();

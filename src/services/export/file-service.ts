@@ -11,6 +11,8 @@ import type { TableStore } from "./iceberg/table-directory.ts";
 export interface FileStore extends TableStore {
   /** The disk space that files of records may still use. @default no limit */
   readonly availableBytes?: () => number;
+  /** Throws `conflict` if every write would, because the root may be another cluster's. @default it is this cluster's */
+  readonly assertWritable?: () => void;
 }
 
 export interface FilesStatus {
@@ -76,6 +78,8 @@ export interface FileService {
   loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null>;
   /** Resolves once every record that was acknowledged before the call is in a file, or in a snapshot of the table. Throws `conflict` if the export is off. */
   flush(name: string, signal: AbortSignal): Promise<void>;
+  /** Lets a copy of a cluster write to this node's files root. Returns that root, and whether the cluster could not write there before. */
+  claimRoot(): Promise<{ readonly root: string; readonly isNew: boolean }>;
   /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. */
   status(name: string): Promise<FilesStatus | null>;
 }

@@ -8,14 +8,15 @@
  * The owner completes any pending plan first, so each record is in exactly one file after a crash or a move. The file is held in
  * memory until it is written, because the plan needs its end and the store its hash.
  *
- * The plan's size tells its file from a foreign one with the same key. But the same records give other bytes in another version of
- * the program, or after the content type has changed, so a file is also accepted if it has the size that this node would write. No node
- * replaces a file, so of two that write the same plan, the first decides its bytes.
+ * A file that exists may be an earlier attempt's, or one that was exported after the backup from which this cluster was restored. So it
+ * counts as the planned one only if it holds the same records. No node replaces a file, so of two that write the same plan, the first
+ * decides its bytes. The plan's size is there for older releases, which compare only that.
  */
 
 import type { Engine } from "../../engine/engine.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
+import { concatBytes } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
@@ -36,6 +37,7 @@ import type { FileStore } from "./file-service.ts";
 import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
+import { holdsSameRecords } from "./formats/file-records.ts";
 import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
 import { findTable } from "./table-lookup.ts";
@@ -105,6 +107,7 @@ export class FileWriter {
   async write(entry: StreamEntry, range: FileRange): Promise<WrittenFile> {
     const { format, from, end, firstTimestampMs } = range;
     const { streamId } = entry;
+    this.deps.store.assertWritable?.();
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
     const bytesMax = isTyped ? Math.min(this.fileBytes, TYPED_FILE_BYTES) : this.fileBytes;
@@ -134,8 +137,8 @@ export class FileWriter {
   }
 
   /**
-   * An older node that takes the plan over writes another size, and this version would reject that file unless the size is left open. Such
-   * a node may also start after the plan was made, until the log keeps it out.
+   * An older node that takes the plan over writes another size, and the releases between it and this one would reject that file unless the
+   * size is left open. Such a node may also start after the plan was made, until the log keeps it out.
    */
   async #sizeToPlan(key: string, format: ExportFormat, { sizeBytes }: EncodedFile): Promise<number> {
     const { metadata, store } = this.deps;
@@ -144,16 +147,17 @@ export class FileWriter {
     return mayDiffer && (await store.size(key)) === null ? FILE_SIZE_UNKNOWN : sizeBytes;
   }
 
-  /** Makes sure that the file of an earlier plan exists. */
-  async resume(entry: StreamEntry, from: number, plan: FilePlan): Promise<WrittenFile> {
+  /** Makes sure that the file of an earlier plan exists. The stream's `end` is below the plan's if it has lost a part of its WAL. */
+  async resume(entry: StreamEntry, from: number, end: number, plan: FilePlan): Promise<WrittenFile> {
+    const { store } = this.deps;
+    store.assertWritable?.();
     const unlimited = { format: plan.format, endMs: UNLIMITED, bytesMax: UNLIMITED, recordBytesMax: UNLIMITED };
-    const foundBytes = await this.deps.store.size(plan.key);
-    const isWritten = foundBytes !== null && hasPlannedSize(plan, foundBytes);
+    const exists = (await store.size(plan.key)) !== null;
     // With typed columns it is encoded again, to count the values that do not fit.
-    if (isWritten && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
-    return this.#encode(entry, from, plan.to, unlimited, async (file) =>
-      foundBytes === null ? this.#create(plan, file) : this.#checkFound(plan, file, foundBytes),
-    );
+    if (exists && plan.format === "iceberg" && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
+    if (!exists) return this.#encode(entry, from, plan.to, unlimited, (file) => this.#create(plan, file));
+    const { misfits } = await this.#encode(entry, from, Math.min(end, plan.to), unlimited, (file) => this.#checkFound(plan, file));
+    return { to: plan.to, misfits };
   }
 
   /** Moves the watermark. */
@@ -178,15 +182,19 @@ export class FileWriter {
     if ((await createFile(store, plan.key, file)) === "created") {
       this.counts.files += 1;
       this.counts.bytes += file.sizeBytes;
-    } else this.#checkFound(plan, file, await store.size(plan.key));
+    } else await this.#checkFound(plan, file);
   }
 
   /** Taking a different file for the planned one would leave records out. */
-  #checkFound(plan: FilePlan, file: EncodedFile, foundBytes: number | null): void {
-    if (foundBytes === null) throw unavailable(`${plan.key} was removed while it was being written`);
-    if (hasPlannedSize(plan, foundBytes) || foundBytes === file.sizeBytes) return;
-    const path = `${this.deps.store.description}/${plan.key}`;
-    const problem = `${path} exists with ${foundBytes} bytes instead of ${plan.sizeBytes}, as after a restore from a backup`;
+  async #checkFound({ key, format, to }: FilePlan, file: EncodedFile): Promise<void> {
+    const { store } = this.deps;
+    // The key of a table's file has a random part, so it can only come from this plan.
+    if (format === "iceberg") return;
+    const found = await store.read(key);
+    if (found === null) throw unavailable(`${key} was removed while it was being written`);
+    if (Bun.CryptoHasher.hash("sha256", found, "hex") === file.sha256) return;
+    if (await holdsSameRecords(format, found, concatBytes(file.chunks), to)) return;
+    const problem = `${store.description}/${key} exists with other records, as after a restore from a backup`;
     throw new PicoError("conflict", `${problem}; move it and the stream's later files away`);
   }
 
@@ -239,10 +247,6 @@ export class FileWriter {
       if (isLarge) this.#largeFile.release();
     }
   }
-}
-
-function hasPlannedSize({ sizeBytes }: FilePlan, foundBytes: number): boolean {
-  return foundBytes === sizeBytes || sizeBytes === FILE_SIZE_UNKNOWN;
 }
 
 /** Copies the batches, which share their buffers with the caches. */

@@ -1,7 +1,8 @@
 /** Implements `FileService` for one node. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
+import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
@@ -13,6 +14,7 @@ import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { postNotice } from "../../metadata/log/notices.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { FileExport } from "../../metadata/state/file-export.ts";
@@ -20,6 +22,7 @@ import { isRunning, type StoredColumn } from "../../metadata/state/table-export.
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import { isTypePath } from "../schemas/type-names.ts";
+import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { ColumnsChange, FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
@@ -27,6 +30,7 @@ import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
 import { needsMove } from "./iceberg/table-move.ts";
 import { tableNameOf } from "./iceberg/table-names.ts";
+import { missingClaim } from "./root-guard.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 /** Below the time after which an idle connection is closed. */
@@ -45,6 +49,7 @@ export interface FilesDeps {
   readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly cluster: Pick<ClusterStreams, "knownTails">;
   readonly store: FileStore;
+  readonly ids: Pick<StreamIdAllocator, "take">;
 }
 
 export class Files implements FileService {
@@ -225,6 +230,18 @@ export class Files implements FileService {
     await this.#readTableInPlace(name, Math.min(MOVE_WAIT_MS, deadlineMs - clock.monotonicMs()), signal).catch((error: unknown) => {
       throw isPicoError(error) ? unavailable(`the export of ${name} is failing: ${error.message}`) : error;
     });
+  }
+
+  async claimRoot(): Promise<{ readonly root: string; readonly isNew: boolean }> {
+    const { clock, metadata, store, ids } = this.deps;
+    await requireCurrentView(metadata);
+    const root = store.description;
+    const notice = store.assertWritable === undefined ? null : missingClaim(metadata.view, root);
+    if (notice === null) return { root, isNew: false };
+    const posting = postNotice(metadata, notice, ids.take());
+    if (!(await settlesWithin(clock, posting, PROPOSAL_WAIT_MS))) throw unavailable("the claim is waiting for the database");
+    await posting;
+    return { root, isNew: true };
   }
 
   async status(name: string): Promise<FilesStatus | null> {

@@ -19,13 +19,15 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { isRunning } from "../../metadata/state/table-export.ts";
 import type { Schemas } from "../schemas/schemas.ts";
+import type { FileStore } from "./file-service.ts";
 import { backfillFiles, planBackfill } from "./iceberg/backfill.ts";
 import { type MergeDeps, mergeFiles, planMerge, type Rewrite } from "./iceberg/day-merge.ts";
 import { discardVersions, findLaterVersions, recreateVersion } from "./iceberg/later-versions.ts";
 import { type TableChange, writeNextVersion } from "./iceberg/next-version.ts";
-import type { TableDirectory, TableStore } from "./iceberg/table-directory.ts";
+import type { TableDirectory } from "./iceberg/table-directory.ts";
 import type { TableVersion } from "./iceberg/table-metadata.ts";
 import { expiryAtMs, nextDayToMerge, UPKEEP_LIMITS, type UpkeepLimits } from "./iceberg/upkeep.ts";
+import { isClaimNotice } from "./root-guard.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 const LOOP_INTERVAL_MS = 1000;
@@ -44,7 +46,7 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly clock: Clock;
   readonly log: Logger;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
-  readonly store: TableStore;
+  readonly store: FileStore;
   readonly schemas: Pick<Schemas, "lookUpFor">;
   /** @default UPKEEP_LIMITS */
   readonly tableUpkeep?: UpkeepLimits | undefined;
@@ -106,6 +108,8 @@ export class TableCommitter {
       onFatal,
     });
     onOwnershipEvent(metadata, (event) => {
+      if (event.type === "stream_created" && isClaimNotice(event.entry.name))
+        for (const watch of this.#watches.values()) watch.retryAtMs = 0;
       if (event.type !== "table_flushed") return;
       const watch = this.#watches.get(event.scopeId);
       if (watch !== undefined) watch.retryAtMs = 0;
@@ -178,6 +182,8 @@ export class TableCommitter {
 
   async #step(table: Table, watch: Watch): Promise<void> {
     const { scopeId, pointer, directory } = table;
+    // The original may go on committing until its root is claimed, so the search for later versions must come after that.
+    this.deps.store.assertWritable?.();
     if (watch.version === null && !(await this.#discardLaterVersions(table))) return;
     const base = pointer.version === 0 ? null : await directory.readVersion(pointer.version);
     if (watch.version !== pointer.version || watch.leftoversFrom !== null)

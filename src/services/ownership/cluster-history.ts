@@ -63,7 +63,7 @@ export class ClusterHistory {
       else if (command.type === "register" && command.replaces !== null) this.#replaced({ nodeId, nodeEpoch: command.replaces });
       else if (command.type === "end") this.#ended(command.victim, command.successor);
       else if (command.type === "release_stream") this.#releasedBy.set(command.streamId, nodeId);
-      else if (command.type === "acquire_stream") this.#acquired(command.streamId, nodeId);
+      else if (command.type === "acquire_stream" || command.type === "acquire_expired_stream") this.#acquired(command.streamId, nodeId);
       else if (command.type === "hand_over_stream") this.#moved(nodeId, command.to.nodeId);
     }
   }

@@ -22,7 +22,8 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { BaseCoordinator } from "../coordination/base-coordinator.ts";
-import { findRewinds, isRestoredSince, type RestoreCheckDeps } from "../coordination/restore-check.ts";
+import { breakSince, isKnownJump } from "../coordination/history-break.ts";
+import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { SubscriptionKeys } from "./keys.ts";
 import { LinkPages } from "./link-pages.ts";
@@ -142,7 +143,8 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     const runner = new Runner(deps, log, config);
     for (const record of records) runner.#apply(record);
     const rewinds = await findRewinds(deps, log, runner.links.cursors());
-    if (rewinds.length > 0 || (runner.#state.wake !== null && isRestoredSince(deps, log.lastWrittenAtMs))) {
+    const hasJumped = isKnownJump(breakSince(deps.metadata.view, deps.metadata.registration, log.lastWrittenAtMs));
+    if (rewinds.length > 0 || (runner.#state.wake !== null && hasJumped)) {
       // A worker that outlived the restore could acknowledge the wrong positions again, so its wake ends.
       const record = { state: { ...runner.#state, wake: null }, cursors: rewinds };
       runner.#apply(record);

@@ -3,7 +3,7 @@ import { encodeMarker, markerKey, type StoreMarker } from "../../../src/engine/g
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
-import { assertDatabaseFitsStores } from "../../../src/node/backends/consistency-check.ts";
+import { findStoreObstacles, startRefusal } from "../../../src/node/backends/consistency-check.ts";
 import { NEWEST_OBJECTS_CHECKED } from "../../../src/node/backends/missing-objects.ts";
 import { codeOf, MemoryWal, OWNER, segmentBytes } from "../../engine/wal/wal-fixtures.ts";
 import { PLAIN, summaryOf } from "../../metadata/state-fixture.ts";
@@ -11,6 +11,14 @@ import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const IDENTITY = "0123456789abcdef0123456789abcdef";
+
+/** Decides as a start does, and returns the messages of the obstacles that it accepts, or null if there are none. */
+async function assertDatabaseFitsStores({ acceptsMissing = false, ...stores }) {
+  const obstacles = await findStoreObstacles(stores);
+  if (obstacles.length === 0) return null;
+  if (!acceptsMissing) throw startRefusal(obstacles);
+  return obstacles.map(({ message }) => message).join();
+}
 
 function setUp() {
   const clock = new ManualClock();
@@ -207,7 +215,7 @@ test("--accept-missing covers lost commands and their registrations, but not a d
   const unrelated = await withMarker(9, { clusterIdentity: "f".repeat(32) });
   const later = { ...OWNER, nodeEpoch: OWNER.nodeEpoch + 1 };
   await older.wal.create(later, 1, segmentBytes(1, "body"));
-  expect(await assertDatabaseFitsStores({ ...older, acceptsMissing: true })).toBe("commands 6 to 9");
+  expect(await assertDatabaseFitsStores({ ...older, acceptsMissing: true })).toContain("commands 6 to 9");
   expect(await assertDatabaseFitsStores({ ...other, acceptsMissing: true })).toContain("command 4");
   expect(await assertDatabaseFitsStores({ ...complete, acceptsMissing: true })).toBeNull();
   expect(await codeOf(assertDatabaseFitsStores({ ...unrelated, acceptsMissing: true }))).toBe("corrupt");

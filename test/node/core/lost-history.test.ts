@@ -15,6 +15,7 @@ import { codeOf } from "../../support/code-of.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { startCore } from "../../support/memory-core.ts";
 import { noted } from "../../support/noted-log.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { bodiesOf, record } from "../../support/test-node.ts";
@@ -51,7 +52,7 @@ class Host {
   async start(acceptsMissing = false, nodeId = 1): Promise<NodeCore> {
     await this.clock.advance(10);
     const core = await this.open(acceptsMissing, nodeId);
-    await settled(core.start(NO_ADDRESSES));
+    await startCore(this.clock, core);
     return core;
   }
 
@@ -59,7 +60,7 @@ class Host {
   async tryStart(acceptsMissing = false, nodeId = 1): Promise<string | null> {
     await this.clock.advance(10);
     const core = await this.open(acceptsMissing, nodeId);
-    const code = await settled(codeOf(() => core.start(NO_ADDRESSES)));
+    const code = await codeOf(() => startCore(this.clock, core));
     core.abandon();
     return code;
   }

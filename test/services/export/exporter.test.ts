@@ -37,6 +37,10 @@ class FakeFileStore {
     return this.texts.get(key)?.length ?? null;
   }
 
+  async read(key: string) {
+    return (await this.size(key)) === null ? null : Buffer.from(this.texts.get(key) ?? "");
+  }
+
   /** The values in each file of a stream's directory. */
   files(directory = "s"): string[] {
     const valuesOf = (text: string) =>
@@ -262,7 +266,7 @@ test("a different file at the planned key is not taken for the planned one", asy
   const [key] = stage.store.texts.keys();
   stage.store.texts.set(key, "other");
   stage.store.fault = null;
-  await expect(stage.flush()).rejects.toThrow("exists with 5 bytes");
+  await expect(stage.flush()).rejects.toThrow("exists with other records");
   stage.store.texts.clear();
   await stage.flush();
   expect(stage.store.files()).toEqual(["a"]);
@@ -296,7 +300,7 @@ test("while an older node is live, a plan leaves the size open, unless a foreign
   const [key = ""] = stage.store.texts.keys();
   stage.store.texts.set(key.replace("0.jsonl", "1.jsonl"), "other");
   await stage.append("b");
-  await expect(stage.flush()).rejects.toThrow("exists with 5 bytes");
+  await expect(stage.flush()).rejects.toThrow("exists with other records");
   expect(plannedSizes).toEqual([0, stage.store.texts.get(key)?.length]);
 });
 

@@ -82,7 +82,7 @@ test("while the size is left open, a foreign file that already has the key is st
     await stage.store.create(key, Buffer.from("other"));
     return size(key);
   });
-  await expect(stage.flush()).rejects.toThrow("exists with 5 bytes");
+  await expect(stage.flush()).rejects.toThrow("exists with other records");
 });
 
 test("an older node's plan is finished with this version's file, also after a lost response and a restart", async () => {

@@ -15,6 +15,7 @@ import type { AppendRequest } from "../../../src/services/streams/stream-service
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { startCore } from "../../support/memory-core.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { bodiesOf, record } from "../../support/test-node.ts";
@@ -38,14 +39,14 @@ export class NodeGroup {
 
   async start(nodeId: number, changes: Partial<NodeCoreSettings> = {}): Promise<NodeCore> {
     const core = await this.open(nodeId, changes);
-    await settled(core.start(NO_ADDRESSES));
+    await startCore(this.clock, core);
     return core;
   }
 
   /** Starts a node that the others can send messages to. */
   async startReachable(nodeId: number, changes: Partial<NodeCoreSettings> = {}): Promise<NodeCore> {
     const core = await this.open(nodeId, changes);
-    await settled(core.start({ ...NO_ADDRESSES, pico: `http://node-${nodeId}` }));
+    await startCore(this.clock, core, { ...NO_ADDRESSES, pico: `http://node-${nodeId}` });
     this.#reachable.set(nodeId, core);
     return core;
   }

@@ -16,7 +16,7 @@ import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../lib/limits.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
-import { ALL_NUMBERS, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, type CopyMarks, copyMarkKey, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 import { listingsBeyond } from "./object-listings.ts";
 
 /** Digits of the largest number that a double holds exactly. */
@@ -39,6 +39,7 @@ export class ObjectWal implements WalStore {
   readonly description: string;
   readonly inFlightMax: number;
   readonly objects: ObjectStore;
+  readonly copyMarks: CopyMarks;
   readonly #clusterPrefix: string;
   /** By the prefix of a registration, the number up to which this process has deleted its segments. */
   readonly #trimmed = new Map<string, number>();
@@ -46,6 +47,10 @@ export class ObjectWal implements WalStore {
   /** `cluster` is the first path component of every key. The caller owns `store` and closes it. */
   constructor(store: ObjectStore, cluster: string, inFlightMax = SEGMENTS_IN_FLIGHT_OBJECT) {
     this.objects = store;
+    this.copyMarks = {
+      create: (registration, bytes) => store.create(copyMarkKey(cluster, registration), bytes),
+      read: (registration) => store.read(copyMarkKey(cluster, registration)),
+    };
     this.#clusterPrefix = `${cluster}/wal/`;
     this.inFlightMax = inFlightMax;
     this.description = `${store.description}, below ${this.#clusterPrefix}`;

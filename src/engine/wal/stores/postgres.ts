@@ -15,7 +15,7 @@ import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
 import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { isTombstone } from "../segment-format.ts";
-import { ALL_NUMBERS, DELETE_ON_HOLD, type StoredSegment, type WalReplicas, type WalStore } from "../wal-store.ts";
+import { ALL_NUMBERS, type CopyMarks, DELETE_ON_HOLD, type StoredSegment, type WalReplicas, type WalStore } from "../wal-store.ts";
 
 export class PostgresWal implements WalStore {
   readonly kind = "postgres";
@@ -23,6 +23,10 @@ export class PostgresWal implements WalStore {
   readonly replicas: WalReplicas = {
     connectionChanges: () => this.#table.connectionChanges,
     listSegments: (registration, above) => withStorageErrors(this.#table.list(registration, above, { skipsTombstones: true })),
+  };
+  readonly copyMarks: CopyMarks = {
+    create: (registration, bytes) => withStorageErrors(this.#table.createCopyMark(registration, bytes)),
+    read: (registration) => withStorageErrors(this.#table.readCopyMark(registration)),
   };
   readonly #table: PostgresSegmentTable;
   readonly #location: string;

@@ -171,6 +171,21 @@ export class PostgresSegmentTable {
     return rows.length > 0;
   }
 
+  async createCopyMark(registration: RegistrationName, bytes: Uint8Array): Promise<void> {
+    await this.#run("createCopyMark", true, INSERT, [...this.#copyMarkKeyOf(registration), integer(0), true, bytes]);
+  }
+
+  async readCopyMark(registration: RegistrationName): Promise<Uint8Array | null> {
+    const text = `SELECT bytes FROM pico.wal_segments WHERE ${REGISTRATION_FILTER}`;
+    const [row] = await this.#run<{ bytes: Uint8Array }>("readCopyMark", false, text, this.#copyMarkKeyOf(registration));
+    return row?.bytes ?? null;
+  }
+
+  /** A mark is a row under an id that no cluster can have, so that no release takes it for a segment. */
+  #copyMarkKeyOf({ nodeId, nodeEpoch }: RegistrationName): PostgresParameter[] {
+    return [`${this.#clusterId}/copy`, integer(nodeId), integer(nodeEpoch)];
+  }
+
   /** Returns an empty list if the table does not exist yet. */
   async registrations(): Promise<readonly (RegistrationName & { readonly hasSegments: boolean })[]> {
     if (!(await this.#isPrepared())) return [];

@@ -1,4 +1,4 @@
-/** Inspects file system paths without opening them. */
+/** Inspects and removes file system paths without opening them. */
 import fs from "node:fs/promises";
 import { isPathMissing, withFileErrors } from "./errors.ts";
 
@@ -24,6 +24,17 @@ export function statPath(path: string): Promise<PathInfo | null> {
 export async function isMissingOrEmpty(path: string): Promise<boolean> {
   const info = await statPath(path);
   return info === null || (info.kind === "file" && info.sizeBytes === 0);
+}
+
+/** Whether two paths lead to one file, also through a link. Returns false if either cannot be reached. */
+export async function isSameFile(left: string, right: string): Promise<boolean> {
+  const [first, second] = await Promise.all([left, right].map((path) => fs.realpath(path).catch(() => null)));
+  return first !== null && first === second;
+}
+
+/** Removes a file, or a directory with all that it holds. Throws `storage_failed`. */
+export function removePath(path: string): Promise<void> {
+  return withFileErrors("remove", path, () => fs.rm(path, { recursive: true, force: true }));
 }
 
 /** Returns the entry names in no particular order, or none if the directory does not exist. Throws `storage_failed`. */

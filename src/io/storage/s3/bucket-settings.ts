@@ -33,7 +33,7 @@ export interface BucketSettings {
 }
 
 /** Storage classes that take hours to restore before a read. */
-const ARCHIVES: ReadonlySet<string> = new Set(["GLACIER", "DEEP_ARCHIVE"]);
+export const ARCHIVES: ReadonlySet<string> = new Set(["GLACIER", "DEEP_ARCHIVE"]);
 
 /** `storePrefix` is the full prefix of our keys in the bucket. */
 export async function readBucketSettings(

@@ -13,6 +13,7 @@ import { OBJECT_LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isObjectKey, type KeyRule } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";
+import { ARCHIVES } from "./bucket-settings.ts";
 import type { S3Connection } from "./transport/connection.ts";
 import { badResponse, errorResponse, storeError } from "./transport/errors.ts";
 import type { S3Retrier } from "./transport/retry.ts";
@@ -156,11 +157,12 @@ function readPage(output: ListObjectsV2CommandOutput, storePrefix: string): RawP
   if (count !== undefined && count !== contents.length)
     throw badResponse(200, `the list has ${contents.length} keys, but its KeyCount is ${count}`);
   if (isTruncated && (token === undefined || token === "")) throw badResponse(200, "the list is truncated but has no continuation token");
-  const objects = contents.map(({ Key: key, Size: size, LastModified: modified }): ListedObject => {
+  const objects = contents.map(({ Key: key, Size: size, LastModified: modified, StorageClass: storageClass = "" }): ListedObject => {
     if (key === undefined || size === undefined || modified === undefined || !key.startsWith(storePrefix)) {
       throw badResponse(200, "a listed object lacks a key, size or time, or is outside the requested prefix");
     }
-    return { key: key.slice(storePrefix.length), sizeBytes: size, modifiedMs: modified.getTime() };
+    const object = { key: key.slice(storePrefix.length), sizeBytes: size, modifiedMs: modified.getTime() };
+    return ARCHIVES.has(storageClass) ? { ...object, isFrozen: true } : object;
   });
   return { objects, token: isTruncated ? (token ?? null) : null };
 }

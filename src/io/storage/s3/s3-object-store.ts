@@ -5,7 +5,7 @@
  * sign and send with `fetch`. Lists and batch deletes use the AWS SDK.
  *
  * Invariants:
- * - The only write is a conditional create. The startup probe (`object-store-probe.ts`) detects a store that ignores the
+ * - The only write of a node is a conditional create. The startup probe (`object-store-probe.ts`) detects a store that ignores the
  *   condition.
  * - Every call and every attempt has a timeout, and retries are bounded (`transport/retry.ts`).
  * - Responses are validated, not trusted: their lengths, required fields and keys are checked.
@@ -35,6 +35,8 @@ export interface S3ObjectStoreOptions {
   readonly log: Logger;
   /** @default "object" */
   readonly keyRule?: KeyRule;
+  /** Creates replace what exists. It is for an archive, which has one writer, and may be in a store without conditional writes. @default false */
+  readonly isUnconditional?: boolean;
 }
 
 export class S3ObjectStore implements ObjectStore {
@@ -43,6 +45,7 @@ export class S3ObjectStore implements ObjectStore {
   readonly presigner: Presigner | undefined;
   readonly #clock: Clock;
   readonly #keyRule: KeyRule | undefined;
+  readonly #isUnconditional: boolean;
   readonly #closed = new AbortController();
   readonly #random: Random;
   readonly #connection: S3Connection;
@@ -50,10 +53,11 @@ export class S3ObjectStore implements ObjectStore {
   readonly #lister: S3Lister;
   readonly #deleter: S3Deleter;
 
-  private constructor({ config, clock, random, log, keyRule }: S3ObjectStoreOptions, connection: S3Connection) {
+  private constructor({ config, clock, random, log, keyRule, isUnconditional = false }: S3ObjectStoreOptions, connection: S3Connection) {
     this.presigner = config.isExpress ? undefined : new S3Presigner(connection);
     this.#clock = clock;
     this.#keyRule = keyRule;
+    this.#isUnconditional = isUnconditional;
     this.#random = random;
     this.#connection = connection;
     this.#calls = new S3Retrier({ ...config, endpoint: connection.origin }, clock, random);
@@ -74,6 +78,7 @@ export class S3ObjectStore implements ObjectStore {
   }
 
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
+    if (this.#isUnconditional) return this.replace(key, bytes).then(() => "created");
     this.#check("create", key);
     return createObject({ calls: this.#calls, connection: this.#connection, random: this.#random }, key, this.#storeKey(key), bytes);
   }
@@ -85,7 +90,7 @@ export class S3ObjectStore implements ObjectStore {
 
   async createStreamed(key: string, chunks: AsyncIterable<Uint8Array>, digest: Digest): Promise<"created" | "exists"> {
     this.#check("create", key);
-    const deps = { connection: this.#connection, clock: this.#clock, closed: this.#closed.signal };
+    const deps = { connection: this.#connection, clock: this.#clock, closed: this.#closed.signal, isUnconditional: this.#isUnconditional };
     return createObjectStreamed(deps, key, this.#storeKey(key), chunks, digest);
   }
 

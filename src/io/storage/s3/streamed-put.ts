@@ -14,11 +14,12 @@ export interface StreamedPutDeps {
   readonly clock: Clock;
   /** Aborts when the store is closed. */
   readonly closed: AbortSignal;
+  readonly isUnconditional: boolean;
 }
 
 /** `storeKey` is `key` with the prefix. Throws what `ObjectStore.createStreamed` does. */
 export async function createObjectStreamed(
-  { connection, clock, closed }: StreamedPutDeps,
+  { connection, clock, closed, isUnconditional }: StreamedPutDeps,
   key: string,
   storeKey: string,
   chunks: AsyncIterable<Uint8Array>,
@@ -26,7 +27,7 @@ export async function createObjectStreamed(
 ): Promise<"created" | "exists"> {
   const source = new BodySource(verifiedChunks(chunks, digest), clock);
   const headers = {
-    "if-none-match": "*",
+    ...(!isUnconditional && { "if-none-match": "*" }),
     "content-type": "application/octet-stream",
     "content-length": String(digest.sizeBytes),
     ...encryptionHeaders(connection),

@@ -6,6 +6,7 @@ import type { AdminService } from "../service/admin-service.ts";
 import { activityRoutes } from "./activity.ts";
 import { catalogRoutes } from "./catalog.ts";
 import { clusterRoutes } from "./cluster.ts";
+import { filesRoutes } from "./files.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
 import { historyRoutes } from "./history.ts";
@@ -36,6 +37,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(tokenRoutes(source))
     .use(scrubRoutes(source))
     .use(gcRoutes(source))
+    .use(filesRoutes(source))
     .use(transactionRoutes(source))
     .use(outboxRoutes(source))
     .use(activityRoutes(source))

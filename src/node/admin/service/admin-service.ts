@@ -90,6 +90,7 @@ export function createAdminService(deps: AdminServiceDeps) {
       if (outbox === null || core()?.metadata.registration == null) throw starting();
       return outbox.read();
     },
+    claimFilesRoot: async () => requireReady(core()).files.claimRoot(),
     gcHold: () => describeHold(core()),
     setGcHold: async (request: typeof GcRequest.static) => {
       const node = requireReady(core());

@@ -95,8 +95,14 @@ export async function listImages(store: ObjectStore, clusterId: string): Promise
   return (await findMirror(store, backupRoot(clusterId))).snapshots;
 }
 
-/** Resolves once the image has been read back. `index` must be above that of every earlier image. */
-export async function writeImage(store: ObjectStore, clusterId: string, index: number, image: Image): Promise<void> {
+/** Writes with `create`, and resolves once the image has been read back. `index` must be above that of every earlier image. */
+export async function writeImage(
+  store: ObjectStore,
+  create: ObjectStore["create"],
+  clusterId: string,
+  index: number,
+  image: Image,
+): Promise<void> {
   const { atMs, filesRoot, database, keep, losses, restoredAtMs, siblings } = image;
   const { clusterIdentity, snapshotHead, logRows } = database;
   const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
@@ -119,13 +125,13 @@ export async function writeImage(store: ObjectStore, clusterId: string, index: n
     sizeBytes += key.length + value.length;
     if (sizeBytes < PART_BYTES && at < rows.length - 1) continue;
     const bytes = encodeSnapshotPart(cluster, index, parts.length, rows.slice(start, at + 1));
-    await store.create(partKey(cluster.clusterId, index, parts.length), bytes);
+    await create(partKey(cluster.clusterId, index, parts.length), bytes);
     parts.push({ bytes: bytes.length, checksum: checksumOf(bytes) });
     start = at + 1;
     sizeBytes = 0;
   }
   const manifest = { head: { index, rowId: clusterIdentity, rowCount: sum.rowCount, rowSum: sum.rowSum }, parts };
-  await store.create(manifestKey(cluster.clusterId, index), encodeSnapshotManifest(cluster, manifest));
+  await create(manifestKey(cluster.clusterId, index), encodeSnapshotManifest(cluster, manifest));
   await verifyMirroredSnapshot(store, cluster.clusterId, manifest);
 }
 

@@ -6,9 +6,10 @@
  * - An image is written after all of its copies, and deleted before any of them.
  * - Nothing is deleted while an image that must be kept is unreadable, because its copies are then unknown.
  */
-import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
+import { deleteAll, type ObjectStore, type ReplacingStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import { manifestKey, parseSnapshotKey, snapshotPrefix } from "../../../metadata/mirror/object-format.ts";
+import { isFrozenError } from "./archive-bucket.ts";
 import {
   backupKey,
   backupRoot,
@@ -22,6 +23,7 @@ import {
   writeImage,
 } from "./archive-format.ts";
 import { listSizes } from "./contents.ts";
+import { type DiskRoom, takeRoom } from "./disk-room.ts";
 import { type Address, checkItem, checkSize, copyItem, type Fault, type ItemTask } from "./item-copy.ts";
 
 export interface Generation extends ImageOutline {
@@ -50,17 +52,23 @@ export class Archive {
   /** What `verify` has found, by the item's key. */
   readonly #damaged = new Map<string, Fault>();
 
+  /** The keys that this process has added, and that no generation names yet. */
+  readonly #unfinishedKeys = new Set<string>();
+
   private constructor(
     readonly store: ReplacingStore,
     private readonly clusterId: string,
     /** The size of each object in the archive, by its key there. */
     private readonly sizes: Map<string, number>,
+    private readonly frozenKeys: ReadonlySet<string>,
+    private readonly room: DiskRoom | null,
   ) {}
 
   /** Reads every image, and lists the copies. Throws `incompatible` if a later release wrote an image. */
-  static async open(store: ReplacingStore, clusterId: string): Promise<Archive> {
+  static async open(store: ReplacingStore, clusterId: string, room: DiskRoom | null = null): Promise<Archive> {
     const indexes = await listImages(store, clusterId);
-    const archive = new Archive(store, clusterId, await listSizes(store, `${backupRoot(clusterId)}/`));
+    const frozenKeys = new Set<string>();
+    const archive = new Archive(store, clusterId, await listSizes(store, `${backupRoot(clusterId)}/`, frozenKeys), frozenKeys, room);
     for (const index of indexes) archive.generations.push(await archive.#readGeneration(index));
     return archive;
   }
@@ -79,9 +87,14 @@ export class Archive {
     return this.#damaged.get(item.key) ?? checkSize({ clusterId: this.clusterId, item }, address, this.sizes.get(address.key) ?? null);
   }
 
+  /** Whether the copy is in a storage class such as Glacier. It is not copied again, because the bucket's owner may want it there. */
+  isFrozen(item: Item): boolean {
+    return this.frozenKeys.has(this.addressOf(item).key);
+  }
+
   /** Reads the item's copy, after which `faultOf` knows of any damage. */
   async verify(task: ItemTask): Promise<void> {
-    if (this.faultOf(task.item) !== null) return;
+    if (this.faultOf(task.item) !== null || this.isFrozen(task.item)) return;
     const fault = await checkItem(task, this.addressOf(task.item));
     if (fault !== null) this.#damaged.set(task.item.key, fault);
   }
@@ -90,7 +103,9 @@ export class Archive {
   async copy(task: ItemTask, from: Address, isVerifying: boolean): Promise<Fault | null> {
     const { item } = task;
     const to = this.addressOf(item);
-    const fault = await copyItem(task, from, to, { replaces: this.sizes.has(to.key), isVerifying });
+    const replaces = this.sizes.has(to.key);
+    if (!replaces && !this.#recorded.has(item.key)) this.#unfinishedKeys.add(to.key);
+    const fault = await takeRoom(this.room, item.sizeBytes, () => copyItem(task, from, to, { replaces, isVerifying }));
     if (fault !== null) return fault;
     this.sizes.set(to.key, item.sizeBytes);
     this.#damaged.delete(item.key);
@@ -103,8 +118,19 @@ export class Archive {
     // The parts of an interrupted image cannot be overwritten, so their index counts as taken.
     let index = image.atMs;
     for (const key of this.sizes.keys()) index = Math.max(index, (this.#imageIndexOf(key) ?? 0) + 1);
-    await writeImage(this.store, this.clusterId, index, image);
+    const create: ObjectStore["create"] = (key, bytes) => {
+      this.#unfinishedKeys.add(key);
+      return takeRoom(this.room, bytes.length, () => this.store.create(key, bytes));
+    };
+    await writeImage(this.store, create, this.clusterId, index, image);
+    this.#unfinishedKeys.clear();
     this.generations.unshift({ ...outlineOf(image), index });
+  }
+
+  /** Deletes what this process has added without completing a generation. The archive must be opened again afterwards. */
+  async removeUnfinished(): Promise<void> {
+    // The last key may be that of a manifest, which must go before its copies.
+    await deleteAll(this.store, [...this.#unfinishedKeys].reverse());
   }
 
   /** Deletes all but the newest generations and the siblings, and then whatever those do not name. Returns why it deleted nothing, or null. */
@@ -139,7 +165,7 @@ export class Archive {
       for (const item of items) this.#recorded.set(item.key, item);
       return { ...outline, items, index };
     } catch (error) {
-      if (!isPicoError(error, "corrupt")) throw error;
+      if (!isPicoError(error, "corrupt") && !isFrozenError(error)) throw error;
       return { index, error: messageOf(error) };
     }
   }

@@ -74,9 +74,12 @@ async function addTable(contents: Contents, table: Table): Promise<void> {
   }
 }
 
-/** Returns the size of each object, by its key. */
-export async function listSizes(store: Pick<ObjectStore, "list">, prefix: string): Promise<Map<string, number>> {
+/** Returns the size of each object, by its key. Adds the keys of those in a storage class such as Glacier to `frozenKeys`. */
+export async function listSizes(store: Pick<ObjectStore, "list">, prefix: string, frozenKeys?: Set<string>): Promise<Map<string, number>> {
   const sizes = new Map<string, number>();
-  for await (const { key, sizeBytes } of listAll(store, prefix)) sizes.set(key, sizeBytes);
+  for await (const { key, sizeBytes, isFrozen } of listAll(store, prefix)) {
+    sizes.set(key, sizeBytes);
+    if (isFrozen === true) frozenKeys?.add(key);
+  }
   return sizes;
 }

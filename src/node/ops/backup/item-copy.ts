@@ -8,6 +8,7 @@ import { verifyObject } from "../../../engine/scrub/verify-object.ts";
 import { hashChunks, readChunks } from "../../../io/storage/chunks.ts";
 import { type Digest, deleteAll } from "../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { retry } from "../../../lib/async/retry.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
@@ -24,6 +25,11 @@ export const CONCURRENT_COPIES = 16;
 const BYTES_IN_FLIGHT_MAX = 128 * MIB;
 /** A larger payload is copied in chunks. A smaller one takes one read, and its write can be retried. */
 const WHOLE_PAYLOAD_BYTES_MAX = 16 * MIB;
+const CHUNK_READING = { chunkBytes: 8 * MIB, readsMax: 3 };
+/** Besides the reads, one chunk is being written. */
+const CHUNKED_COPY_BYTES = (CHUNK_READING.readsMax + 1) * CHUNK_READING.chunkBytes;
+/** The store cannot repeat a write whose bytes it does not hold, so a copy in chunks is repeated as a whole. */
+const CHUNKED_COPY_RETRIES = { delayMs: [200, 5000], attemptsMax: 8 } as const;
 
 /** Where an item or its copy is stored. */
 export interface Address {
@@ -37,8 +43,7 @@ export interface Fault {
   readonly message: string;
 }
 
-export interface ItemTask {
-  readonly clusterId: string;
+export interface ItemTask extends Pick<CopyDeps, "clusterId" | "clock" | "random"> {
   readonly item: Item;
   /** Reports how much of a large item is done. */
   readonly onPosition: (bytes: number) => void;
@@ -53,7 +58,7 @@ export interface CopyOptions {
 
 /** Works on several items at a time, and reports the progress. */
 export async function forEachItem(
-  { clusterId, onProgress }: Pick<CopyDeps, "clusterId" | "onProgress">,
+  { clusterId, clock, random, onProgress }: Omit<CopyDeps, "log">,
   step: "copying" | "verifying",
   items: readonly Item[],
   work: (task: ItemTask) => Promise<void>,
@@ -69,8 +74,8 @@ export async function forEachItem(
       countedBytes = bytes;
       onProgress({ step, doneBytes, totalBytes });
     };
-    const task = { clusterId, item, onPosition };
-    const heldBytes = largePayloadOf(task) === null ? item.sizeBytes : WHOLE_PAYLOAD_BYTES_MAX;
+    const task = { clusterId, clock, random, item, onPosition };
+    const heldBytes = largePayloadOf(task) === null ? item.sizeBytes : CHUNKED_COPY_BYTES;
     await memory.acquire(new AbortController().signal, heldBytes);
     try {
       onPosition(0);
@@ -100,6 +105,11 @@ export async function checkItem(task: ItemTask, at: Address): Promise<Fault | nu
   const fault = await checkBytes(task, at, bytes);
   if (bytes !== null) freeBuffer(bytes);
   return fault;
+}
+
+/** Looks at the original as a copy would, but reads nothing. */
+export async function checkStoredSize(task: ItemTask, at: Address): Promise<Fault | null> {
+  return checkSize(task, at, await at.store.size(at.key));
 }
 
 /** `foundBytes` is null if nothing is there. */
@@ -136,10 +146,12 @@ async function copyInChunks(task: ItemTask, from: Address, to: Address, { replac
     if (fault !== null) return fault;
     await deleteAll(to.store, [to.key]);
   }
-  return withChunks(task, from, async (chunks) => {
+  const isRetryable = (error: unknown): boolean => isPicoError(error) && error.details.isRetryable === true;
+  const write = async (chunks: AsyncIterable<Uint8Array>): Promise<null> => {
     await to.store.createStreamed(to.key, chunks, digest);
     return null;
-  });
+  };
+  return retry({ ...CHUNKED_COPY_RETRIES, clock: task.clock, random: task.random, isRetryable }, () => withChunks(task, from, write));
 }
 
 async function withChunks(
@@ -149,7 +161,7 @@ async function withChunks(
 ): Promise<Fault | null> {
   async function* chunks(): AsyncGenerator<Uint8Array> {
     let position = 0;
-    for await (const chunk of readChunks(at.store, at.key, { start: 0, end: task.item.sizeBytes })) {
+    for await (const chunk of readChunks(at.store, at.key, { start: 0, end: task.item.sizeBytes }, CHUNK_READING)) {
       position += chunk.length;
       yield chunk;
       task.onPosition(position);
@@ -159,7 +171,7 @@ async function withChunks(
     return await use(chunks());
   } catch (error) {
     if (isPicoError(error, "payload_mismatch")) return wrongHash(task, at);
-    const fault = isPicoError(error, "storage_failed") ? checkSize(task, at, await at.store.size(at.key)) : null;
+    const fault = isPicoError(error, "storage_failed") ? await checkStoredSize(task, at) : null;
     if (fault === null) throw error;
     return fault;
   }

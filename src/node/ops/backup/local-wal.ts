@@ -6,7 +6,7 @@
  * segment exists now, it was only written later, and the copy is complete.
  */
 import { isTombstone } from "../../../engine/wal/segment-format.ts";
-import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
@@ -72,7 +72,9 @@ export class LocalWalCopy {
       number += 1;
     }
     const isMissing = this.#mustHaveFiles(entry, files) && !(await files.isPresent());
-    const failure = isMissing ? missingWal(entry, files.description) : await files.corruptionAt(number);
+    const failure = isMissing
+      ? new PicoError("corrupt", missingWal(entry, files.description).message, { where: files.description })
+      : await files.corruptionAt(number);
     if (failure === null && !(await this.#mayBeTrimmed(name, number))) return { segments, losses: [] };
     if (await files.isWrittenSince(number)) return { segments, losses: [] };
     // A trimmed or reused file also looks like corruption. That may have happened during the last check, so test for a trim after it.

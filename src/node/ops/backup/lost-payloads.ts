@@ -52,24 +52,55 @@ interface Scan {
 /** Without `earlier`, it reads all records of the streams that have payloads. `copyOf` gives the address of a data object's copy. */
 export async function findLostPayloads(
   deps: CopyDeps,
-  { objects }: Source,
+  source: Source,
   copied: CopiedSetup,
   copyOf: (key: string) => Address,
   earlier: EarlierBackup | null,
 ): Promise<LostPayloads> {
-  const { clusterId, clock } = deps;
-  const { metadata } = copied.copy;
-  const scans = planScans(clusterId, metadata.view, earlier);
-  const unreadScopeIds = new Set<number>();
-  if (scans.length === 0) return { lost: [], unreadScopeIds };
-  deps.onProgress({ step: "references" });
   const foundKeys = new Set([...copied.image.items, ...copied.faultyItems.map(({ item }) => item)].map(({ key }) => key));
   const lost = new Map<string, Item>();
+  const scans = planScans(deps.clusterId, copied.copy.metadata.view, earlier);
+  const unreadScopeIds = await scanReferences(deps, source, copied, copyOf, scans, (item) => {
+    if (!foundKeys.has(item.key)) lost.set(item.key, item);
+  });
+  return { lost: [...lost.values()], unreadScopeIds };
+}
+
+/**
+ * Forgets the damaged payloads that no record refers to. Some stores accept an upload with other bytes than were reserved. The node has
+ * rejected its append, and the object stays until it is swept.
+ */
+export async function withoutRejectedUploads(
+  deps: CopyDeps,
+  source: Source,
+  copied: CopiedSetup,
+  copyOf: (key: string) => Address,
+): Promise<CopiedSetup> {
+  const nameOf = (key: string): ReturnType<typeof parsePayloadKey> => parsePayloadKey(deps.clusterId, key);
+  const suspects = new Set(copied.faultyItems.flatMap(({ item, hasCopy }) => (hasCopy || nameOf(item.key) === null ? [] : item.key)));
+  const scans = scansOfKeys(deps.clusterId, suspects);
+  const unreadScopeIds = await scanReferences(deps, source, copied, copyOf, scans, ({ key }) => suspects.delete(key));
+  const isRejected = (key: string): boolean => suspects.has(key) && !unreadScopeIds.has(nameOf(key)?.scopeId ?? 0);
+  return { ...copied, faultyItems: copied.faultyItems.filter(({ item }) => !isRejected(item.key)) };
+}
+
+/** Calls `onReference` for the payloads of the scanned records, and of those in the WALs. Returns the scopes that it could not read. */
+async function scanReferences(
+  deps: CopyDeps,
+  { objects }: Source,
+  copied: CopiedSetup,
+  copyOf: (key: string) => Address,
+  scans: readonly Scan[],
+  onReference: (item: Item) => void,
+): Promise<Set<number>> {
+  const { clusterId, clock } = deps;
+  const { metadata } = copied.copy;
+  const unreadScopeIds = new Set<number>();
+  if (scans.length === 0) return unreadScopeIds;
+  deps.onProgress({ step: "references" });
   const collect = async (claims: AsyncIterable<ClaimCheck>): Promise<void> => {
-    for await (const claim of claims) {
-      const key = payloadsPrefix(clusterId) + pathOfClaimCheck(claim);
-      if (!foundKeys.has(key)) lost.set(key, { store: "objects", key, sizeBytes: claim.size });
-    }
+    for await (const claim of claims)
+      onReference({ store: "objects", key: payloadsPrefix(clusterId) + pathOfClaimCheck(claim), sizeBytes: claim.size });
   };
   await collect(claimsInWals(deps, copied));
 
@@ -88,7 +119,7 @@ export async function findLostPayloads(
       unreadScopeIds.add(scopeId);
     }
   });
-  return { lost: [...lost.values()], unreadScopeIds };
+  return unreadScopeIds;
 }
 
 export function describeLostPayload({ objects }: Source, { key }: Item): string {
@@ -97,13 +128,18 @@ export function describeLostPayload({ objects }: Source, { key }: Item): string 
 
 function planScans(clusterId: string, view: View, earlier: EarlierBackup | null): Scan[] {
   if (earlier === null) return Array.from(view.payloadScopes(), ({ scopeId }) => ({ scopeId, window: null }));
-  const scans = new Map<string, Scan>();
   const { startMs } = windowOf(periodAt(earlier.atMs));
-  for (const { scopeId, lastPeriod } of view.payloadScopes()) {
-    const { endMs } = windowOf(lastPeriod);
-    if (startMs < endMs) scans.set(`${scopeId}/new`, { scopeId, window: { startMs, endMs } });
-  }
-  for (const key of earlier.vanishedKeys) {
+  const recent = Array.from(view.payloadScopes(), ({ scopeId, lastPeriod }) => ({
+    scopeId,
+    window: { startMs, endMs: windowOf(lastPeriod).endMs },
+  }));
+  return [...recent.filter(({ window }) => startMs < window.endMs), ...scansOfKeys(clusterId, earlier.vanishedKeys)];
+}
+
+/** A record refers to a payload within the window of the period in its key. */
+function scansOfKeys(clusterId: string, keys: Iterable<string>): Scan[] {
+  const scans = new Map<string, Scan>();
+  for (const key of keys) {
     const name = parsePayloadKey(clusterId, key);
     if (name !== null) scans.set(`${name.scopeId}/${name.period}`, { scopeId: name.scopeId, window: windowOf(name.period) });
   }

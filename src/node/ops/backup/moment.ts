@@ -19,7 +19,7 @@ import type { CopiedSegment } from "./archive-format.ts";
 import { LoadedDump, positionOf } from "./dump.ts";
 import { CONCURRENT_COPIES } from "./item-copy.ts";
 import { assertOneLocalNode, LocalWalCopy, walElsewhere } from "./local-wal.ts";
-import { type CopiedWals, cutAtLostSegments, type Evidence, findLostCommands, type LostRecords, readEvidence } from "./lost-records.ts";
+import { type CopiedWals, cutAtLostSegments, type Evidence, findRollback, type LostRecords, readEvidence } from "./lost-records.ts";
 import type { CopyDeps } from "./setup.ts";
 import type { Source, SourceDatabase } from "./source.ts";
 
@@ -45,7 +45,7 @@ export async function copyMoment(deps: CopyDeps, source: Source, withSegments: b
   const atMs = await source.database.nowMs();
   if (evidence === null) return { atMs, copy, segments: [], lostRecords: [] };
   const { segments, losses } = await cutAtLostSegments(deps, copy, evidence, wals.segments);
-  const lostCommands = await findLostCommands(source, copy, evidence);
+  const lostCommands = await findRollback(source, copy, evidence);
   return { atMs, copy, segments, lostRecords: [...lostCommands, ...wals.losses, ...losses] };
 }
 

@@ -35,7 +35,10 @@ const ROUNDS_MAX = 20;
 
 /** An archive, or an empty setup. */
 export interface Destination {
-  /** Called once, before anything is copied. Throws `settings` if this cluster must not be copied here. */
+  /**
+   * Called once, before anything is copied. Throws `settings` if this cluster must not be copied here. After an obstacle that is not passed,
+   * the destination writes nothing and only checks the originals, so that the refusal can name the other obstacles too.
+   */
   begin(metadata: MetadataLog): Promise<void>;
   /** Returns the item with the size that an earlier backup recorded, if there is one. The original may have been truncated since. */
   asRecorded?(item: Item): Item;

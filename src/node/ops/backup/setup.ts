@@ -1,5 +1,5 @@
 /** A *setup* is where a node or a cluster keeps its state: a database, an object store, a WAL, and the root of its tables. */
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { ObjectWal } from "../../../engine/wal/stores/object.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
 import { FileObjectStore } from "../../../io/storage/file/file-object-store.ts";
@@ -56,11 +56,23 @@ export function filesRootOf(setup: Setup): StorageSettings {
   return setup.files ?? defaultFilesRoot(setup);
 }
 
+/** Returns the local directories that hold the setup's state. */
+export function directoriesOf(setup: Setup): string[] {
+  const { metadata, storage, wal } = setup;
+  const files = filesRootOf(setup);
+  return [
+    ...(metadata.kind === "sqlite-file" ? [dirname(metadata.path)] : []),
+    ...(storage.kind === "file" ? [storage.directory] : []),
+    ...(wal.kind === "local" ? [wal.directory] : []),
+    ...(files.kind === "file" ? [files.directory] : []),
+  ];
+}
+
 /** Unlike a node's start, this writes nothing to a bucket, and does not wait for one that is down. `opened` closes the store. */
 export async function openStore(
   { clock, random, log }: CopyDeps,
   root: StorageSettings,
-  options: { readonly isReadOnly: boolean; readonly keyRule?: KeyRule },
+  options: { readonly isReadOnly: boolean; readonly keyRule?: KeyRule; readonly isUnconditional?: boolean },
   opened: AsyncDisposableStack,
 ): Promise<ReplacingStore> {
   if (root.kind === "memory") throw inMemory("a mem:// store");

@@ -5,19 +5,25 @@
  * found no loss, or whose losses the operator has accepted.
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { copyRefusal, describeAccepted, describeRefusal, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
 import { Archive, type Generation, itemsOf } from "./archive.ts";
-import type { Loss, Sibling } from "./archive-format.ts";
-import { compareTableFile, forEachItem } from "./item-copy.ts";
-import { describeSibling, findLineage } from "./lineage.ts";
+import { findHarmfulRules } from "./archive-bucket.ts";
+import type { Sibling } from "./archive-format.ts";
+import { DiskRoom } from "./disk-room.ts";
+import { type Address, checkItem, checkStoredSize, compareTableFile, forEachItem } from "./item-copy.ts";
+import { describeSibling, findLineage, type Lineage } from "./lineage.ts";
 import { statusOf } from "./list.ts";
-import { findLosses } from "./losses.ts";
-import { describeRefusal } from "./lost-records.ts";
+import { findLosses, type Losses } from "./losses.ts";
+import { withoutRejectedUploads } from "./lost-payloads.ts";
+import { assertOwnsArchive, findMixedOwners } from "./owner-check.ts";
 import { dataDirectoryAt, isInStore } from "./place.ts";
 import { type CopyReport, formatMoment, reportOf, summarize } from "./report.ts";
 import { type CopiedSetup, copyInRounds, type Destination, originalOf } from "./rounds.ts";
 import { type CopyDeps, openStore, type Setup, unusableLocation } from "./setup.ts";
 import { openSource, type Source } from "./source.ts";
+
+const NOTHING_TO_DELETE = "The archive has no generation beyond --keep; free space, lower --keep, or choose another --to";
 
 export interface ArchiveOptions {
   /** How many generations to keep, or null for as many as the last backup did. */
@@ -32,47 +38,91 @@ export interface ArchiveReport extends CopyReport {
   readonly keep: number;
   readonly generations: number;
   readonly repairedCount: number;
-  /** What the cluster has lost. If there is anything, nothing was deleted from the archive. */
+  /** What the cluster has lost, with what `--force` would do about it. If there is anything, nothing was deleted from the archive. */
   readonly losses: readonly string[];
-  /** What `isVerifying` found in the archive, and could not repair. */
+  /** What is wrong in the archive, and could not be repaired. */
   readonly faults: readonly string[];
 }
 
-/** Throws `corrupt`, and adds no generation, if neither side has an intact copy of some records. Also throws as `copyInRounds` does. */
+interface Backup {
+  readonly deps: CopyDeps;
+  readonly source: Source;
+  readonly place: StorageSettings;
+  readonly options: ArchiveOptions;
+}
+
+/** A moment of the cluster, compared with the archive. */
+interface Comparison extends Losses, Lineage {
+  readonly copied: CopiedSetup;
+  readonly keep: number;
+}
+
+/**
+ * Throws `corrupt`, and adds no generation, if neither side has an intact copy of some records, and `storage_full` if the generation does
+ * not fit even after the old ones beyond `keep` are deleted. Also throws as `copyInRounds` does.
+ */
 export async function backUpToArchive(
   deps: CopyDeps,
   setup: Setup,
   place: StorageSettings,
   options: ArchiveOptions,
 ): Promise<ArchiveReport> {
-  const { isVerifying } = options;
   await using opened = new AsyncDisposableStack();
-  const source = await openSource(deps, setup, opened);
+  const backup = { deps, source: await openSource(deps, setup, opened), place, options };
   const directory = await dataDirectoryAt(place, deps.clusterId);
   if (directory !== null) throw unusableLocation(`--to ${directory} is a data directory, and cannot hold an archive; choose another place`);
-  const archive = await Archive.open(await openStore(deps, place, { isReadOnly: false }, opened), deps.clusterId);
+  await assertOwnsArchive(deps, setup, place);
+  const store = await openStore(deps, place, { isReadOnly: false, isUnconditional: true }, opened);
+  const room = await DiskRoom.find(deps.random, setup, place);
+  for (let hasPruned = false; ; hasPruned = true) {
+    const archive = await Archive.open(store, deps.clusterId, room);
+    try {
+      return await addGeneration(backup, archive);
+    } catch (error) {
+      if (!isPicoError(error, "storage_full")) throw error;
+      // Elsewhere, the next backup can go on from what is there.
+      if (room !== null) await archive.removeUnfinished();
+      const hindrance = hasPruned ? NOTHING_TO_DELETE : await makeRoom(backup, await Archive.open(store, deps.clusterId));
+      if (hindrance === null) continue;
+      const leftovers = room === null ? "" : " The unfinished copy was removed.";
+      throw new PicoError("storage_full", `not backed up: ${error.message}.${leftovers} ${hindrance}`, error.details, error);
+    }
+  }
+}
 
+/** Deletes the generations beyond `keep` ahead of the copy, after the same checks as a backup. Returns why it deleted nothing, or null. */
+async function makeRoom(backup: Backup, archive: Archive): Promise<string | null> {
+  await using opened = new AsyncDisposableStack();
+  if (archive.generations.length === 0) return "Free space, or choose another --to";
+  const { obstacles, keep, siblings } = await compare(backup, archive, checkItem, opened);
+  if (obstacles.length > 0 && !backup.options.isForced) {
+    return `No generation was deleted to make room, because the cluster lacks data: ${describeRefusal(obstacles, "--force")}`;
+  }
+  const hindrance = await tryPrune(archive, keep, siblings);
+  return hindrance === null ? null : `Old generations could not be deleted to make room: ${hindrance}`;
+}
+
+async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveReport> {
+  const { deps, source, place, options } = backup;
+  const { isVerifying, isForced } = options;
+  await using opened = new AsyncDisposableStack();
   const faults = isVerifying ? await verifyCopies(deps, source, archive) : [];
-  const copied = await copyInRounds(deps, source, destinationIn(archive, source, options), opened);
-  const lineage = findLineage(archive, copied.copy.metadata.view);
-  const { previous, restoredAtMs } = lineage;
-  const siblings = options.isForced ? [] : lineage.siblings;
-  // If no image tells the number any more, it was at least that of the generations.
-  const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
-  const { losses, keptPayloads } = await findLosses(deps, source, archive, previous, copied, options);
-  assertRecordsCopied(copied, losses);
-  const image = { ...copied.image, items: [...copied.image.items, ...keptPayloads], keep, losses, restoredAtMs, siblings };
+  const comparison = await compare(backup, archive, (task, from) => archive.copy(task, from, isVerifying), opened);
+  const { copied, keep, losses, obstacles, restoredAtMs, siblings } = comparison;
+  const image = { ...copied.image, items: [...copied.image.items, ...comparison.keptPayloads], keep, losses, restoredAtMs, siblings };
   await archive.addGeneration(image);
 
-  const lost = losses.filter(({ state }) => state === "lost").map(({ message }) => message);
-  const warnings = losses.filter(({ state }) => state !== "lost").map(({ message }) => message);
+  const isNew = new Set(obstacles.map(({ message }) => message));
+  const warnings = losses.filter(({ message }) => !isNew.has(message)).map(({ message }) => message);
+  if (isForced) warnings.push(...obstacles.map((obstacle) => describeAccepted(obstacle, "--force")));
+  const lost = isForced ? [] : obstacles.map((obstacle) => describeRefusal([obstacle], "--force"));
   const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
   for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
-  if (isInStore(place, setup.storage)) {
-    warnings.push(`${archive.store.description} is in the cluster's own store, and does not protect against the loss of that store`);
-  }
-  const obstacle = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
-  if (obstacle !== null) warnings.push(`unused objects remain in the backup: ${obstacle}`);
+  warnings.push(...(await findRisks(backup, archive)));
+  const hindrance = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
+  const mixedOwners = hindrance === null ? null : await findMixedOwners(place, deps.clusterId);
+  if (mixedOwners !== null) faults.push(mixedOwners);
+  else if (hindrance !== null) warnings.push(`unused objects remain in the backup: ${hindrance}`);
   const unrepaired = await repairEarlierGenerations(deps, source, archive, isVerifying);
   if (isVerifying) faults.push(...unrepaired);
   else warnings.push(...unrepaired);
@@ -82,32 +132,74 @@ export async function backUpToArchive(
   return { ...report, keep, generations: generations.length, repairedCount, losses: lost, faults };
 }
 
-function destinationIn(archive: Archive, source: Source, { isVerifying, isForced }: ArchiveOptions): Destination {
+/** Passes each item that the archive lacks to `copy`. Throws the refusal if the cluster must not get a generation. */
+async function compare(backup: Backup, archive: Archive, copy: Destination["copy"], opened: AsyncDisposableStack): Promise<Comparison> {
+  const { deps, source, options } = backup;
+  const { isVerifying, isForced } = options;
+  const olderCopy: Obstacle[] = [];
   // A copy that an interrupted backup left is in no generation, and so has not been verified.
   const isTrusted = (key: string): boolean => !isVerifying || archive.recordedItems.has(key);
-  return {
+  const destination: Destination = {
     async begin({ clusterIdentity, view }) {
       const { previous } = findLineage(archive, view);
       if (previous === undefined) return;
       if (previous.clusterIdentity !== clusterIdentity) {
         throw unusableLocation(`${archive.store.description} holds the backup of another cluster; choose another --to`);
       }
-      if (!isForced) await assertContinues(source, previous);
+      olderCopy.push(...(await findOlderCopy(source, previous)));
     },
     asRecorded: (item) => archive.recordedItems.get(item.key) ?? item,
     has: async (item) => isTrusted(item.key) && archive.faultOf(item) === null,
-    copy: (task, from) => archive.copy(task, from, isVerifying),
+    copy: (task, from) => (olderCopy.length > 0 && !isForced ? checkStoredSize(task, from) : copy(task, from)),
   };
+  const copyOf = (key: string): Address => archive.addressOf({ store: "objects", key });
+  const copied = await withoutRejectedUploads(deps, source, await copyInRounds(deps, source, destination, opened), copyOf);
+  const lineage = findLineage(archive, copied.copy.metadata.view);
+  const { previous } = lineage;
+  const losses = await findLosses(deps, source, archive, previous, copied, options);
+  const obstacles = [...olderCopy, ...losses.obstacles];
+  // A generation without some of its records must not take the place of a whole one as the newest.
+  if (!isForced && (olderCopy.length > 0 || losses.lacksRecords)) {
+    throw copyRefusal("not backed up", [...obstacles, ...lineage.siblings.map(siblingObstacle)]);
+  }
+  // If no image tells the number any more, it was at least that of the generations.
+  const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
+  if (!isForced) return { ...lineage, ...losses, copied, keep };
+  return { ...lineage, ...losses, copied, keep, obstacles: [...obstacles, ...lineage.siblings.map(siblingObstacle)], siblings: [] };
 }
 
 /** An older copy of the cluster has its identity too. It is recognized until it has truncated its log beyond the generation's head. */
-async function assertContinues({ database }: Source, { atMs, head }: Generation): Promise<void> {
+async function findOlderCopy({ database }: Source, { atMs, head }: Generation): Promise<Obstacle[]> {
   const page = await database.readLog(head.index, 1);
-  if (page.head >= head.index && (page.previousRowId ?? head.rowId) === head.rowId) return;
-  const problem = `this cluster lacks changes that the generation of ${formatMoment(atMs)} has, so it comes from an older copy`;
-  throw unusableLocation(
-    `not backed up: ${problem}. If it has replaced the original, confirm that once with --force; otherwise choose another --to`,
-  );
+  if (page.head >= head.index && (page.previousRowId ?? head.rowId) === head.rowId) return [];
+  return [
+    {
+      kind: "older_copy",
+      message: `this cluster lacks changes that the generation of ${formatMoment(atMs)} has, so it comes from an older copy`,
+      remedy: "choose another --to, unless it has replaced the original",
+      consequence: "its backups take the place of the original's, which expire",
+      flag: "--to",
+    },
+  ];
+}
+
+function siblingObstacle({ atMs }: Sibling): Obstacle {
+  return {
+    kind: "older_copy",
+    message: `the generation of ${formatMoment(atMs)} is the last that a second cluster has made here`,
+    remedy: "if both run, give each its own --to",
+    consequence: "that cluster counts as gone, and the generation expires like any other",
+    flag: "--to",
+  };
+}
+
+/** Returns the reasons why the archive may not be there when it is needed. */
+async function findRisks({ deps, source, place }: Backup, archive: Archive): Promise<string[]> {
+  const { store, generations } = archive;
+  const frozen = generations.slice(0, 1).flatMap((generation) => statusOf(archive, generation).frozen ?? []);
+  const isInOwnStore = isInStore(place, source.setup.storage);
+  const ownStore = `${store.description} is in the cluster's own store, and does not protect against the loss of that store`;
+  return [...(isInOwnStore ? [ownStore] : []), ...frozen, ...(await findHarmfulRules(store, deps.clusterId))];
 }
 
 /** Marks the damaged copies, so that they are copied again. Returns the files of tables that differ, which have no checksum to decide by. */
@@ -116,25 +208,11 @@ async function verifyCopies(deps: CopyDeps, source: Source, archive: Archive): P
   await forEachItem(deps, "verifying", itemsOf(archive.generations), async (task) => {
     const { item } = task;
     await archive.verify(task);
-    if (archive.faultOf(item) !== null) return;
+    if (archive.faultOf(item) !== null || archive.isFrozen(item)) return;
     const fault = await compareTableFile(task, archive.addressOf(item), originalOf(source, item));
     if (fault !== null) differences.push(`${fault.message}; find out which one a query can read, and overwrite the other with it`);
   });
   return differences;
-}
-
-/** A generation without some of its records must not take the place of a whole one as the newest. */
-function assertRecordsCopied({ faultyItems, lostRecords }: CopiedSetup, losses: readonly Loss[]): void {
-  const accepted = new Set(losses.filter(({ state }) => state === "accepted").map(({ key }) => key));
-  const uncopiedRecords = lostRecords.filter(({ key }) => !accepted.has(key));
-  const uncopiedObjects = faultyItems
-    .filter(({ item, hasCopy }) => item.store === "objects" && !hasCopy && !accepted.has(item.key))
-    .map(({ item, fault }) => ({ key: item.key, message: fault.message }));
-  const [first] = [...uncopiedRecords, ...uncopiedObjects];
-  if (first === undefined) return;
-  const objectProblems = uncopiedObjects.map(({ message }) => message);
-  const refusal = describeRefusal(uncopiedRecords, objectProblems, "put an intact copy in its place");
-  throw new PicoError("corrupt", `not backed up: ${refusal}`, { where: first.key });
 }
 
 /** The new generation is complete even if the store refuses deletes, as a bucket with a retention lock does. */

@@ -6,9 +6,10 @@ import { messageOf } from "../../../lib/errors.ts";
 import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { systemRandom } from "../../../lib/random.ts";
 import { silentLogger } from "../../../lib/telemetry/log.ts";
+import { startRefusal } from "../../backends/consistency-check.ts";
 import { openSegmentTable } from "../../backends/postgres-wal.ts";
 import { isWalInMetadata, type Settings } from "../../config/settings.ts";
-import { findOtherAddress, hasHeartbeats, isWalRecorded, MIXED_ADDRESSES_WARNING, possibleCloneError } from "../../core/moved-database.ts";
+import { findOtherAddress, hasHeartbeats, isWalRecorded, MIXED_ADDRESSES_WARNING, possibleClone } from "../../core/moved-database.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";
 import { withoutWrites } from "./read-only.ts";
@@ -43,5 +44,7 @@ async function compareAddresses(sql: SqlStore, walDescription: string, settings:
   if (isWalRecorded(view, walDescription) || (await hasHeartbeats(view, { sql: withoutWrites(sql), clock, log: silentLogger, stopping }))) {
     return [{ level: "warn", what, detail: `${MIXED_ADDRESSES_WARNING}. They use ${from}` }];
   }
-  return [{ level: "fail", what, detail: `pico serve would refuse to start: ${possibleCloneError(sql.description, from).message}` }];
+  return [
+    { level: "fail", what, detail: `pico serve would refuse to start: ${startRefusal([possibleClone(sql.description, from)]).message}` },
+  ];
 }

@@ -7,6 +7,7 @@ import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
 import { findLockHolder, type LockHolder } from "../../../io/storage/file/process-lock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { disksOf } from "../../backends/disks.ts";
+import { assertMayWrite, checkIgnoredDatabase } from "../../backends/local-files-check.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
 import { checkSpace } from "./space.ts";
@@ -23,9 +24,22 @@ export async function* checkDirectories(settings: Settings, holder: LockHolder |
     if (directory === null) yield { level: "warn", what, detail: `in memory: lost when the node stops; set ${flags} to use a disk` };
     else yield* checkDirectory(what, directory, isDatabase, flags, diskOf(content));
   }
+  yield* await checkOwnFiles(settings);
   const filesDisk = diskOf("files");
   if (filesDisk?.contents.size === 1) yield await checkSpace("files space", filesDisk, "--files");
   if (settings.wal.kind === "local") yield describeHolder(settings.wal.directory, holder);
+}
+
+/** The checks of a start, which also look inside the directories. */
+async function checkOwnFiles(settings: Settings): Promise<Finding[]> {
+  const what = "data directory";
+  try {
+    const warning = await checkIgnoredDatabase(settings);
+    await assertMayWrite(settings);
+    return warning === null ? [] : [{ level: "warn", what, detail: warning }];
+  } catch (error) {
+    return [{ level: "fail", what, detail: `pico serve would refuse to start: ${messageOf(error)}` }];
+  }
 }
 
 interface NodeDirectory {

@@ -58,7 +58,7 @@ export async function openObjectsReadOnly({ storage }: Settings, clock: Clock, o
 /** A local WAL is listed without its lock, because the file names identify the registrations. */
 export async function openWalReadOnly({ wal, clusterId }: Settings, clock: Clock, opened: AsyncDisposableStack): Promise<ListedWal> {
   if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.config, clock, opened), clusterId);
-  if (wal.kind === "postgres") return inspectPostgresWal(wal, clusterId, clock);
+  if (wal.kind === "postgres") return inspectPostgresWal(wal, clusterId, clock, opened);
   if (wal.kind === "memory") return new ObjectWal(new MemoryObjectStore(clock), clusterId);
   const { directory } = wal;
   const registrations = async () => (await listDirectory(directory)).flatMap((name) => parseWalFileName(name)?.registration ?? []);

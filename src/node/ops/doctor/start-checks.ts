@@ -1,5 +1,5 @@
 /**
- * Runs the checks with which a start compares the database with the stores (`assertStoresFit`), on stores that are opened for reading.
+ * Runs the checks with which a start compares the database with the stores (`node/core/start-check.ts`), on stores that are opened for reading.
  * It takes no lock, and does not read the segments of a WAL.
  */
 import type { SqlStore } from "../../../io/sql/sql-store.ts";
@@ -10,10 +10,11 @@ import { lastReportedDurableNumber } from "../../../metadata/membership/heartbea
 import { awaitHeartbeatStall } from "../../../metadata/membership/predecessor-monitor.ts";
 import { LogMirror } from "../../../metadata/mirror/log-mirror.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
-import { assertDatabaseFitsStores } from "../../backends/consistency-check.ts";
+import { findStoreObstacles, startRefusal } from "../../backends/consistency-check.ts";
 import { isMissingObjectsError } from "../../backends/missing-objects.ts";
+import { describeAccepted } from "../../backends/obstacles.ts";
 import type { Settings } from "../../config/settings.ts";
-import { assertStoresShared } from "../../core/shared-store-check.ts";
+import { findUnsharedStores } from "../../core/shared-store-check.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";
 import { openDatabaseReadOnly, openObjectsReadOnly, openWalReadOnly, withoutWrites } from "./read-only.ts";
@@ -67,31 +68,28 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
   };
 
   if (settings.isMirrored) await new LogMirror({ store, sql, cluster: { clusterId, clusterIdentity }, log }).find();
-  const lostHistory = await assertDatabaseFitsStores({
-    metadata,
-    sql,
-    store,
-    wal,
-    clusterId,
-    clusterIdentity,
-    nodeId,
-    lastReportedSegment: (name) => lastReportedDurableNumber(reader, name),
-    assertDead,
-    acceptsMissing,
-    databaseMovedFrom,
-  });
-  if (acceptsMissing) {
-    const lost = lostHistory === null ? "" : `, including ${lostHistory}`;
-    return {
-      level: "warn",
-      what,
-      detail: `pico serve would give up whatever is missing${lost}`,
-      unchecked: "what --accept-missing gives up",
-    };
-  }
-  // Without --accept-missing, this check writes nothing.
   const own = { clusterId, nodeId: settings.nodeId, isWalPrivate: settings.wal.kind === "memory" };
-  await assertStoresShared({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own });
+  const obstacles = [
+    ...(await findStoreObstacles({
+      metadata,
+      sql,
+      store,
+      wal,
+      clusterId,
+      clusterIdentity,
+      nodeId,
+      lastReportedSegment: (name) => lastReportedDurableNumber(reader, name),
+      assertDead,
+      databaseMovedFrom,
+    })),
+    ...(await findUnsharedStores({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own })),
+  ];
+  if (acceptsMissing) {
+    const known = obstacles.map((obstacle) => `. So far, ${describeAccepted(obstacle, "--accept-missing")}`).join("");
+    const detail = `pico serve would give up whatever is missing${known}`;
+    return { level: "warn", what, detail, unchecked: "what --accept-missing gives up" };
+  }
+  if (obstacles.length > 0) throw startRefusal(obstacles);
 
   const finding: Finding = { level: "ok", what, detail: "the database, the object store and the WAL belong together" };
   const hasWalToRecover = !isRunning && [...view.unendedRegistrations()].some(({ name }) => name.nodeId === nodeId);

@@ -3,14 +3,16 @@ import { join } from "node:path";
 import { isTombstone } from "../../../engine/wal/segment-format.ts";
 import { durableMkdir } from "../../../io/storage/file/durable-mkdir.ts";
 import { withFileErrors } from "../../../io/storage/file/errors.ts";
-import { listDirectory } from "../../../io/storage/file/path-info.ts";
+import { listDirectory, removePath } from "../../../io/storage/file/path-info.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import { copyRefusal, describeAccepted } from "../../backends/obstacles.ts";
 import type { Item } from "../backup/archive-format.ts";
-import { bytesOf } from "../backup/item-copy.ts";
-import { describeLostPayload, findLostPayloads } from "../backup/lost-payloads.ts";
-import { describeRefusal } from "../backup/lost-records.ts";
+import { DiskRoom } from "../backup/disk-room.ts";
+import { type Address, bytesOf } from "../backup/item-copy.ts";
+import { describeLostPayload, findLostPayloads, withoutRejectedUploads } from "../backup/lost-payloads.ts";
+import { lostItem, lostTable } from "../backup/obstacles.ts";
 import { type CopyReport, noteExportedFiles, reportOf } from "../backup/report.ts";
 import { type CopiedSetup, copyInRounds, originalOf } from "../backup/rounds.ts";
 import { type CopyDeps, DATABASE_FILE_NAME, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
@@ -46,25 +48,37 @@ export interface SetupCopy {
   /** Each of its warnings names something that the copy lacks. */
   readonly report: CopyReport;
   readonly summary: SourceSummary;
-  /** What no copy includes. */
+  /** What no copy includes, and what the operator has left to do. */
   readonly notes: readonly string[];
 }
 
 /** A file system, a file manager or a failed backup may leave these in a directory that is otherwise empty. */
 const IGNORED_NAMES = ["lost+found", ".DS_Store", "~temporary"];
+const PARTS = ["objects", "files", "wal"];
 
 /** `directory` must be missing or empty, or hold an interrupted backup. Throws as `copySetup` does. */
 export async function backUpToDirectory(deps: CopyDeps, setup: Setup, directory: string, options: FillOptions): Promise<SetupCopy> {
   const names = await listDirectory(directory);
   const isInterrupted = names.includes(lockPathOf(DATABASE_FILE_NAME));
-  const isLeftover = (name: string): boolean =>
-    ["objects", "files", "wal"].includes(name) || name.startsWith(unfinishedPath(DATABASE_FILE_NAME));
+  const isLeftover = (name: string): boolean => PARTS.includes(name) || name.startsWith(unfinishedPath(DATABASE_FILE_NAME));
   if (!names.every((name) => IGNORED_NAMES.includes(name) || (isInterrupted && isLeftover(name)))) {
     const hint = names.includes(DATABASE_FILE_NAME) ? ", and add --keep if you will back up to that one repeatedly" : "";
     throw unusableLocation(`--to ${directory} is not empty; choose a new or empty directory${hint}`);
   }
-  const copy = await copySetup(deps, setup, setupIn(directory, deps.clusterId), options).catch((error: unknown) => {
-    throw withRemedy(error, directory);
+  const to = setupIn(directory, deps.clusterId);
+  const room = await DiskRoom.find(deps.random, setup, to.storage);
+  const copy = await copySetup(deps, setup, to, { ...options, room }).catch(async (error: unknown) => {
+    if (room === null || !isPicoError(error, "storage_full")) throw withRemedy(error, directory);
+    // The lock file goes last, because it shows that the rest is an interrupted backup.
+    const isLock = (name: string): number => Number(name === lockPathOf(DATABASE_FILE_NAME));
+    const leftovers = (await listDirectory(directory)).filter(isLeftover).sort((left, right) => isLock(left) - isLock(right));
+    for (const name of leftovers) await removePath(join(directory, name));
+    throw new PicoError(
+      "storage_full",
+      `${error.message}. The unfinished copy was removed. Free space, or choose another --to`,
+      error.details,
+      error,
+    );
   });
   // Earlier releases recognize a data directory by all three of its parts.
   await withFileErrors("create", directory, () => durableMkdir(join(directory, "wal")));
@@ -83,35 +97,33 @@ function withRemedy(error: unknown, directory: string): unknown {
   return error;
 }
 
-/** Throws `corrupt` if the source lacks data, unless `isForced`. Also throws as `copyInRounds` and `EmptySetup.open` do. */
+/** Throws the error of `copyRefusal` if there is an obstacle, unless `isForced`. Also throws as `copyInRounds` and `EmptySetup.open` do. */
 export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options: SetupCopyOptions): Promise<SetupCopy> {
   await using opened = new AsyncDisposableStack();
   const source = await openSource(deps, from, opened);
   const destination = await EmptySetup.open(deps, to, options, opened);
-  const copied = await copyInRounds(deps, source, destination, opened);
+  const copyOf = (key: string): Address => destination.addressOfObject(key);
+  const copied = await withoutRejectedUploads(deps, source, await copyInRounds(deps, source, destination, opened), copyOf);
   const { image, copy, faultyItems, unreadableTables, lostRecords } = copied;
 
   const uncopied = faultyItems.filter(({ hasCopy }) => !hasCopy);
   const excusedTables = options.requiresTables === true ? [] : unreadableTables.filter(({ isAbsent }) => isAbsent);
-  const brokenTables = unreadableTables.filter((table) => !excusedTables.includes(table));
-  const { lost } = await findLostPayloads(deps, source, copied, (key) => destination.addressOfObject(key), null);
-  const itemProblems = [
-    ...uncopied.map(({ fault }) => fault.message),
-    ...lost.map((item) => describeLostPayload(source, item)),
-    ...brokenTables.map(({ message }) => message),
+  const { lost } = await findLostPayloads(deps, source, copied, copyOf, null);
+  const obstacles = [
+    ...lostRecords,
+    ...uncopied.map(({ fault }) => lostItem(fault.message, "repair that")),
+    ...lost.map((item) => lostItem(describeLostPayload(source, item), "repair that")),
+    ...unreadableTables.filter((table) => !excusedTables.includes(table)).map(({ message }) => lostTable(message)),
+    ...destination.obstacles,
   ];
-  const problems = [...lostRecords.map(({ message }) => message), ...itemProblems];
-  if (problems.length > 0 && !options.isForced) {
-    const message = `the copy is unfinished: ${describeRefusal(lostRecords, itemProblems, "repair that")}`;
-    throw new PicoError("corrupt", message, { where: source.objects.description });
-  }
+  if (obstacles.length > 0 && !options.isForced) throw copyRefusal("the copy is unfinished", obstacles);
   for (const { item } of uncopied) await destination.salvage(item, originalOf(source, item));
 
-  const warnings = [...problems, ...excusedTables.map(({ message }) => message)];
+  const warnings = [...obstacles.map((obstacle) => describeAccepted(obstacle, "--force")), ...excusedTables.map(({ message }) => message)];
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
-  await destination.finish(image, copy);
-  return { report, summary, notes: noteExportedFiles(image, copy.metadata.view) };
+  const notes = await destination.finish(image, copy);
+  return { report, summary, notes: [...noteExportedFiles(image, copy.metadata.view), ...notes] };
 }
 
 function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup): SourceSummary {

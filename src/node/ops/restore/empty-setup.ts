@@ -5,6 +5,7 @@
  * copy can be repeated. The claim also shows that the objects there are those of such a copy, and so may be reused or deleted.
  */
 import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.ts";
+import { copyMarkPrefix } from "../../../engine/wal/wal-store.ts";
 import type { DatabaseDump } from "../../../io/sql/sql-store.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
@@ -14,18 +15,20 @@ import { messageOf } from "../../../lib/errors.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
-import type { FileStore } from "../../../services/export/file-service.ts";
-import { versionHintKey } from "../../../services/export/iceberg/table-paths.ts";
-import { findTable, tableScopeIds } from "../../../services/export/table-lookup.ts";
+import { describeUnclaimedRoot } from "../../../services/export/root-guard.ts";
 import { restoreClaimKey } from "../../backends/cluster-artifacts.ts";
-import { LazyFileStore } from "../../backends/file-store.ts";
+import { markStore } from "../../backends/copy-marks.ts";
+import { isFilesRootGiven, LazyFileStore } from "../../backends/file-store.ts";
+import type { Obstacle } from "../../backends/obstacles.ts";
 import type { Image, Item } from "../backup/archive-format.ts";
 import { listSizes } from "../backup/contents.ts";
+import { type DiskRoom, takeRoom } from "../backup/disk-room.ts";
 import { importDump, type LoadedDump } from "../backup/dump.ts";
-import { type Address, copyItem, type Fault, forEachItem, type ItemTask } from "../backup/item-copy.ts";
+import { type Address, checkStoredSize, copyItem, type Fault, forEachItem, type ItemTask } from "../backup/item-copy.ts";
 import type { Destination } from "../backup/rounds.ts";
 import { type CopyDeps, filesRootOf, inMemory, openRemoteWal, openStore, type Setup, unusableLocation } from "../backup/setup.ts";
 import { NewDatabaseFile } from "./database-file.ts";
+import { findTablesInUse, mayBeOriginalRoot } from "./files-root.ts";
 import { recoverNodes } from "./recover-nodes.ts";
 
 export interface FillOptions {
@@ -33,16 +36,21 @@ export interface FillOptions {
   readonly isForced: boolean;
   /** Reads each copy again. */
   readonly isVerifying: boolean;
+  /** The space that a backup must leave to its node. @default none */
+  readonly room?: DiskRoom | null;
 }
 
 interface Stores {
   readonly objects: ReplacingStore;
-  readonly files: FileStore;
+  readonly files: LazyFileStore;
   readonly writeDatabase: (dump: DatabaseDump) => Promise<void>;
 }
 
 export class EmptySetup implements Destination {
   copiedBytes = 0;
+  /** What `begin` has found in this setup. */
+  readonly obstacles: Obstacle[] = [];
+  #hasOtherObstacle = false;
   /** The files of tables that this process has added. Any others may be in use. */
   readonly #addedFiles = new Set<string>();
   readonly #salvagedKeys = new Set<string>();
@@ -73,8 +81,17 @@ export class EmptySetup implements Destination {
     const claim = `A restore is filling this store, with its tables in ${files.description}\n`;
     const isRepeated = decodeUtf8((await objects.read(key)) ?? new Uint8Array()) === claim;
     // The default root belongs to the object store, which is not in use.
-    if (!isRepeated && !this.options.isForced && this.setup.files !== undefined) await assertTablesAbsent(files, metadata);
-    await objects.replace(key, utf8Encoder.encode(claim));
+    if (!isRepeated && isFilesRootGiven(this.setup)) this.obstacles.push(...(await findTablesInUse(files, metadata)));
+    if (!this.#isRefused) await objects.replace(key, utf8Encoder.encode(claim));
+  }
+
+  /** Call it before `begin` if the source has an obstacle that is not passed. Nothing is written then. */
+  refuse(): void {
+    this.#hasOtherObstacle = true;
+  }
+
+  get #isRefused(): boolean {
+    return this.#hasOtherObstacle || (this.obstacles.length > 0 && !this.options.isForced);
   }
 
   async has({ store, key, sizeBytes }: Item): Promise<boolean> {
@@ -86,8 +103,12 @@ export class EmptySetup implements Destination {
 
   async copy(task: ItemTask, from: Address): Promise<Fault | null> {
     const { store, key, sizeBytes } = task.item;
+    if (this.#isRefused) return checkStoredSize(task, from);
+    const { room, isVerifying } = this.options;
     const replaces = this.sizes[store].has(key);
-    const fault = await copyItem(task, from, { store: this.stores[store], key }, { replaces, isVerifying: this.options.isVerifying });
+    const fault = await takeRoom(room, sizeBytes, () =>
+      copyItem(task, from, { store: this.stores[store], key }, { replaces, isVerifying }),
+    );
     if (fault !== null) return fault;
     this.sizes[store].set(key, sizeBytes);
     if (store === "files" && !replaces) this.#addedFiles.add(key);
@@ -107,26 +128,36 @@ export class EmptySetup implements Destination {
     this.#salvagedKeys.add(key);
   }
 
-  /** Call this once the image's items are copied. `copy` is the image's database, and is changed. Nodes can start afterwards. */
-  async finish(image: Image, copy: LoadedDump): Promise<void> {
-    const { deps, stores, options } = this;
+  /** Call this once the image's items are copied. `copy` is the image's database, and is changed. Nodes can start afterwards. Returns warnings. */
+  async finish(image: Image, copy: LoadedDump): Promise<string[]> {
+    const { deps, setup, stores, options } = this;
+    const root = stores.files.description;
+    const isGiven = isFilesRootGiven(setup);
+    // Obstacles are left only if the operator has passed them.
+    const isInDoubt = isGiven && this.obstacles.length === 0 && (await mayBeOriginalRoot(stores.files, copy.metadata, image.filesRoot));
     for (const { key, value } of image.tableFiles) {
       // A later hint stays, because the committer finds the versions to discard by it.
       if (key.endsWith(".json")) await stores.files.replace(key, value);
       else await stores.files.create(key, value);
     }
-    const recovered = await recoverNodes(deps, copy.metadata, image.segments);
+    const recovered = await recoverNodes(deps, copy.metadata, image.segments, isGiven && !isInDoubt ? root : null);
     const recoveredItems = Array.from(await listSizes(recovered, ""), ([key, sizeBytes]): Item => ({ store: "objects", key, sizeBytes }));
     await forEachItem(deps, "copying", recoveredItems, async (task) => {
-      const { key } = task.item;
-      const fault = await copyItem(task, { store: recovered, key }, { store: stores.objects, key }, { ...options, replaces: false });
+      const { key, sizeBytes } = task.item;
+      const to = { store: stores.objects, key };
+      const fault = await takeRoom(options.room, sizeBytes, () =>
+        copyItem(task, { store: recovered, key }, to, { ...options, replaces: false }),
+      );
       assert(fault === null, "a data object that was just built is intact");
     });
     deps.onProgress({ step: "database" });
-    await stores.writeDatabase(await copy.toDump());
+    await markStore(stores.objects, deps.clusterId, copy.metadata.view);
+    const dump = await copy.toDump();
+    await takeRoom(options.room, databaseBytesOf(dump), () => stores.writeDatabase(dump));
     await this.#deleteUnused([...image.items, ...recoveredItems]).catch((error: unknown) => {
       deps.log.warn(`the copy is complete, but has unused objects: ${messageOf(error)}`);
     });
+    return isInDoubt ? [describeUnclaimedRoot(root)] : [];
   }
 
   /** These come from an interrupted copy, or were replaced in the source during this one. */
@@ -136,6 +167,12 @@ export class EmptySetup implements Destination {
     await deleteAll(this.stores.objects, [...objectKeys.difference(used)]);
     await deleteAll(this.stores.files, [...this.#addedFiles.difference(used)]);
   }
+}
+
+/** SQLite writes each row twice, first into its journal. */
+function databaseBytesOf({ snapshotRows, logRows }: DatabaseDump): number {
+  const sizes = [...snapshotRows.map(({ key, value }) => key.length + value.length), ...logRows.map(({ payload }) => payload.length)];
+  return 2 * sizes.reduce((sum, size) => sum + size, 0);
 }
 
 async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: AsyncDisposableStack): Promise<Stores["writeDatabase"]> {
@@ -155,7 +192,7 @@ async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: As
 
 function assertStoreUnused(clusterId: string, objects: ReplacingStore, sizes: ReadonlyMap<string, number>): void {
   const allowed = [`${clusterId}/probe/`];
-  if (sizes.has(restoreClaimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId));
+  if (sizes.has(restoreClaimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId), copyMarkPrefix(clusterId));
   const other = sizes.keys().find((key) => !allowed.some((prefix) => key.startsWith(prefix)));
   if (other !== undefined) throw inUse(`${objects.description}, which holds ${other}`, "--storage");
 }
@@ -167,18 +204,6 @@ async function assertWalUnused(deps: CopyDeps, setup: Setup, opened: AsyncDispos
   }
   const remote = await openRemoteWal(deps, setup, opened);
   if (remote !== null && (await remote.registrations()).length > 0) throw inUse(remote.description, "--wal");
-}
-
-/** Goes by the metadata, because the restored nodes would also write to a table that the backup lacks. */
-async function assertTablesAbsent(files: FileStore, metadata: MetadataLog): Promise<void> {
-  for (const scopeId of tableScopeIds(metadata.view)) {
-    const table = findTable(metadata, files, scopeId);
-    if (table === null) continue;
-    const key = versionHintKey(table.directory.key);
-    if ((await files.size(key)) === null) continue;
-    const remedy = "choose another --files. If no cluster writes there any more, --force takes its tables back to the backup";
-    throw unusableLocation(`${files.description} already holds ${key}; ${remedy}`);
-  }
 }
 
 function inUse(location: string, flag: string): Error {

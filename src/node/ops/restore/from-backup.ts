@@ -2,16 +2,21 @@
 import { join } from "node:path";
 import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
-import type { ObjectStore } from "../../../io/storage/object-store.ts";
+import type { ObjectStore, ReplacingStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { copyRefusal, describeAccepted, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
-import { backupKey, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
+import { countStillFrozen, describeFrozen } from "../backup/archive-bucket.ts";
+import { backupKey, backupRoot, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
+import { listSizes } from "../backup/contents.ts";
 import { LoadedDump } from "../backup/dump.ts";
-import { forEachItem } from "../backup/item-copy.ts";
+import { checkSize, type Fault, forEachItem } from "../backup/item-copy.ts";
 import { describeSibling } from "../backup/lineage.ts";
+import { lostItem } from "../backup/obstacles.ts";
+import { assertOwnsDirectories } from "../backup/owner-check.ts";
 import { dataDirectoryAt, noBackup } from "../backup/place.ts";
-import { type CopyReport, formatMoment, noteExportedFiles, reportOf, summarize } from "../backup/report.ts";
-import { type CopyDeps, DATABASE_FILE_NAME, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
+import { type CopyReport, formatMoment, noteExportedFiles, reportOf } from "../backup/report.ts";
+import { type CopyDeps, DATABASE_FILE_NAME, directoriesOf, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
 import { copySetup } from "./copy-setup.ts";
 import { EmptySetup } from "./empty-setup.ts";
 
@@ -30,6 +35,7 @@ export async function restoreFromBackup(
   setup: Setup,
   options: FromBackupOptions,
 ): Promise<CopyReport> {
+  await assertOwnsDirectories(deps.random, directoriesOf(setup));
   const directory = await dataDirectoryAt(place, deps.clusterId);
   return directory === null ? restoreArchive(deps, place, setup, options) : restoreDirectory(deps, directory, setup, options);
 }
@@ -67,38 +73,63 @@ async function restoreArchive(
   const store = await openStore(deps, place, { isReadOnly: true }, opened);
   deps.onProgress({ step: "metadata" });
   const image = await readGeneration(store, clusterId, atMs);
-  const assertComplete = (problems: readonly string[]): void => {
-    if (problems.length === 0 || isForced) return;
-    const problem = `data is missing from the backup of ${formatMoment(image.atMs)}: ${summarize(problems)}`;
-    const message = `not restored: ${problem}. Either ${OTHER_GENERATION}, or pass --force to restore the rest`;
-    throw new PicoError("corrupt", message, { where: store.description });
-  };
   const copiedKeys = new Set(image.items.map(({ key }) => key));
   const losses = (image.losses ?? []).filter(({ key }) => !copiedKeys.has(key));
-  assertComplete(losses.filter(({ state }) => state === "lost").map(({ message }) => message));
+  const lacks = (message: string): Obstacle =>
+    lostItem(`data is missing from the backup of ${formatMoment(image.atMs)}: ${message}`, OTHER_GENERATION);
+  /** By the key of what is lost. */
+  const lost = new Map(losses.filter(({ state }) => state === "lost").map(({ key, message }) => [key, lacks(message)]));
+  for (const [key, fault] of await findListedFaults(deps, store, image)) lost.set(key, lacks(fault.message));
 
   const copy = opened.use(await LoadedDump.open(deps, image.database));
   const destination = await EmptySetup.open(deps, setup, { isForced, isVerifying: false }, opened);
+  const obstacles = (): Obstacle[] => [...lost.values(), ...destination.obstacles];
+  const assertPassed = (): void => {
+    if (obstacles().length > 0 && !isForced) throw copyRefusal("not restored", obstacles());
+  };
+  if (lost.size > 0 && !isForced) destination.refuse();
   await destination.begin(copy.metadata);
-  const faults: string[] = [];
+  assertPassed();
   await forEachItem(deps, "copying", image.items, async (task) => {
     if (await destination.has(task.item)) return;
     const from = { store, key: backupKey(clusterId, task.item) };
     const fault = await destination.copy(task, from);
     if (fault === null) return;
-    faults.push(fault.message);
+    lost.set(task.item.key, lacks(fault.message));
     if (isForced) await destination.salvage(task.item, from);
   });
-  assertComplete(faults);
+  // Only a read shows the damage inside a copy.
+  assertPassed();
 
   const { view } = copy.metadata;
-  const warnings = [...losses.map(({ message }) => message), ...faults, ...noteExportedFiles(image, view)];
+  const warnings = [
+    ...obstacles().map((obstacle) => describeAccepted(obstacle, "--force")),
+    ...losses.filter(({ state }) => state !== "lost").map(({ message }) => message),
+    ...noteExportedFiles(image, view),
+  ];
   if (atMs === null) {
     for (const sibling of image.siblings ?? []) warnings.push(`${describeSibling(sibling)}; if you meant that one, restore it with --at`);
   }
   const report = reportOf(image, view, destination.copiedBytes, warnings);
-  await destination.finish(image, copy);
-  return report;
+  return { ...report, warnings: [...warnings, ...(await destination.finish(image, copy))] };
+}
+
+/** Returns the faults that a listing shows, by the item's key. Throws `settings` if copies must be thawed, which no flag replaces. */
+async function findListedFaults({ clusterId }: CopyDeps, store: ReplacingStore, { items }: Image): Promise<Map<string, Fault>> {
+  const frozenKeys = new Set<string>();
+  const sizes = await listSizes(store, `${backupRoot(clusterId)}/`, frozenKeys);
+  const frozenCount = await countStillFrozen(
+    store,
+    items.map((item) => backupKey(clusterId, item)).filter((key) => frozenKeys.has(key)),
+  );
+  if (frozenCount > 0) throw unusableLocation(`not restored: ${describeFrozen(frozenCount, store)}`);
+  const faults = new Map<string, Fault>();
+  for (const item of items) {
+    const key = backupKey(clusterId, item);
+    const fault = checkSize({ clusterId, item }, { store, key }, sizes.get(key) ?? null);
+    if (fault !== null) faults.set(item.key, fault);
+  }
+  return faults;
 }
 
 /** Never falls back to an earlier generation: only the operator can decide to lose more. */

@@ -12,6 +12,7 @@ import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../../../metadata/mirror/mirror-reader.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { mirroredRows, readSnapshotManifest } from "../../../metadata/mirror/snapshot-reader.ts";
+import type { Obstacle } from "../../backends/obstacles.ts";
 import type { RestoreOptions } from "./options.ts";
 
 export class RestoredLog {
@@ -20,7 +21,7 @@ export class RestoredLog {
   readonly snapshotIndex: number;
   readonly sql: SqlStore;
   readonly #createdIds = new Set<number>();
-  readonly #losses: string[] = [];
+  readonly #obstacles: Obstacle[] = [];
   /** Keys of the chunks that were listed. */
   readonly #chunkKeys: ReadonlySet<string>;
   #metadata: MetadataLog | null = null;
@@ -80,9 +81,9 @@ export class RestoredLog {
     return this.#createdIds;
   }
 
-  /** Describes the parts of the mirror that cannot be read. Only a forced restore continues without them. */
-  get losses(): readonly string[] {
-    return this.#losses;
+  /** The parts of the mirror that cannot be read. */
+  get obstacles(): readonly Obstacle[] {
+    return this.#obstacles;
   }
 
   /** Returns true if another process has written to the mirror since it was listed. */
@@ -132,7 +133,13 @@ export class RestoredLog {
     for (const { streamId } of this.#metadata.view.streams()) this.#createdIds.add(streamId);
     // Only rows that no other chunk holds are lost: a node that reads back a corrupt chunk writes its rows again.
     const lostTail = end.corruptChunks.filter(({ first }) => first > end.lastIndex);
-    if (lostTail.length > 0) this.#losses.push(`the last commands of the log cannot be read (${reasonsOf(lostTail)})`);
+    if (lostTail.length === 0) return;
+    this.#obstacles.push({
+      kind: "lost_commands",
+      message: `the last commands of the log cannot be read (${reasonsOf(lostTail)})`,
+      remedy: "recover those objects if you can",
+      consequence: "the streams that they created are lost",
+    });
   }
 
   #recordCreatedIds(rows: readonly LogRow[]): void {

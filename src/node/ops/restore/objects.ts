@@ -1,10 +1,12 @@
 /** Checks a restored state against the object store: the highest marker, and every data object that the state references. */
-import { highestMarker } from "../../../engine/gc/markers.ts";
+import { findLostMarkers } from "../../../engine/gc/lost-markers.ts";
+import { highestMarker, listMarkers } from "../../../engine/gc/markers.ts";
 import { listAll } from "../../../io/storage/object-store.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { objectKey, objectPrefix, parseObjectKey } from "../../../metadata/state/entries.ts";
+import type { Obstacle } from "../../backends/obstacles.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
@@ -18,24 +20,23 @@ export interface ObjectFindings {
   readonly orphanCount: number;
   readonly orphanBytes: number;
   readonly objectIdMax: number;
-  readonly losses: readonly string[];
+  readonly obstacles: readonly Obstacle[];
 }
 
 /**
  * An object is deleted only after the command that allows it has been mirrored, so a marker beyond the end of the mirror means
  * corruption. Throws `corrupt` in that case, as well as the errors of `highestMarker`.
  */
-export async function assertMarkerReached({ store, clusterId }: RestoreOptions, { sql, metadata }: RestoredLog): Promise<void> {
+export async function assertMarkerReached({ store, clusterId }: RestoreOptions, { metadata }: RestoredLog): Promise<void> {
   const { view, clusterIdentity } = metadata;
-  const marker = await highestMarker(store, clusterId);
-  if (marker === null) return;
-  const { index } = marker;
-  const rowId = index <= view.appliedIndex ? await sql.rowIdAt(index) : null;
-  const isOurs = marker.clusterIdentity === clusterIdentity && (rowId === null || rowId === marker.rowId);
-  if (index <= view.appliedIndex && isOurs) return;
+  const highest = await highestMarker(store, clusterId);
+  if (highest === null) return;
+  const [lost] = await findLostMarkers({ store, clusterId, clusterIdentity, metadata }, await listMarkers(store, clusterId));
+  if (lost === undefined && highest.clusterIdentity === clusterIdentity) return;
+  const { index } = lost ?? highest;
   throw new PicoError(
     "corrupt",
-    `not restored: a marker in ${store.description} shows that the log of ${marker.clusterIdentity} once reached ${index}, but the mirror of ${clusterIdentity} ends at ${view.appliedIndex}: ` +
+    `not restored: a marker in ${store.description} shows that the log of ${highest.clusterIdentity} once reached ${index}, but the mirror of ${clusterIdentity} ends at ${view.appliedIndex}: ` +
       "mirror objects are missing or belong to another cluster; recover them (a versioned bucket keeps old versions) and restore again",
     { where: mirrorPrefix(clusterId), marker: index, index: view.appliedIndex },
   );
@@ -67,6 +68,11 @@ export async function compareObjects(
     result.orphanBytes += sizeBytes;
   }
   const named = [...missing.keys()].slice(0, RESTORE_ITEMS_MAX).join(", ");
-  const loss = `${formatCount(missing.size, "data object")} missing or truncated in ${store.description}: ${named}`;
-  return { ...result, found: wanted - missing.size, losses: missing.size === 0 ? [] : [loss] };
+  const obstacle: Obstacle = {
+    kind: "lost_object",
+    message: `${formatCount(missing.size, "data object")} missing or truncated in ${store.description}: ${named}`,
+    remedy: "recover them if you can",
+    consequence: "their records cannot be read, and the first start may need --accept-missing",
+  };
+  return { ...result, found: wanted - missing.size, obstacles: missing.size === 0 ? [] : [obstacle] };
 }

@@ -8,19 +8,30 @@ import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
+import { missingClaim } from "../../../services/export/root-guard.ts";
 import type { CopiedSegment } from "../backup/archive-format.ts";
 import { loadWal } from "../backup/dump.ts";
 import type { CopyDeps } from "../backup/setup.ts";
-import { fenceAll, propose, raiseIds } from "./registrations.ts";
+import { fenceAll, postNoticeAsRestore, propose, raiseIds } from "./registrations.ts";
 
-/** Returns the new data objects in memory, because an uploader would retry a store that is full or unreachable without end. */
-export async function recoverNodes(deps: CopyDeps, metadata: MetadataLog, segments: readonly CopiedSegment[]): Promise<MemoryObjectStore> {
+/**
+ * Returns the new data objects in memory, because an uploader would retry a store that is full or unreachable without end. `claimedRoot` is
+ * a files root to which the copy may write, besides the default one.
+ */
+export async function recoverNodes(
+  deps: CopyDeps,
+  metadata: MetadataLog,
+  segments: readonly CopiedSegment[],
+  claimedRoot: string | null,
+): Promise<MemoryObjectStore> {
   const { clusterId, clock, random, log } = deps;
   const { view } = metadata;
   const running = [...view.unendedRegistrations()];
   // A new id would stay in the list of nodes.
   const nodeId = [...view.nodes()].find(({ isRemoved }) => !isRemoved)?.nodeId ?? 1;
   await fenceAll({ nodeId, clock, wal: { kind: "object", description: RESTORE_WAL } }, metadata);
+  const claim = claimedRoot === null ? null : missingClaim(view, claimedRoot);
+  if (claim !== null) await postNoticeAsRestore(metadata, claim);
   // Clients may hold positions in streams that were created after the backup.
   await propose(metadata, raiseIds(metadata, { streamIdMax: 0, objectIdMax: 0 }));
   const store = new MemoryObjectStore(clock);

@@ -3,6 +3,7 @@
  * registered again. The restore then registers itself with an epoch above all known ones, and fences every node that ran on the
  * lost database.
  */
+import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../lib/limits.ts";
@@ -11,9 +12,12 @@ import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../metadata/commands/features.ts";
 import type { CommandOf } from "../../../metadata/commands/outcome.ts";
+import { postNotice } from "../../../metadata/log/notices.ts";
 import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/persisted-slots.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import { lossNoticeName } from "../../../services/coordination/history-break.ts";
+import { findForgottenRegistrations } from "../../backends/lost-commands.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
@@ -32,8 +36,7 @@ export async function recreateRegistrations(
   others: readonly Command[] = [],
 ): Promise<readonly RegistrationName[]> {
   const { wal, random } = options;
-  const found = [...(await wal.registrations())];
-  const unknown = found.filter((name) => metadata.view.registration(name) === null);
+  const unknown = await findForgottenRegistrations(wal, metadata.view, await wal.registrations());
   unknown.sort((left, right) => left.nodeId - right.nodeId || left.nodeEpoch - right.nodeEpoch);
   for (const name of unknown) {
     // Nodes that start concurrently on a database that lost commands re-create the same registrations.
@@ -73,9 +76,18 @@ export async function registerRestore(
   for (const { name, committedNumber } of seen.lost) {
     await propose(metadata, { type: "end", victim: name, lastNumber: committedNumber, successor: null });
   }
+  // The mirror has no heartbeats, so nothing shows whether each WAL is complete. A single one is at least consistent.
+  if (seen.lost.length > 0 || [...metadata.view.nodes()].length > 1) await postNoticeAsRestore(metadata, lossNoticeName(self));
   await propose(metadata, raiseIds(metadata, seen));
   assertApplied("end", await metadata.end(0));
   return self;
+}
+
+/** A restore creates no other stream, so the notice gets the first id of its registration. */
+export async function postNoticeAsRestore(metadata: MetadataLog, name: string): Promise<void> {
+  const [streamId] = (metadata.registration && metadata.view.registration(metadata.registration))?.streamIdBlocks ?? [];
+  assert(streamId !== undefined, "the restore is registered");
+  await postNotice(metadata, name, streamId);
 }
 
 type WalName = Pick<CommandOf<"register">, "wal">;

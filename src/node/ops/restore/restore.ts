@@ -18,6 +18,7 @@
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatRegistration } from "../../../lib/identity/registration.ts";
 import { Mirror } from "../../../metadata/mirror/mirror.ts";
+import { copyRefusal, describeAccepted } from "../../backends/obstacles.ts";
 import { RestoredLog } from "./log.ts";
 import { assertMarkerReached, compareObjects, RESTORE_ITEMS_MAX } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";
@@ -100,16 +101,8 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
   const takenBack = await recreateRegistrations(options, log);
   const wal = await scanWals(options, log);
   const objects = await compareObjects(options, log);
-  const losses = [...log.losses, ...wal.losses, ...objects.losses];
-  if (losses.length > 0 && !options.isForced) {
-    throw new PicoError(
-      "corrupt",
-      `not restored: ${losses.join("; ")}. Recover the missing data if you can and restore again, or use --force to restore without it`,
-      {
-        where: options.store.description,
-      },
-    );
-  }
+  const obstacles = [...log.obstacles, ...wal.obstacles, ...objects.obstacles];
+  if (obstacles.length > 0 && !options.isForced) throw copyRefusal("not restored", obstacles);
   const self = await registerRestore(options, log, { lost: wal.lost, streamIdMax: wal.streamIdMax, objectIdMax: objects.objectIdMax });
   await mirrorRestored(options, log);
   await endMovedWals(options, log, wal.moved, self);
@@ -128,7 +121,7 @@ async function completeRestore(options: RestoreOptions, log: RestoredLog, proble
     objects: objects.found,
     orphanCount: objects.orphanCount,
     orphanBytes: objects.orphanBytes,
-    problems: [...problems, ...losses],
+    problems: [...problems, ...obstacles.map((obstacle) => describeAccepted(obstacle, "--force"))],
   };
 }
 

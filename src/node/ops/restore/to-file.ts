@@ -1,10 +1,12 @@
 /** Rebuilds a node's SQLite file from its mirror. */
+import { dirname } from "node:path";
 import { formatS3Location, type S3Config } from "../../../io/storage/s3/transport/config.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { openStoresOnly } from "../../backends/open.ts";
 import type { StateLocations } from "../../config/settings.ts";
+import { assertOwnsDirectories } from "../backup/owner-check.ts";
 import { NewDatabaseFile } from "./database-file.ts";
 import type { RestoreOptions } from "./options.ts";
 import { type RestoreReport, restoreDatabase } from "./restore.ts";
@@ -22,7 +24,9 @@ export interface RestoreToFileOptions extends Omit<RestoreOptions, "store" | "wa
  */
 export async function restoreToFile(options: RestoreToFileOptions): Promise<RestoreReport> {
   const { locations, nodeId, isForced, clock, random, log, onProgress } = options;
-  await using file = await NewDatabaseFile.lock(databasePath(locations));
+  const path = databasePath(locations);
+  await assertOwnsDirectories(random, [dirname(path)]);
+  await using file = await NewDatabaseFile.lock(path);
   const stores = await openStoresWithTimeout(locations, clock, log);
   try {
     const { store, wal } = stores;

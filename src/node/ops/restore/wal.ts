@@ -6,7 +6,7 @@
  * elsewhere. Only the operator can distinguish these cases.
  */
 
-import { inspectWal, takeOverWal } from "../../../engine/recovery/wal-takeover.ts";
+import { takeOverWal } from "../../../engine/recovery/wal-takeover.ts";
 import { decodeWalEntries } from "../../../engine/wal/entry.ts";
 import { describeSegment } from "../../../engine/wal/segment-format.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
@@ -14,6 +14,8 @@ import { STREAM_IDS_PER_RESERVATION } from "../../../lib/limits.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { hasWalLocation } from "../../backends/consistency-check.ts";
+import type { Obstacle } from "../../backends/obstacles.ts";
+import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../../backends/wal-holes.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 
@@ -32,16 +34,17 @@ export interface WalFindings {
   readonly lost: readonly RegistrationEntry[];
   /** Registrations that wrote to a bucket with a different name and have no segments here. */
   readonly moved: readonly RegistrationEntry[];
-  readonly losses: readonly string[];
+  readonly obstacles: readonly Obstacle[];
 }
 
-/** Throws `corrupt` if a WAL is corrupt. Store errors are rethrown. Writes nothing. */
+/** Store errors are rethrown. Writes nothing. */
 export async function scanWals(options: RestoreOptions, log: RestoredLog): Promise<WalFindings> {
-  const { wal, clock, random, onProgress } = options;
+  const { wal, onProgress } = options;
   const { view } = log.metadata;
   const found = { segments: 0, bytes: 0, streamIdMax: 0 };
   const lost: RegistrationEntry[] = [];
   const moved: RegistrationEntry[] = [];
+  const holes: Obstacle[] = [];
   const present = await wal.registrations();
   const records = new Map<number, number>();
   for (const entry of view.registrations()) {
@@ -52,8 +55,12 @@ export async function scanWals(options: RestoreOptions, log: RestoredLog): Promi
       continue;
     }
     if (!isHere && !hasWalLocation(entry, wal)) moved.push(entry);
-    const position = entry.fencedNumber ?? entry.committedNumber;
-    const taken = await inspectWal({ store: wal, clock, random, registration: entry.name, position });
+    const taken = await inspectWithHoles(options, entry);
+    const lostNumber = firstLostNumber(taken, entry, 0);
+    if (lostNumber !== null) {
+      const consequence = `its records are lost, and node ${entry.name.nodeId} must start once with --accept-missing`;
+      holes.push({ ...lostSegmentObstacle(entry, lostNumber), consequence });
+    }
     for await (const { number, bytes, segment } of taken.segments()) {
       found.segments += 1;
       found.bytes += bytes.length;
@@ -70,16 +77,18 @@ export async function scanWals(options: RestoreOptions, log: RestoredLog): Promi
     .filter(([streamId, count]) => count > 0 && !isDeleted(streamId))
     .map(([streamId, count]) => ({ streamId, records: count }))
     .sort((left, right) => left.streamId - right.streamId);
-  const describe = ({ name, wal: { description } }: RegistrationEntry) =>
-    `records that ${formatRegistration(name)} acknowledged but did not upload were in the WAL ${description}, and are missing from ${wal.description}`;
-  const losses = [
-    ...lost.map(describe),
-    ...moved.map(
-      (entry) =>
-        `${describe(entry)} (nothing is lost if this WAL is a complete copy of that one or was renamed; otherwise select that WAL with --wal)`,
-    ),
+  const absent = ({ name, wal: { description } }: RegistrationEntry, consequence: string): Obstacle => ({
+    kind: "lost_wal",
+    message: `records that ${formatRegistration(name)} acknowledged but did not upload were in the WAL ${description}, and are missing from ${wal.description}`,
+    remedy: "select that WAL with --wal",
+    consequence,
+  });
+  const obstacles = [
+    ...lost.map((entry) => absent(entry, "they are lost")),
+    ...moved.map((entry) => absent(entry, "they are lost, but nothing is lost if this WAL is a complete copy of that one or was renamed")),
+    ...holes,
   ];
-  return { ...found, lostStreams, lost, moved, losses };
+  return { ...found, lostStreams, lost, moved, obstacles };
 }
 
 /**

@@ -29,7 +29,8 @@ interface Row extends Record<string, unknown> {
   readonly key: string | null;
   readonly key_binary: Uint8Array | null;
   readonly headers?: readonly ({ readonly name: string } & Pick<Row, "value" | "value_binary">)[];
-  readonly value: string | null;
+  /** Bytes in a plain file of a stream that is not text. */
+  readonly value: string | Uint8Array | null;
   readonly value_binary: Uint8Array | null;
   readonly payload_key: string | null;
   readonly payload_size: bigint | null;
@@ -42,7 +43,8 @@ type Bound = Uint8Array | bigint | number | boolean;
 /** A bound is truncated unless that is impossible. Such a one is left out, so that a manifest stays small. */
 const BOUND_BYTES_MAX = 64;
 const same = <T>(value: T): T => value;
-const PARSERS = { timestampFromMicroseconds: same, dateFromDays: same };
+/** The first layout of plain files has milliseconds. */
+const PARSERS = { timestampFromMicroseconds: same, timestampFromMilliseconds: (ms: bigint): bigint => ms * 1000n, dateFromDays: same };
 const COMPRESSORS = { ZSTD: (bytes: Uint8Array): Uint8Array => new Uint8Array(Bun.zstdDecompressSync(bytes)) };
 
 /** `tail` is the end of a file, and includes its footer. */
@@ -92,10 +94,10 @@ export async function* readRecords(bytes: Uint8Array): AsyncGenerator<FileRecord
   const file = bufferOf(bytes);
   const stored = parquetMetadata(file);
   const elements = new Map(topColumnsOf(stored).map((element) => [element.field_id, element]));
-  // Without its annotation, a decimal is read as it is stored instead of as a double.
+  // Without their annotations, a decimal is read as it is stored instead of as a double, and JSON is not parsed.
   const schema = stored.schema.map((element) => {
     const { converted_type: _converted, logical_type: _logical, ...physical } = element;
-    return isDecimal(element) ? physical : element;
+    return isDecimal(element) || element.converted_type === "JSON" ? physical : element;
   });
   const typedValueOf = (row: Row, element: SchemaElement | undefined): ColumnValue | null => {
     const value = (element && row[element.name]) ?? null;
@@ -112,7 +114,7 @@ export async function* readRecords(bytes: Uint8Array): AsyncGenerator<FileRecord
 }
 
 function recordOf(row: Row, typedValues: (columnId: number) => ColumnValue | null): FileRecord {
-  const bytesOf = (text: string | null): Uint8Array | null => (typeof text === "string" ? utf8Encoder.encode(text) : null);
+  const bytesOf = (value: Row["value"]): Uint8Array | null => (typeof value === "string" ? utf8Encoder.encode(value) : (value ?? null));
   return {
     segment: Number(row.segment),
     offset: Number(row.seq),

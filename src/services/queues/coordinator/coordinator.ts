@@ -21,7 +21,8 @@ import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { BaseCoordinator } from "../../coordination/base-coordinator.ts";
-import { countCrashed, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import { breakSince } from "../../coordination/history-break.ts";
+import type { RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import { changed, type StateLogDeps } from "../../coordination/state-log.ts";
 import { advance } from "../endings/settlement.ts";
 import { Jobs } from "../jobs/jobs.ts";
@@ -139,7 +140,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   start(): void {
     const { lastWrittenAtMs } = this.log;
-    this.outputs.repeatRecentNotices(lastWrittenAtMs, countCrashed(this.deps, lastWrittenAtMs) > 0);
+    const { view, registration } = this.deps.metadata;
+    this.outputs.repeatRecentNotices(lastWrittenAtMs, breakSince(view, registration, lastWrittenAtMs) !== "none");
     this.#deadLetters.mark.setInBackground();
     this.react();
   }

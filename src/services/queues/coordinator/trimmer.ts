@@ -33,7 +33,7 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
 export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
   const { state, view, queueId } = context;
   const { source, deadLetters } = state.config.settings;
-  if (!mayNeedTrim(context)) return;
+  if (!mayNeedTrim(context) || metadata.isRetentionPaused) return;
   const own = new Map(await durableFloors(context));
   for (const name of [source, deadLetters]) {
     const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);

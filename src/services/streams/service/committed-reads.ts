@@ -8,6 +8,7 @@
 import type { Engine } from "../../../engine/engine.ts";
 import { mayHaveAborted, stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { unavailable } from "../../../lib/errors.ts";
+import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { isSincePosition } from "../read-position.ts";
@@ -75,7 +76,7 @@ export class CommittedReads implements CommittedService {
 
   /** Checks fixed expiry times only. Only the owner knows the current deadline of a TTL stream. */
   #isExpired({ settings: { expiresAtMs } }: StreamEntry): boolean {
-    return expiresAtMs !== null && this.metadata.isDatabaseClockSteady && this.metadata.databaseNowMs() >= expiresAtMs;
+    return expiresAtMs !== null && mayExpireStreams(this.metadata) && this.metadata.databaseNowMs() >= expiresAtMs;
   }
 
   /** Returns the committed tail, or the trim point if that is higher. */

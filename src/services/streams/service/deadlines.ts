@@ -12,6 +12,7 @@ import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
+import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { deadlineAfter, StreamExpiry } from "../sessions/expiry.ts";
@@ -228,7 +229,7 @@ export class StreamDeadlines {
     const { metadata, table, isOurs } = this.#deps;
     const session = table.byId(entry.streamId);
     if (session !== undefined) return table.isDue(session);
-    if (!metadata.isDatabaseClockSteady) return false;
+    if (!mayExpireStreams(metadata)) return false;
     const isRenewedElsewhere = metadata.view.ownerOf(entry) !== null && (entry.transfer !== null || !isOurs(entry));
     if (entry.settings.expiresAtMs === null && isRenewedElsewhere) return false;
     const deadlineMs = this.#idleDeadlineMs(entry);

@@ -68,8 +68,6 @@ export interface StreamsDeps {
   readonly isOwn: (registration: RegistrationName, streamId: number) => boolean;
   /** Where appends and reads are counted. @default new counters */
   readonly stats?: StreamStats | undefined;
-  /** This node trims nothing by retention. @default false */
-  readonly isRetentionPaused?: boolean | undefined;
   /** Called once an append to a compacted stream is durable. */
   readonly onCompactedAppend?: (entry: StreamEntry) => void;
   /** @default SESSIONS_MAX */
@@ -102,7 +100,6 @@ export class Streams implements StreamService {
   readonly segments: SegmentChanges;
   readonly tailFeed: TailFeed;
   readonly transactions: StreamTransactions;
-  readonly #isRetentionPaused: boolean;
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #metadata: Metadata;
@@ -127,7 +124,6 @@ export class Streams implements StreamService {
   constructor(deps: StreamsDeps) {
     const { clock, log, metadata, engine, ids, isOwn, gate = OPEN_GATE, takesStreams = () => true, whenMirrored } = deps;
     this.stats = deps.stats ?? new StreamStats();
-    this.#isRetentionPaused = deps.isRetentionPaused ?? false;
     this.tailFeed = new TailFeed(clock);
     this.#clock = clock;
     this.#log = log;
@@ -275,7 +271,8 @@ export class Streams implements StreamService {
     this.#table.dropProvisional();
     this.#deadlines.start();
     this.#pager.start();
-    if (this.#isRetentionPaused) this.#log.warn("retention is paused by --pause-retention; this node trims nothing, and compacts nothing");
+    if (this.#metadata.isRetentionPaused)
+      this.#log.warn("retention is paused by --pause-retention; this node trims, compacts and expires nothing");
     else this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {

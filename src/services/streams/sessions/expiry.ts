@@ -5,6 +5,7 @@
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { COMMANDS_PER_BATCH_MAX, OFFSET_MAX, WORK_SLICE_STEPS } from "../../../lib/limits.ts";
 import { LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
+import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { DeadlineHeap } from "./deadline-heap.ts";
 
@@ -111,8 +112,7 @@ export class StreamExpiry {
 
   /** Expires as many streams as fit in one batch of commands. Returns whether more are due. */
   async #expireBatch(): Promise<boolean> {
-    // No deadline can be trusted while the database's clock is jumping.
-    if (!this.metadata.isDatabaseClockSteady) return false;
+    if (!mayExpireStreams(this.metadata)) return false;
     const nowMs = this.metadata.databaseNowMs();
     const due: number[] = [];
     for (let checked = 0; checked < WORK_SLICE_STEPS && due.length < COMMANDS_PER_BATCH_MAX; checked++) {

@@ -22,6 +22,7 @@ import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
@@ -133,7 +134,7 @@ export class SessionTable {
   isDue(session: StreamSession): boolean {
     if (session.deadlineMs === null || this.metadata.registration === null) return false;
     const nowMs = this.metadata.databaseNowMs();
-    if (!this.metadata.isDatabaseClockSteady || nowMs < session.deadlineMs) return false;
+    if (!mayExpireStreams(this.metadata) || nowMs < session.deadlineMs) return false;
     // Done after the cheap checks, because every request passes through here.
     session.renew(this.touchesKnownSinceMs(session.entry));
     if (nowMs < session.deadlineMs) return false;

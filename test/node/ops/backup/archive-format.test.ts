@@ -28,7 +28,7 @@ const IMAGE: Image = {
 
 test("the keys and bytes of version 1 do not change", async () => {
   const store = new MemoryObjectStore(new ManualClock());
-  await writeImage(store, "c", 1000, IMAGE);
+  await writeImage(store, store.create.bind(store), "c", 1000, IMAGE);
   const stored = await Array.fromAsync(listAll(store, ""), async ({ key }) => `${key} ${Bun.hash.crc32((await store.read(key)) ?? "")}`);
   expect([...stored, ...IMAGE.items.map((item) => backupKey("c", item))]).toMatchInlineSnapshot(`
     [
@@ -44,7 +44,7 @@ test("the keys and bytes of version 1 do not change", async () => {
 test("the number of generations and the losses keep their stored names", async () => {
   const store = new MemoryObjectStore(new ManualClock());
   const image: Image = { ...IMAGE, keep: 7, losses: [{ key: "k", state: "accepted", message: "m" }] };
-  await writeImage(store, "c", 1, image);
+  await writeImage(store, store.create.bind(store), "c", 1, image);
   const part = decodeSnapshotPart((await store.read(partKey("c.backup", 1, 0))) ?? new Uint8Array(), "c.backup", 1, 0);
   expect(Buffer.from(part[0]?.value ?? []).toString()).toEndWith('"keep":7,"losses":[{"key":"k","state":"accepted","message":"m"}]}');
   expect(await readImage(store, "c", 1)).toEqual(image);
@@ -53,8 +53,8 @@ test("the number of generations and the losses keep their stored names", async (
 test("an image of several parts counts only once its manifest is there", async () => {
   const store = new MemoryObjectStore(new ManualClock());
   const large = { ...IMAGE, segments: [1, 2, 3].map((number) => ({ name, number, bytes: new Uint8Array(5 * MIB).fill(number) })) };
-  await writeImage(store, "c", 1, IMAGE);
-  await writeImage(store, "c", 2, large);
+  await writeImage(store, store.create.bind(store), "c", 1, IMAGE);
+  await writeImage(store, store.create.bind(store), "c", 2, large);
   expect(await readImage(store, "c", 2)).toEqual(large);
   expect(await listImages(store, "c")).toEqual([2, 1]);
   await store.delete(["c.backup/mirror/snapshot/0000000000000002/manifest"]);

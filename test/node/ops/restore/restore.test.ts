@@ -513,8 +513,9 @@ test("an empty WAL in a bucket with a different name is accepted only with --for
   );
   expect(await errorMessage).toContain(`were in the WAL ${previous}, below c/wal/, and are missing from copy:, below c/wal/`);
   expect(host.store.takeCalls().filter((call) => call === "create" || call === "delete")).toEqual([]);
+  expect(await errorMessage).toContain("select that WAL with --wal");
   const report = await host.restore(true);
-  expect(report.problems).toEqual([expect.stringContaining("select that WAL with --wal")]);
+  expect(report.problems).toEqual([expect.stringContaining("nothing is lost if this WAL is a complete copy of that one")]);
   // It is really the same bucket, so the old writer is already fenced.
   const late = codeOf(() => append(first, "/a", "late"));
   await host.clock.advance(2000);

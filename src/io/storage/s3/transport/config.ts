@@ -18,6 +18,8 @@ export interface S3Config {
   readonly isPathStyle: boolean | null;
   /** Whether this is a directory bucket (S3 Express One Zone), which uses session credentials and lists keys unordered. */
   readonly isExpress: boolean;
+  /** The AWS profile that has the credentials, and whose region and endpoint win over the environment's. @default the usual chain */
+  readonly profile?: string;
   /** Server-side encryption. Null uses the bucket's default. */
   readonly encryption: S3Encryption | null;
 }

@@ -19,7 +19,7 @@ import type { PresignOptions } from "../../object-store.ts";
 import { formatS3Location, type S3Config } from "./config.ts";
 import { loadCredentials } from "./credential-chain.ts";
 import { CredentialCache, type Credentials } from "./credentials.ts";
-import { type BucketEndpoint, type ObjectEndpoint, openClient, resolveEndpoint } from "./endpoint.ts";
+import { type BucketEndpoint, type ObjectEndpoint, openClient, resolveEndpoint, withProfileSettings } from "./endpoint.ts";
 import { readErrorDocument } from "./error-xml.ts";
 import { badResponse, connectionFailure, errorResponse, S3Error } from "./errors.ts";
 import { S3_OBJECT_BYTES_MAX } from "./limits.ts";
@@ -96,7 +96,7 @@ export class S3Connection {
     const { region, objects } = endpoint;
     this.config = config;
     this.#clock = clock;
-    const load = (signal: AbortSignal) => loadCredentials(region, signal);
+    const load = (signal: AbortSignal) => loadCredentials(region, config.profile, signal);
     this.#credentials = new CredentialCache({ load, renewAheadMs: CREDENTIALS_RENEW_AHEAD_MS, clock, log });
     this.#session = new CredentialCache({
       load: (signal) => this.#createSession(signal),
@@ -112,8 +112,9 @@ export class S3Connection {
   }
 
   /** Resolves the endpoint from the config, environment and profile without sending a request. Throws `S3Error` on failure. */
-  static async open(config: S3Config, clock: Clock, log: Logger): Promise<S3Connection> {
+  static async open(given: S3Config, clock: Clock, log: Logger): Promise<S3Connection> {
     try {
+      const config = await withProfileSettings(given);
       return new S3Connection(config, clock, log, await resolveEndpoint(config));
     } catch (error) {
       const failure = { status: null, code: "BadSettings", message: messageOf(error), isRetryable: false, isInDoubt: false, region: null };

@@ -19,6 +19,7 @@ import { CREDENTIALS_LOAD_MS_MAX } from "./limits.ts";
 // The instance provider always uses the global agent, which `NODE_USE_ENV_PROXY` would point at the proxy.
 http.globalAgent = new http.Agent();
 
+const ALL_SOURCES = "the environment, the profile, or a container or instance role";
 const INSTANCE = "the instance metadata service";
 /** How the container and instance providers, which drop the original error, describe a service that does not respond. */
 const NO_RESPONSE = /TimeoutError|ECONN|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EAI_AGAIN|socket hang up|aborted|Unable to connect/;
@@ -29,11 +30,14 @@ interface Source {
   load(): Promise<Credentials>;
 }
 
-/** Tries each configured source once. `region` is where STS is called unless the profile names one. Throws `CredentialError`. */
-export async function loadCredentials(region: string, signal: AbortSignal): Promise<Credentials> {
+/**
+ * Tries each configured source once, or only `profile` if that is given. `region` is where STS is called unless the profile names one.
+ * Throws `CredentialError`.
+ */
+export async function loadCredentials(region: string, profile: string | undefined, signal: AbortSignal): Promise<Credentials> {
   const requests = new ServiceRequests(signal);
   const failures: CredentialError[] = [];
-  for (const { name, isConfigured, load } of sourcesOf(region, requests)) {
+  for (const { name, isConfigured, load } of sourcesOf(region, profile, requests)) {
     if (!isConfigured) continue;
     try {
       return await load();
@@ -46,11 +50,11 @@ export async function loadCredentials(region: string, signal: AbortSignal): Prom
   throw (
     failures.find(({ kind }) => kind !== "refusal") ??
     failures[0] ??
-    new CredentialError("refusal", "found no credentials in the environment, the profile, or a container or instance role")
+    new CredentialError("refusal", `found no credentials in ${profile === undefined ? ALL_SOURCES : `the profile ${profile}`}`)
   );
 }
 
-function sourcesOf(region: string, requestHandler: ServiceRequests): readonly Source[] {
+function sourcesOf(region: string, profile: string | undefined, requestHandler: ServiceRequests): readonly Source[] {
   const isSet = (name: string): boolean => Boolean(process.env[name]);
   // Some providers read only one of the two client configurations. Retries are up to the caller.
   const init = {
@@ -59,6 +63,7 @@ function sourcesOf(region: string, requestHandler: ServiceRequests): readonly So
     clientConfig: { requestHandler, maxAttempts: 1 },
     parentClientConfig: { requestHandler, region },
   };
+  if (profile !== undefined) return [{ name: `the profile ${profile}`, isConfigured: true, load: () => fromIni({ ...init, profile })() }];
   return [
     {
       name: "the environment",

@@ -3,6 +3,7 @@
  * `AWS_ENDPOINT_URL_S3`, ...) and the profile. Sends no request.
  */
 import { HeadObjectCommand, S3Client, type S3ClientConfig } from "@aws-sdk/client-s3";
+import { parseKnownFiles } from "@smithy/core/config";
 import { type S3Config, supportsSubdomains } from "./config.ts";
 import type { Credentials } from "./credentials.ts";
 import { FetchHandler } from "./fetch-handler.ts";
@@ -23,6 +24,20 @@ export interface BucketEndpoint {
   readonly region: string;
   readonly isPathStyle: boolean;
   readonly objects: ObjectEndpoint;
+}
+
+/**
+ * Fills in the region and the endpoint of the profile that the config names. The SDK would prefer those of the environment, which belong
+ * to another bucket, and send it this profile's credentials. Throws if there is no such profile.
+ */
+export async function withProfileSettings(config: S3Config): Promise<S3Config> {
+  if (config.profile === undefined) return config;
+  const sections = await parseKnownFiles({ ignoreCache: true });
+  const profile = Object.hasOwn(sections, config.profile) ? sections[config.profile] : undefined;
+  if (profile === undefined)
+    throw new Error(`there is no AWS profile ${JSON.stringify(config.profile)}; add it to ~/.aws/config or ~/.aws/credentials`);
+  const endpoint = sections[`services.${profile.services}`]?.["s3.endpoint_url"] ?? profile.endpoint_url;
+  return { ...config, region: config.region ?? profile.region ?? null, endpoint: config.endpoint ?? endpoint?.replace(/\/+$/, "") ?? null };
 }
 
 /** Throws if the environment variables or profile are unusable. */

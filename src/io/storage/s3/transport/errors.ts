@@ -63,6 +63,8 @@ const UNREACHED_CODES: ReadonlySet<string> = new Set([
 const FULL_CODES: ReadonlySet<string> = new Set(["QuotaExceeded", "XMinioAdminBucketQuotaExceeded"]);
 const CERTIFICATE_CODES = /CERT|SIGNATURE|ERR_TLS/;
 
+export const FROZEN_REMEDY = "thaw them first, as with aws s3api restore-object, which takes hours";
+
 export function isThrottling({ status, code }: S3Failure): boolean {
   // The response to a HEAD request has no body, so it has no code either.
   return status === 429 || THROTTLING_CODES.test(code) || (status === 503 && code.endsWith("503"));
@@ -145,7 +147,7 @@ export function storeError(call: {
 /** Returns advice for the operator, or null if the only remedy is to wait. */
 export function remedyOf(
   { status, code, region, isRetryable }: S3Failure,
-  config: Pick<S3Config, "bucket" | "endpoint" | "isPathStyle">,
+  config: Pick<S3Config, "bucket" | "endpoint" | "isPathStyle" | "profile">,
 ): string | null {
   const { endpoint, isPathStyle } = config;
   // The bucket was addressed as a subdomain of the endpoint, which a self-hosted store may not support.
@@ -162,8 +164,10 @@ export function remedyOf(
     case "InvalidAccessKeyId":
     case "SignatureDoesNotMatch":
     case "InvalidToken":
+      if (config.profile !== undefined) return `the store does not recognize these credentials: check the profile ${config.profile}`;
       return "the store does not recognize these credentials: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
     case "NoCredentials":
+      if (config.profile !== undefined) return "give that profile aws_access_key_id and aws_secret_access_key, or a role";
       return "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, or run with an IAM role";
     case "ExpiredToken":
     case "ExpiredTokenException":
@@ -177,6 +181,8 @@ export function remedyOf(
       return region === null
         ? "the bucket is in another region: set region= or AWS_REGION"
         : `the bucket is in region ${region}: set region=${region}`;
+    case "InvalidObjectState":
+      return `the bucket has moved objects to a storage class such as Glacier, where they cannot be read; ${FROZEN_REMEDY}`;
     case "NotImplemented":
       return "the store does not support this feature";
     case "ENOTFOUND":

@@ -1,0 +1,56 @@
+/** The checks before a node registers. They find every obstacle first, and then refuse the start once, or log what it accepts. */
+import { isPicoError } from "../../lib/errors.ts";
+import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
+import { findStoreObstacles, hasWalLocation, startRefusal } from "../backends/consistency-check.ts";
+import { acceptMissingObjects } from "../backends/missing-objects.ts";
+import { describeAccepted, type Obstacle } from "../backends/obstacles.ts";
+import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../backends/wal-holes.ts";
+import { findPossibleClone } from "./moved-database.ts";
+import { awaitPredecessor, type RegistrationDeps } from "./registration.ts";
+import { acceptUnsharedStores, findUnsharedStores } from "./shared-store-check.ts";
+
+/** Returns the obstacles that `--accept-missing` has passed. Without that flag, it throws the error of `startRefusal` if there is any. */
+export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
+  const { metadata, mirror, sql, settings, log } = deps;
+  const { clusterId, nodeId, databaseMovedFrom, acceptsMissing = false } = settings;
+  await mirror?.check();
+  const obstacles = [
+    ...(await findPossibleClone(deps)),
+    ...(await findStoreObstacles({
+      ...deps,
+      clusterId,
+      clusterIdentity: metadata.clusterIdentity,
+      nodeId,
+      lastReportedSegment: (name) => lastReportedDurableNumber(sql, name),
+      // With the flag, the registration waits for the predecessor anyway.
+      assertDead: async (entry) => acceptsMissing || awaitPredecessor(entry, deps, null),
+      databaseMovedFrom,
+    })),
+    ...(await findUnsharedStores(deps)),
+  ];
+  // An ordinary start leaves this to the recovery, so that it reads the WAL only once. A hole is then its only obstacle.
+  if (acceptsMissing || obstacles.some(({ kind }) => kind !== "late_objects")) obstacles.push(...(await findLostSegments(deps)));
+  if (!acceptsMissing && obstacles.length > 0) throw startRefusal(obstacles);
+  if (!acceptsMissing) return [];
+  await acceptUnsharedStores(deps);
+  for (const obstacle of obstacles) log.warn(describeAccepted(obstacle, "--accept-missing"));
+  await acceptMissingObjects({ ...deps, clusterId }, log);
+  return obstacles;
+}
+
+async function findLostSegments(deps: RegistrationDeps): Promise<Obstacle[]> {
+  const { metadata, sql, wal, settings } = deps;
+  const obstacles: Obstacle[] = [];
+  for (const entry of [...metadata.view.unendedRegistrations()]) {
+    if (entry.name.nodeId !== settings.nodeId || !hasWalLocation(entry, wal) || settings.isWalPrivate === true) continue;
+    const reportedNumber = await lastReportedDurableNumber(sql, entry.name);
+    const taken = await inspectWithHoles(deps, entry).catch((error: unknown) => {
+      // The recovery reports it.
+      if (isPicoError(error, "corrupt")) return null;
+      throw error;
+    });
+    const number = taken === null ? null : firstLostNumber(taken, entry, reportedNumber);
+    if (number !== null) obstacles.push(lostSegmentObstacle(entry, number));
+  }
+  return obstacles;
+}

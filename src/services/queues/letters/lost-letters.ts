@@ -1,0 +1,136 @@
+/**
+ * Finds the jobs whose dead letters the queue has appended, but that the stream of dead letters no longer has after a break in the cluster's
+ * history. The queue's own records still tell of their deaths.
+ *
+ * If the stream has lost its end, the queue's last batch is above the epoch that the stream knows for the queue as a producer. If it has
+ * lost a part in the middle, with a hole in a WAL, its offsets have a gap.
+ */
+import { isPicoError } from "../../../lib/errors.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import type { TailOptions } from "../../cluster/cluster-streams.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { breakSince, CLOCK_MARGIN_MS, isKnownJump } from "../../coordination/history-break.ts";
+import { isFutileToAwait, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
+import type { StateLog } from "../../coordination/state-log.ts";
+import { originOfEntry } from "../endings/ending-job.ts";
+import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
+import type { Entry } from "../state/entries.ts";
+import { fromEntryRow } from "../state/entry-rows.ts";
+import type { LetterLedger } from "../state/letter-ledger.ts";
+import type { QueueRecord } from "../state/record-format.ts";
+import type { QueueState } from "../state/state.ts";
+import { deadLetterProducerId } from "./appender.ts";
+
+/** A batch's number is its time. No WAL holds records for this long, and a stream remembers a producer for much longer. */
+const RECENT_MS = 3_600_000;
+
+export interface LoadedState {
+  readonly log: StateLog<QueueRecord>;
+  readonly state: QueueState;
+  readonly ledger: LetterLedger;
+  /** Reads the queue's records again. */
+  readonly readRecords: () => Promise<readonly QueueRecord[]>;
+}
+
+/** What a stream of dead letters has of the recent past. */
+interface RecentLetters {
+  /** The origins of the queue's letters. */
+  readonly origins: Set<string>;
+  /** The times of the records on both sides of each gap. */
+  readonly gaps: (readonly [afterMs: number, beforeMs: number])[];
+}
+
+/** Returns entries that are not in the state. Each has the number of its lost batch. */
+export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledger, readRecords }: LoadedState): Promise<Entry[]> {
+  const { view, registration } = deps.metadata;
+  const kind = breakSince(view, registration, log.lastWrittenAtMs);
+  if (state.totals.dead === 0 || kind === "none") return [];
+  const streams = streamsOf(view, state.config.settings.deadLetters);
+  const recentFromMs = log.lastWrittenAtMs - RECENT_MS;
+  const recent: RecentLetters = { origins: new Set(), gaps: [] };
+  let storedBatch = 0;
+  for (const entry of streams) {
+    try {
+      storedBatch = Math.max(
+        storedBatch,
+        (await deps.cluster.epochOf(entry, deadLetterProducerId(log.streamId))) ?? Number.POSITIVE_INFINITY,
+      );
+      if (isKnownJump(kind)) await readRecentLetters(deps, log.streamId, entry, recentFromMs, recent);
+    } catch (error) {
+      if (isPicoError(error) && isFutileToAwait(view, entry, error)) return [];
+      throw error;
+    }
+  }
+  if (storedBatch >= state.totals.lastBatch && recent.gaps.length === 0) return [];
+
+  // A message that is trimmed has usually had its letter deleted with the stream. If the stream is the same, a part of its WAL is lost.
+  const isSameStream = ledger.appendedTo(streams[0]?.streamId ?? 0) > 0;
+  return deathsIn(await readRecords()).filter((entry) => {
+    const { streamId, offset, batchNumber } = entry;
+    if (state.entries.find(streamId, offset) !== undefined) return false;
+    if (batchNumber <= storedBatch) return isInGap(state, entry, recent);
+    return offset >= (view.streamById(streamId)?.startOffset ?? 0) || (isSameStream && batchNumber > recentFromMs);
+  });
+}
+
+async function readRecentLetters(
+  { cluster }: RestoreCheckDeps,
+  queueId: number,
+  { streamId, startOffset }: StreamEntry,
+  sinceMs: number,
+  { origins, gaps }: RecentLetters,
+): Promise<void> {
+  const locate = async (options: TailOptions): Promise<number> => {
+    const offset = (await cluster.tails([streamId], options)).get(streamId) ?? 0;
+    if (typeof offset !== "number") throw offset;
+    return offset;
+  };
+  const tail = await locate({});
+  // The record before the first recent one shows whether there is a gap between them.
+  let next = Math.max(startOffset, (await locate({ sinceMs })) - 1);
+  let expected = next;
+  let previousMs = startOffset === 0 ? sinceMs : null;
+  while (next < tail) {
+    const page = await cluster.readRange(streamId, next, tail);
+    for (const record of page.records) {
+      // Right after a trim, a lost letter cannot be told from one that a dead-letter queue has finished.
+      if (record.offset > expected && previousMs !== null) gaps.push([previousMs, record.timestampMs]);
+      if (isDeadLetterOf(queueId, record)) origins.add(JSON.stringify(originOf(fromDeadLetter(record))));
+      expected = record.offset + 1;
+      previousMs = record.timestampMs;
+    }
+    next = page.next;
+  }
+}
+
+function isInGap(state: QueueState, entry: Entry, { origins, gaps }: RecentLetters): boolean {
+  const origin = originOfEntry(state, entry);
+  if (origin === null) return false;
+  const { segmentId, offset, timestampMs } = origin;
+  const isNear = ([afterMs, beforeMs]: RecentLetters["gaps"][number]): boolean =>
+    entry.batchNumber >= afterMs - CLOCK_MARGIN_MS && entry.batchNumber <= beforeMs + CLOCK_MARGIN_MS;
+  return gaps.some(isNear) && !origins.has(JSON.stringify({ segmentId, offset, timestampMs }));
+}
+
+/** Returns the messages that were in a batch, in order. Leaves out those that were redriven, purged or left in another stream. */
+function deathsIn(records: readonly QueueRecord[]): Entry[] {
+  const deaths = new Map<string, Entry>();
+  let deadCount = 0;
+  let stream: string | null = null;
+  for (const { config, totals, entries = [], marks = [] } of records) {
+    if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
+    stream = config?.settings.deadLetters ?? stream;
+    // A new mark means that only one letter was taken.
+    if (totals !== undefined && totals.dead < deadCount && marks.every(([, , mark]) => mark === null)) deaths.clear();
+    deadCount = totals?.dead ?? deadCount;
+    for (const row of entries) {
+      const [streamId, first, count] = row;
+      for (let offset = first; offset < first + count; offset++) {
+        const { entry, kind } = fromEntryRow(row, offset);
+        if (kind !== "dead" || entry.batchNumber === 0) break;
+        deaths.set(`${streamId}-${offset}`, entry);
+      }
+    }
+  }
+  return [...deaths.values()];
+}

@@ -1,0 +1,315 @@
+/**
+ * Crosses each location that a copy can inherit from its original with both forms of backup. The copy is refused, or runs for a day.
+ * The original then crashes, and must have lost nothing.
+ */
+import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import fs from "node:fs";
+import { dirname, join } from "node:path";
+import { s3ConfigFromUri } from "../../../../../src/node/config/s3-uri.ts";
+import { setupIn } from "../../../../../src/node/ops/backup/setup.ts";
+import { backUpToDirectory } from "../../../../../src/node/ops/restore/copy-setup.ts";
+import { NO_ADDRESSES } from "../../../../support/core-settings.ts";
+import { MemoryNode } from "../../../../support/memory-node.ts";
+import { collectedLog } from "../../../../support/node-logs.ts";
+import { Application } from "./application.ts";
+import { CLUSTER_ID, World } from "./world.ts";
+
+setDefaultTimeout(300_000);
+
+const ARCHIVE = "s3://archive";
+const HOUR_MS = 3_600_000;
+
+async function startOriginal(world) {
+  const cluster = world.cluster("original");
+  const node = await cluster.start();
+  const application = new Application(cluster);
+  await application.create({ records: node, readers: node, letters: node });
+  await application.append("before the backup");
+  for (const name of ["/s", "/t"]) await application.flush(name);
+  // An idle cluster's WAL is empty.
+  await world.finish(node.engine.uploadNow());
+  await world.clock.advance(2000);
+  return application;
+}
+
+/** The cluster's locations, as the settings of a node. */
+function setupOf({ locations: { database, storage, wal, files } }) {
+  const bucket = (uri) => ({ kind: "s3", id: 0, config: s3ConfigFromUri({ path: uri.slice("s3://".length), parameters: new Map() }, "") });
+  const { wal: ownWal, ...rest } = setupIn(dirname(database), CLUSTER_ID);
+  return { ...rest, storage: bucket(storage), wal: { ...bucket(wal), parameters: ownWal.parameters }, files: bucket(files) };
+}
+
+/** Each returns the copy, or null if it is refused before it can start. */
+const FORMS = {
+  async "an archive"({ world, flags }, inherited) {
+    expect(await world.pico("backup", ...flags, "--to", ARCHIVE)).toStartWith("0 ");
+    const restore = async (copy) => (await world.pico("restore", ...copy.flags, "--from", ARCHIVE)).startsWith("0 ");
+    const copy = world.cluster("copy", inherited);
+    if (await restore(copy)) return copy;
+    if (inherited.database !== undefined) return null;
+    // The operator corrects the flags of the restore, but the shell that starts the node still has the variables.
+    expect(await restore(world.cluster("copy"))).toBe(true);
+    return copy;
+  },
+
+  /** The directory's objects and tables are moved into buckets, which the nodes of this test can read. */
+  async "a data directory"(original, inherited) {
+    const { world } = original;
+    const directory = join(world.folder.path, "copy");
+    const deps = { clusterId: CLUSTER_ID, clock: world.clock, random: world.newRandom(), log: collectedLog, onProgress() {} };
+    await backUpToDirectory(deps, setupOf(original), directory, { isForced: false, isVerifying: false });
+    const own = world.cluster("copy");
+    for (const [part, bucket] of Object.entries({ objects: own.store, files: own.files })) {
+      const cwd = join(directory, part);
+      for (const key of new Bun.Glob("**").scanSync({ cwd })) await bucket.create(key, fs.readFileSync(join(cwd, key)));
+    }
+    if (inherited.database === undefined) return world.cluster("copy", inherited, { isFilesRootGiven: inherited.files !== undefined });
+    const starting = MemoryNode.start({ ...setupOf(original), dataDirectory: directory });
+    expect(await starting.then((node) => node[Symbol.asyncDispose](), String)).toContain(
+      `${join(directory, "meta.db")} comes from a backup`,
+    );
+    return null;
+  },
+};
+
+/** Both get records. The original uploads none of its own, so its WAL has them all. */
+async function runForADay(original, copy) {
+  const { world } = original.cluster;
+  const appended = ["before the backup"];
+  for (let hour = 0; hour < 24; hour += 4) {
+    appended.push(`original at ${hour}`);
+    await original.append(`original at ${hour}`);
+    await copy?.append(`copy at ${hour}`);
+    for (const name of ["/s", "/t"]) {
+      // Its export may stall, but it must not harm the original's.
+      await copy?.flush(name).catch(() => {});
+      await original.flush(name);
+    }
+    if (copy !== null) await world.finish(copy.cluster.running[0].engine.uploadNow());
+    await world.jump(4 * HOUR_MS);
+  }
+  await copy?.append("in the copy's WAL");
+  return appended;
+}
+
+async function checkOriginal(original, appended) {
+  const { world, flags } = original.cluster;
+  await original.cluster.close();
+  await original.cluster.start();
+  await original.append("after the crash");
+  const all = [...appended, "after the crash"];
+  for (const name of ["/s", "/t"]) await original.flush(name);
+  expect({ records: await original.read("/s"), files: await original.exported(), rows: await original.tableRows() }).toEqual({
+    records: all,
+    files: all,
+    rows: all,
+  });
+  expect(await world.pico("backup", ...flags, "--to", ARCHIVE)).toStartWith("0 ");
+}
+
+const INHERITED = {
+  nothing: () => ({}),
+  "all locations": ({ locations }) => locations,
+  "--storage": ({ locations: { storage } }) => ({ storage }),
+  "--wal": ({ locations: { wal } }) => ({ wal }),
+  "--files": ({ locations: { files } }) => ({ files }),
+  "--wal and --files under other names"({ world, locations }) {
+    for (const part of ["wal", "files"]) world.addAlias(`s3://${part}-alias`, locations[part]);
+    return { wal: "s3://wal-alias", files: "s3://files-alias" };
+  },
+};
+
+describe.each(Object.keys(FORMS))("a copy from %s", (form) => {
+  test.each(Object.keys(INHERITED))("with %s of the original", async (inherited) => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = await FORMS[form](original.cluster, INHERITED[inherited](original.cluster));
+    const isRunning = await copy?.start().then(Boolean, (error) => expect(error.code).toBeOneOf(["corrupt", "settings"]));
+    // A real recovery keeps the flags, and must start.
+    if (inherited === "nothing" || inherited === "--wal") expect(isRunning).toBe(true);
+    await checkOriginal(original, await runForADay(original, isRunning ? new Application(copy) : null));
+  });
+
+  test("with the original's --storage from its second start on", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = await FORMS[form](original.cluster, {});
+    await world.finish((await copy.start()).stop());
+    await copy.close();
+    const again = world.cluster("copy", { storage: original.cluster.locations.storage }, copy.settings);
+    expect(await again.start().catch(String)).toContain("was restored into another store");
+  });
+
+  test("with the original's --wal, when both crash and the copy starts with --accept-missing", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = await FORMS[form](original.cluster, { wal: original.cluster.locations.wal });
+    await original.cluster.close();
+    await original.cluster.start(2);
+    await original.cluster.world.clock.advance(10_000);
+    await original.append("in a run that the copy does not know");
+    const keys = await original.cluster.wal.keys(`${CLUSTER_ID}/wal/2/`);
+    await copy.start(1, { acceptsMissing: true });
+    expect(await original.cluster.wal.keys(`${CLUSTER_ID}/wal/2/`)).toEqual(keys);
+    expect(await new Application(copy).read("/s")).toEqual(["before the backup"]);
+    await original.append("after the copy's start");
+  });
+
+  test("with the archive of the original", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = await FORMS[form](original.cluster, {});
+    await copy.start();
+    await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE);
+    const [atOfOriginal] = /\d{4}-\S+Z/.exec(await world.pico("backup", "--to", ARCHIVE, "--list"));
+    const appended = await runForADay(original, new Application(copy));
+    for (let night = 0; night < 2; night++) await world.pico("backup", ...copy.flags, "--to", ARCHIVE);
+    expect(await world.pico("backup", "--to", ARCHIVE, "--list")).toMatch(new RegExp(`${atOfOriginal} .* ok`));
+    await checkOriginal(original, appended);
+  });
+});
+
+describe("a copy that has taken over the files of an original that is gone", () => {
+  test("exports nothing until it claims them, and then takes the table back to the backup", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = new Application(await FORMS["a data directory"](original.cluster, { files: original.cluster.locations.files }));
+    const node = await copy.cluster.start();
+    await copy.appendTo("/t", "in the copy");
+    expect(await copy.flush("/t").catch(String)).toContain("pico admin claim-files");
+    await original.appendTo("/t", "after the backup");
+    await original.flush("/t");
+    await original.cluster.close();
+
+    expect(await world.request(() => node.files.claimRoot())).toEqual({ root: "s3://original-files", isNew: true });
+    await copy.flush("/t");
+    expect(await copy.tableRows()).toEqual(["before the backup", "in the copy"]);
+    await copy.cluster.close();
+    const restarted = await copy.cluster.start();
+    expect(await world.request(() => restarted.files.claimRoot())).toMatchObject({ isNew: false });
+  });
+
+  test.each([
+    ["its name", "s3://original-files", false],
+    ["another name, if it has files of the original", "s3://alias", true],
+  ])("is told to claim a root without tables that has %s", async (_, files, isFlushed) => {
+    await using world = await World.create();
+    const original = new Application(world.cluster("original"));
+    await original.createStream(await original.cluster.start(), "/s");
+    await original.at("/s", (node) => node.files.configure("/s", { format: "jsonl" }));
+    await original.appendTo("/s", "one");
+    if (isFlushed) await original.flush("/s");
+    world.addAlias("s3://alias", "s3://original-files");
+    await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE);
+    const copy = new Application(world.cluster("copy", { files }));
+    expect(await world.pico("restore", ...copy.cluster.flags, "--from", ARCHIVE, "--force")).toMatch(/^0 .*pico admin claim-files/s);
+    await copy.cluster.start();
+    await copy.appendTo("/s", "two");
+    expect(await copy.flush("/s").catch(String)).toContain("pico admin claim-files");
+  });
+
+  test("needs no claim if the root has lost the tables, as in a recovery on a new disk", async () => {
+    await using world = await World.create();
+    const { cluster } = await startOriginal(world);
+    await world.pico("backup", ...cluster.flags, "--to", ARCHIVE);
+    await cluster.close();
+    await cluster.files.delete(await cluster.files.keys());
+    const copy = new Application(world.cluster("copy", { files: cluster.locations.files }));
+    expect(await world.pico("restore", ...copy.cluster.flags, "--from", ARCHIVE)).toStartWith("0 ");
+    await copy.cluster.start();
+    await copy.append("new");
+    await copy.flush("/t");
+    expect(await copy.tableRows()).toEqual(["before the backup", "new"]);
+  });
+
+  test("needs no claim after an upgrade, if an earlier release has run on it", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = new Application(await FORMS["a data directory"](original.cluster, { files: original.cluster.locations.files }));
+    await original.cluster.close();
+    const old = await copy.cluster.open(1);
+    const register = old.metadata.register.bind(old.metadata);
+    old.metadata.register = (command, ...rest) => register({ ...command, commandVersion: 11 }, ...rest);
+    await world.finish(old.start(NO_ADDRESSES).then(() => old.stop()));
+    await copy.cluster.start();
+    await copy.append("new");
+    await copy.flush("/t");
+    expect(await copy.tableRows()).toEqual(["before the backup", "new"]);
+  });
+
+  test.each(["jsonl", "parquet"])("does not take a %s file with other records of the same size for its own", async (format) => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const { cluster } = original;
+    await original.createStream(cluster.running[0], "/orders");
+    await original.at("/orders", ({ files }) => files.configure("/orders", { format }));
+    await original.appendTo("/orders", "order 1");
+    await original.flush("/orders");
+    await world.pico("backup", ...cluster.flags, "--to", ARCHIVE);
+    await world.clock.advance(1000);
+    await original.appendTo("/orders", "order 2");
+    await original.flush("/orders");
+    await cluster.close();
+
+    const copy = new Application(world.cluster("copy", { files: cluster.locations.files }));
+    expect(await world.pico("restore", ...copy.cluster.flags, "--from", ARCHIVE, "--force")).toStartWith("0 ");
+    await world.clock.advance(1000);
+    await copy.cluster.start();
+    await copy.appendTo("/orders", "order 3");
+    expect(await copy.flush("/orders").catch(String)).toMatch(/exists with other records.*move it/);
+    await cluster.files.delete((await cluster.files.keys("orders/")).slice(1));
+    await copy.flush("/orders");
+    expect(await cluster.files.keys("orders/")).toHaveLength(2);
+  });
+});
+
+test("a restore that lacks data and would take over a table names both before --force, and again with it", async () => {
+  await using world = await World.create();
+  const { cluster } = await startOriginal(world);
+  await world.pico("backup", ...cluster.flags, "--to", ARCHIVE);
+  const archive = world.bucket(ARCHIVE);
+  await archive.delete((await archive.keys(`${CLUSTER_ID}.backup/objects/`)).slice(0, 1));
+  const restore = (name, ...flags) =>
+    world.pico("restore", ...world.cluster(name, { files: cluster.locations.files }).flags, "--from", ARCHIVE, ...flags);
+  const both = /(?=.*the data object \S+ is missing)(?=.*s3:\/\/original-files already holds .* takes the tables there back)/s;
+  const filesBefore = await cluster.files.keys();
+  expect(await restore("refused")).toMatch(new RegExp(`^1 ${both.source}`, "s"));
+  expect(await cluster.files.keys()).toEqual(filesBefore);
+  expect(await restore("forced", "--force")).toMatch(new RegExp(`^0 ${both.source}`, "s"));
+});
+
+test("a copy with --pause-retention still has everything a month later", async () => {
+  await using world = await World.create();
+  const original = await startOriginal(world);
+  const [node] = original.cluster.running;
+  const expiring = {
+    "/ttl": { ttlSeconds: 3600n },
+    "/expires": { expiresAtMs: world.clock.nowMs() + HOUR_MS },
+    "/retained": { retention: { ms: HOUR_MS, bytes: null } },
+    "/jobs": {},
+  };
+  for (const [name, settings] of Object.entries(expiring)) {
+    await original.createStream(node, name, settings);
+    await original.appendTo(name, "kept");
+  }
+  await world.request(() => node.queues.create("jobs", { trim: true }));
+  const { messages } = await world.request(() => node.queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: null }, AbortSignal.any([])));
+  await world.request(() => node.queues.settle("jobs", { ack: [messages[0].receipt] }));
+  const copy = new Application(await FORMS["an archive"](original.cluster, {}));
+  await original.cluster.close();
+
+  world.clock.stall(30 * 24 * HOUR_MS);
+  await copy.cluster.start(1, { isRetentionPaused: true });
+  for (let round = 0; round < 3; round++) {
+    await copy.at("queue jobs", ({ queues }) => queues.describe("jobs"));
+    await world.clock.advance(15_000);
+    await world.jump(8 * HOUR_MS);
+  }
+  const found = {};
+  for (const name of Object.keys(expiring)) found[name] = await copy.read(name).catch((error) => error.code);
+  expect(found).toEqual({ "/ttl": ["kept"], "/expires": ["kept"], "/retained": ["kept"], "/jobs": ["kept"] });
+
+  await copy.cluster.close();
+  await copy.cluster.start();
+  expect(await copy.read("/expires").catch((error) => error.code)).toBe("not_found");
+});
