@@ -42,6 +42,8 @@ export type Fault =
 export interface Habits {
   readonly ignoresConditions?: boolean;
   readonly hasNoConditions?: boolean;
+  /** Only an archive is written without a condition, so any other such PUT is a mistake. */
+  readonly isArchive?: boolean;
   readonly dropsMetadata?: boolean;
   /** Silently truncates list pages to this many keys. */
   readonly cutsListsAt?: number;
@@ -263,9 +265,10 @@ export class FakeS3 {
   }
 
   #put({ key, headers, body }: FakeRequest): FakeAnswer {
-    if (headers["if-none-match"] !== "*") return this.#rejectUnmodelled(`a PUT of ${key} without a condition`);
-    if (this.habits.hasNoConditions) return refusal(501, "NotImplemented");
-    if (this.objects.has(key) && !this.habits.ignoresConditions) return refusal(412, "PreconditionFailed");
+    const isConditional = headers["if-none-match"] === "*";
+    if (!isConditional && !this.habits.isArchive) return this.#rejectUnmodelled(`a PUT of ${key} without a condition`);
+    if (isConditional && this.habits.hasNoConditions) return refusal(501, "NotImplemented");
+    if (isConditional && this.objects.has(key) && !this.habits.ignoresConditions) return refusal(412, "PreconditionFailed");
     const metadata = Object.entries(headers).filter(([name]) => name.startsWith("x-amz-meta-"));
     this.objects.set(key, {
       bytes: body,

@@ -60,6 +60,16 @@ export function describeWalStore(name: string, makeStorage: () => Promise<WalSto
       expect(byNode(await (await reopen(storage, store)).registrations())).toEqual([OTHER_NODE, OWNER]);
     });
 
+    test("a store that clusters can share keeps the first mark of a copy, and does not take it for a WAL", async () => {
+      const { store, storage } = await openAndBegin();
+      for (const text of ["first", "second"]) await store.copyMarks?.create(OTHER_NODE, Buffer.from(text));
+      const reopened = await reopen(storage, store);
+      expect(await reopened.registrations()).not.toContainEqual(OTHER_NODE);
+      if (reopened.kind === "local") return expect(reopened.copyMarks).toBeUndefined();
+      expect(Buffer.from(await reopened.copyMarks.read(OTHER_NODE)).toString()).toBe("first");
+      expect(await reopened.copyMarks.read(OWNER)).toBeNull();
+    });
+
     test("registrationsWithSegments omits registrations that have only tombstones", async () => {
       const { store, storage } = await openAndBegin();
       await store.create(OWNER, 1, segmentBytes(1, "body"));

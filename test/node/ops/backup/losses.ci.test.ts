@@ -2,7 +2,7 @@
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { FileNode, filesIn, makeFilledSite, makeSite, onlyFile } from "./site.ts";
+import { FileNode, filesIn, flipBit, makeFilledSite, makeSite, onlyFile, pico } from "./site.ts";
 
 setDefaultTimeout(120_000);
 
@@ -51,6 +51,20 @@ test.each(["the WAL", "a data object"])("a vanished payload is lost only if a re
   expect(await site.backUp("--force")).toStartWith("0 ");
   expect(await site.backUp()).toStartWith("0 ");
   expect(filesIn(site.archive, "**/payloads/**")).toHaveLength(2);
+});
+
+test("an upload with other bytes, whose append the node has rejected, is no loss", async () => {
+  await using site = await makeFilledSite();
+  await site.run(async (node) => {
+    const before = filesIn(site.data, "**/payloads/**");
+    await node.prepare("/p", "as reserved");
+    // A store that does not check the hash would have accepted these bytes.
+    const uploaded = filesIn(site.data, "**/payloads/**").find((path) => !before.includes(path));
+    flipBit(uploaded);
+    expect(await pico("backup", "--data-dir", site.data, "--to", site.newPath())).toMatch(/^0 .*contains everything/s);
+    for (let night = 0; night < 2; night++) expect(await site.backUp("--keep", "1")).toMatch(/^0 .*1 generation, and keeps 1/s);
+  });
+  expect(await site.readRestored((node) => node.contents("/p"))).toEqual(["payload"]);
 });
 
 test("a payload that both sides have lost is reported by every backup", async () => {

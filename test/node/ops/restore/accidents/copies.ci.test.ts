@@ -278,6 +278,20 @@ test("a restore that lacks data and would take over a table names both before --
   expect(await restore("forced", "--force")).toMatch(new RegExp(`^0 ${both.source}`, "s"));
 });
 
+test("a start that has lost both a WAL segment and its data objects names both before --accept-missing", async () => {
+  await using world = await World.create();
+  const original = await startOriginal(world);
+  const { cluster } = original;
+  for (const body of ["lost", "kept"]) await original.append(body);
+  await world.clock.advance(1500);
+  await cluster.close();
+  await cluster.wal.delete((await cluster.wal.keys(`${CLUSTER_ID}/wal/`)).slice(-2, -1));
+  await cluster.store.delete(await cluster.store.keys(`${CLUSTER_ID}/data/`));
+  const refusal = await cluster.start().catch(String);
+  expect(refusal).toMatch(/has none for cluster picomq.*With --accept-missing, /);
+  expect(refusal).toMatch(/was durable, but it is missing or corrupt.*With --accept-missing, the records in the missing segments are lost/);
+});
+
 test("a copy with --pause-retention still has everything a month later", async () => {
   await using world = await World.create();
   const original = await startOriginal(world);
