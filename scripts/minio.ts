@@ -1,12 +1,13 @@
 /**
- * Builds and runs a real MinIO for tests, benchmarks and experiments. It is built from the Go module proxy, without Docker.
+ * Provides and runs a real MinIO for tests, benchmarks and experiments, without Docker. It comes from conda-forge if micromamba is
+ * installed, and is otherwise built with Go.
  *
- *   bun scripts/minio.ts build                 build .cache/minio/minio if it is missing, and print its path
+ *   bun scripts/minio.ts build                 make .cache/minio/minio if it is missing, and print its path
  *   bun scripts/minio.ts serve [DIRECTORY]     serve the bucket `picomq` until Ctrl-C; without DIRECTORY, the data is temporary
  *
  * `PICO_TEST_MINIO` selects another executable. Each server listens on a free loopback port, and its caller must stop it.
  */
-import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { CreateBucketCommand, S3Client } from "@aws-sdk/client-s3";
@@ -15,12 +16,13 @@ import { GO_BUILD_ENVIRONMENT } from "./go-build.ts";
 
 const root = dirname(import.meta.dir);
 const MODULE = "github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c";
+const CONDA_PACKAGE = "minio-server=2025.01.20.14.49.07";
 const FOLDER = join(root, ".cache/minio");
 const GO_PATHS = ["go", "/usr/local/go/bin/go"];
 const START_MS_MAX = 60_000;
 
 export const MINIO_PATH = process.env.PICO_TEST_MINIO ?? join(FOLDER, "minio");
-export const MINIO_MISSING = `MinIO not found at ${MINIO_PATH}; build it with node scripts/bootstrap.mjs scripts/minio.ts build (needs Go), or set PICO_TEST_MINIO to its path`;
+export const MINIO_MISSING = `MinIO not found at ${MINIO_PATH}; build it with node scripts/bootstrap.mjs scripts/minio.ts build (needs micromamba or Go), or set PICO_TEST_MINIO to its path`;
 /** Used only by the loopback servers that this file starts. */
 export const MINIO_CREDENTIALS = { accessKeyId: "pico-test-key", secretAccessKey: "pico-test-secret" };
 export const MINIO_BUCKET = "picomq";
@@ -46,12 +48,22 @@ export function isMinioThere(): boolean {
   return existsSync(MINIO_PATH);
 }
 
-/** Builds the executable if it is missing, which takes a few minutes and needs Go. Returns its path. */
+/** Returns false if micromamba is missing or fails, as it does on a platform that lacks the package. */
+async function installPackage(): Promise<boolean> {
+  if (Bun.which("micromamba") === null) return false;
+  const prefix = join(FOLDER, "package");
+  const command = ["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "-c", "conda-forge", CONDA_PACKAGE];
+  if ((await Bun.spawn(command, { stdio: ["ignore", "ignore", "inherit"] }).exited) !== 0) return false;
+  symlinkSync("package/bin/minio", join(FOLDER, "minio"));
+  return true;
+}
+
+/** Makes the executable if it is missing. Without micromamba, that takes a few minutes and needs Go. Returns its path. */
 export async function buildMinio(): Promise<string> {
-  if (isMinioThere()) return MINIO_PATH;
+  if (isMinioThere() || (await installPackage())) return MINIO_PATH;
   const go = GO_PATHS.find((path) => Bun.which(path) !== null);
   if (go === undefined)
-    throw new Error("building MinIO needs Go; install it (https://go.dev/dl/), or set PICO_TEST_MINIO to a MinIO executable");
+    throw new Error("MinIO needs micromamba or Go; install Go (https://go.dev/dl/), or set PICO_TEST_MINIO to a MinIO executable");
   mkdirSync(FOLDER, { recursive: true });
   console.error(`building ${MODULE}; this takes a few minutes`);
   const env = { ...GO_BUILD_ENVIRONMENT, ...process.env, GOBIN: FOLDER };
