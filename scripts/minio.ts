@@ -52,7 +52,18 @@ export function isMinioThere(): boolean {
 async function installPackage(): Promise<boolean> {
   if (Bun.which("micromamba") === null) return false;
   const prefix = join(FOLDER, "package");
-  const command = ["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "-c", "conda-forge", CONDA_PACKAGE];
+  const command = [
+    "micromamba",
+    "create",
+    "--yes",
+    "--quiet",
+    "--prefix",
+    prefix,
+    "--override-channels",
+    "-c",
+    "conda-forge",
+    CONDA_PACKAGE,
+  ];
   if ((await Bun.spawn(command, { stdio: ["ignore", "ignore", "inherit"] }).exited) !== 0) return false;
   symlinkSync("package/bin/minio", join(FOLDER, "minio"));
   return true;

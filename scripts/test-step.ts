@@ -19,7 +19,7 @@ export interface BunTestStep extends StepBase {
   readonly arguments: readonly string[];
   /** The step fails if fewer tests pass, so that a suite cannot shrink unnoticed. At least 1. */
   readonly passedMin: number;
-  /** True if all its files are in the first tier. */
+  /** True if none of its files is in the long tier. */
   readonly isQuick?: boolean;
   /** True if the step belongs to no tier, because the user chose its tests. */
   readonly isSelection?: boolean;
@@ -67,7 +67,7 @@ export function testsOfTier(tier: Tier): (name: string, folders: readonly string
       .filter((file) => tierOf(file) === tier && !excluded.some((folder) => isWithin(file, folder)));
     // Without arguments, Bun would run every test.
     if (files.length === 0) throw new Error(`the step "${name}" has no test files of the ${tier} tier in ${folders.join(", ")}`);
-    return { kind: "bun-test", name, arguments: files.map(asPath), passedMin, minutesMax, isQuick: tier === "first" };
+    return { kind: "bun-test", name, arguments: files.map(asPath), passedMin, minutesMax, isQuick: tier !== "long" };
   };
 }
 

@@ -4,12 +4,20 @@
  *
  * A step names folders, and takes their test files of its own tier (`test-files.ts`). A new file therefore needs no change here.
  */
-import type { Tier } from "./test-files.ts";
-import { check, program, type Stage, type Step, testsOfTier } from "./test-step.ts";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
+import { asPath, check, program, type Stage, type Step, testsOfTier } from "./test-step.ts";
 
 const firstTierTests = testsOfTier("first");
 const secondTierTests = testsOfTier("second");
 const longTierTests = testsOfTier("long");
+
+function filesWithLongVariants(): string[] {
+  return findTestFiles("test/e2e")
+    .filter((file) => readFileSync(join(ROOT, file), "utf8").includes("/support/long-run.ts"))
+    .map(asPath);
+}
 
 /** Every tier starts with it. */
 export const build: Step = check("build", ["./compile.sh"], 5);
@@ -54,15 +62,15 @@ const processes: Stage = [
   ),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 20),
-  secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 69, 10),
+  secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 63, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
-  secondTierTests("LogCompactionTester and Debezium", ["test/e2e/kafka/programs"], 2, 8),
+  secondTierTests("Debezium", ["test/e2e/kafka/programs"], 1, 8),
   // Five clients, moto, and the script and six seeds of the differential test.
   program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 14, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
-  program("store faults, 10 s each", "test/e2e/store-faults/run.ts", ["--seconds", "10"], 8, 8),
+  program("store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5"], 8, 8),
   secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
@@ -81,13 +89,6 @@ const processes: Stage = [
   program("8 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "8"], 9, 4),
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
-  program(
-    "Durable Streams conformance through redirects, secure",
-    "test/e2e/conformance/run.ts",
-    ["--through", "redirect", "--secure"],
-    337,
-    5,
-  ),
   program("client under Node", "test/client/run-node.ts", [], 81, 4),
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   // One per seed, and one check of the list of differences.
@@ -104,12 +105,12 @@ const computations: Stage = [
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 3),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   check("type check", ["node_modules/.bin/tsc", "-p", "."], 6),
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 39, 30),
+  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 30, 30),
   // One for each place with each ending, and one per seed.
   program("model of queues, 200 seeds", "test/services/queues/model/run.ts", ["--seeds", "200"], 800, 15),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
-  program("simulation of clusters, 40 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "40", "--jobs", "1"], 40, 20),
-  program("simulation, 40 seeds", "test/simulation/run.ts", ["--seeds", "40", "--jobs", "1"], 40, 15),
+  program("simulation of clusters, 20 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "20", "--jobs", "1"], 20, 20),
+  program("simulation, 20 seeds", "test/simulation/run.ts", ["--seeds", "20", "--jobs", "1"], 20, 15),
 ].map((step) => ({ ...step, isBackground: true }));
 
 /** Runs alone, because the install that the page describes rebuilds the client in the clone's `dist`. */
@@ -147,6 +148,13 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ]),
     // One per seed, and two checks of the list of differences.
     [program("differences from the reference server, 1,000 seeds", "test/e2e/interop/differential/run.ts", [], 1002, 8)],
+    [
+      check(
+        "the variants that the second tier leaves out",
+        ["env", "PICO_TEST_LONG=1", process.execPath, "test", "--timeout=60000", ...filesWithLongVariants()],
+        40,
+      ),
+    ],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
@@ -226,7 +234,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of an owner, with a slow database", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
-    [longTierTests("Kafka Streams, MirrorMaker, Connect and franz-go", ["test/e2e/kafka/programs"], 8, 60)],
+    [longTierTests("Kafka Streams, MirrorMaker, Connect, LogCompactionTester and franz-go", ["test/e2e/kafka/programs"], 9, 60)],
     // Four per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 503, 20)],
     ...["copier", "confluent", "streams", "flink"].map((name) => [

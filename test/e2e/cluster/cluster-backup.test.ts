@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { MinioServer } from "../../../scripts/minio.ts";
 import { PicoClient } from "../../../src/client/index.ts";
+import { longTest } from "../../support/long-run.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeWithPostgresTools } from "../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../support/subscription-requests.ts";
@@ -267,7 +268,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "copy, then dump, with uploads between: startup waits until the newer data objects are copied",
       async () => {
         await using backup = await setUp("copy-first-uploaded", QUICK_UPLOADS);
@@ -286,7 +287,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "copy, then dump, and the bucket is lost: --accept-missing serves what the copy contains",
       async () => {
         await using backup = await setUp("copy-only", NO_UPLOADS);
@@ -363,7 +364,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "a database rollback across restarts, uploads and WAL trims keeps the records up to the dump, and every stream accepts appends",
       async () => {
         await using backup = await setUp("set-back-uploaded", QUICK_UPLOADS);
@@ -411,7 +412,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "dump, then copy, without a GC hold: every node refuses to start, because objects were deleted in between",
       async () => {
         await using backup = await setUp("no-hold", QUICK_UPLOADS);

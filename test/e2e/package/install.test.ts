@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, st
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
+import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
 import { ANY_PORTS, waitUntil } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout } from "./install.ts";
 
@@ -76,7 +77,8 @@ function filesUnder(directory: string): string[] {
   return [...new Bun.Glob("**").scanSync({ cwd: directory, dot: true })].sort();
 }
 
-describe.each(["tarball", "git"])("installed from %s", (source) => {
+// An install from git packs a tarball too, and `applications.test.ts` installs one without scripts.
+describe.each([...inLongRun("tarball"), "git"])("installed from %s", (source) => {
   let project: string;
   let pico: string;
   let installedFiles: string[];
@@ -181,7 +183,7 @@ describe.each(["tarball", "git"])("installed from %s", (source) => {
 });
 
 test("npm start works in a clone, with no Bun on the PATH", async () => {
-  await using server = await serve(["npm", "start", "--"], repository);
+  await using server = await serve(["npm", "start", "--", "--data-dir", join(scratch, "data")], IS_LONG_RUN ? repository : CHECKOUT);
   expect((await fetch(`${server.adminUrl}/ready`)).status).toBe(200);
 });
 

@@ -1,6 +1,7 @@
 /** Installs the pinned third-party programs under `.cache/` on first use. Later calls need no network. */
 import { dirname, join } from "node:path";
 import { jarsOf } from "../../api/kafka/support/jars.ts";
+import { runPip } from "../../support/python-environment.ts";
 import { installNpmDriver, installOnce, installPythonDriver, runTool } from "../interop/clients/install.ts";
 
 const JAVASCRIPT_PACKAGES = ["@aws-sdk/client-sqs@3.1193.0", "sqs-consumer@14.2.8"];
@@ -25,7 +26,7 @@ export async function installJavaScript(): Promise<readonly string[]> {
 export async function installMotoTests(): Promise<string> {
   const python = join(await installPython(), "python");
   return installOnce(`${MOTO}-tests`, async (staging) => {
-    await runTool([python, "-m", "pip", "download", "--no-deps", "--no-binary", "moto", "--dest", staging, MOTO.replace("-", "==")]);
+    await runPip(python, ["download", "--no-deps", "--no-binary", "moto", "--dest", staging, MOTO.replace("-", "==")]);
     const members = ["tests/__init__.py", "tests/test_sqs"].map((path) => `${MOTO}/${path}`);
     await runTool(["tar", "-xzf", join(staging, `${MOTO}.tar.gz`), "-C", staging, "--strip-components=1", ...members]);
   });

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
+import { longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
@@ -244,7 +245,7 @@ describeOnPostgres("a cluster of a release", (server) => {
       TEST_MS,
     );
 
-    test.skipIf(isSkipped)(
+    (isSkipped ? test.skip : longTest)(
       "serves topics and subscriptions across nodes throughout a rolling upgrade from the second release",
       async () => {
         using release = await extractRelease(SECOND_RELEASE);

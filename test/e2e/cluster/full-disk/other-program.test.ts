@@ -7,6 +7,7 @@ import { afterAll, expect, test } from "bun:test";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { RESERVE_FILE_NAME } from "../../../../src/io/disk/fs-disk.ts";
+import { inLongRun } from "../../../support/long-run.ts";
 import { fillDisk, mountSmallDisk, requireSmallDisk, type SmallDisk } from "../../../support/small-disk.ts";
 import { eventually } from "../eventually.ts";
 import type { HttpResponse } from "../http-connection.ts";
@@ -100,10 +101,9 @@ function expectRetryable(response: HttpResponse): void {
   expect({ status: response.status, hasRetryAfter: response.headers.has("retry-after") }).toEqual({ status: 503, hasRetryAfter: true });
 }
 
-test.skipIf(reasonToSkip !== null).each([
-  ["no upload is due", []],
-  ["an upload waits for the WAL", ["--wal-upload-interval-ms", "200"]],
-] as const)(
+test
+  .skipIf(reasonToSkip !== null)
+  .each([...inLongRun(["no upload is due", []]), ["an upload waits for the WAL", ["--wal-upload-interval-ms", "200"]]] as const)(
   title("with everything on one full disk (%s), appends get 503 until space is freed, and reads continue"),
   async (_, flags) => {
     await using disk = await requireSmallDisk(WHOLE_DISK_KIB);
@@ -141,7 +141,7 @@ test.skipIf(reasonToSkip !== null)(
   TEST_MS,
 );
 
-test.skipIf(reasonToSkip !== null).each([150, 48])(
+test.skipIf(reasonToSkip !== null).each([...inLongRun(150), 48])(
   title("a WAL on its own %d MiB disk accepts many times that size without a restart"),
   async (sizeMib) => {
     await using disk = await requireSmallDisk(sizeMib * 1024);
@@ -222,7 +222,7 @@ test.skipIf(reasonToSkip !== null)(
   TEST_MS,
 );
 
-test.skipIf(reasonToSkip !== null).each(["everything", "the WAL alone", "the objects alone"])(
+test.skipIf(reasonToSkip !== null).each(["everything", ...inLongRun("the WAL alone", "the objects alone")])(
   title("a node started with %s on a full disk serves reads, and becomes ready once space is freed"),
   async (what) => {
     await using disk = await requireSmallDisk(WHOLE_DISK_KIB);

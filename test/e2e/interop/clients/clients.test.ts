@@ -1,6 +1,7 @@
 /** The official Durable Streams clients, with their default settings, against a real `pico serve`. Needs Node, Python 3 and Go. */
 import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { FaultProxy, type ProxyRule } from "../../../client/fault-proxy.ts";
+import { longTest } from "../../../support/long-run.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { type ServerProcess, startServer } from "../../pico/server-process.ts";
 import { type Command, DriverRun } from "./driver.ts";
@@ -187,7 +188,7 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
     expectSameValues((await stream.run("read")).values, tokens);
   });
 
-  test("a non-live read returns 100,000 values", async () => {
+  longTest("a non-live read returns 100,000 values", async () => {
     const stream = await create(JSON_TYPE);
     const values = numbered(100_000, (index) => index);
     for (let start = 0; start < values.length; start += 10_000) await stream.post(JSON.stringify(values.slice(start, start + 10_000)));
@@ -303,7 +304,7 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
 
   const kilobyteValues = numbered(1100, (index) => String(index).padEnd(1000, "."));
 
-  test("a new producer stores 1,100 values of 1 KB, eight times over", async () => {
+  longTest("a new producer stores 1,100 values of 1 KB, eight times over", async () => {
     for (let round = 0; round < 8; round += 1) {
       const stream = await create(JSON_TYPE);
       await stream.run("produce", { items: kilobyteValues });

@@ -1,7 +1,8 @@
 /** Builds the drivers under `.cache/interop/`, installing the pinned clients at first use. Each function returns a driver's command line. */
-import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { GO_BUILD_ENVIRONMENT } from "../../../../scripts/go-build.ts";
+import { installPythonEnvironment } from "../../../support/python-environment.ts";
 
 const FOLDER = join(import.meta.dir, "../../../../.cache/interop");
 const GO_PLACES = ["go", "/usr/local/go/bin/go"];
@@ -17,19 +18,7 @@ export async function installTypeScriptDriver(): Promise<readonly string[]> {
 
 /** `source` has `main.py` and `requirements.txt`. The virtual environment is created again when the requirements change. */
 export async function installPythonDriver(source = join(import.meta.dir, "python"), name = "python"): Promise<readonly string[]> {
-  const home = join(FOLDER, name);
-  const python = join(home, "bin/python");
-  const requirementsPath = join(source, "requirements.txt");
-  const requirements = readFileSync(requirementsPath, "utf8");
-  const markPath = join(home, "installed.txt");
-  if (!existsSync(python) || !existsSync(markPath) || readFileSync(markPath, "utf8") !== requirements) {
-    rmSync(home, { recursive: true, force: true });
-    await runTool(["python3", "-m", "venv", home]);
-    const flags = ["--quiet", "--disable-pip-version-check", "--no-compile"];
-    await runTool([python, "-m", "pip", "install", ...flags, "--requirement", requirementsPath]);
-    writeFileSync(markPath, requirements);
-  }
-  return [python, join(source, "main.py")];
+  return [await installPythonEnvironment(join(FOLDER, name), join(source, "requirements.txt")), join(source, "main.py")];
 }
 
 /** `source` has `main.mjs`. Returns the path of a copy, beside the packages that it imports. */

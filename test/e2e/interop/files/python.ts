@@ -1,6 +1,6 @@
 /** Runs the Python scripts of this directory, with their packages installed under `.cache/` on first use. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { installPythonEnvironment } from "../../../support/python-environment.ts";
 
 const CACHE = join(import.meta.dir, "../../../../.cache/interop");
 const PYTHON = join(CACHE, "files-python/bin/python");
@@ -10,17 +10,8 @@ export async function installPackages(): Promise<void> {
 }
 
 /** Returns the interpreter of a virtual environment, which is created again when the requirements change. */
-export async function installPython(name: string, requirementsPath: string): Promise<string> {
-  const home = join(CACHE, name);
-  const python = join(home, "bin/python");
-  const requirements = readFileSync(requirementsPath, "utf8");
-  const markerPath = join(home, "installed.txt");
-  if (existsSync(python) && existsSync(markerPath) && readFileSync(markerPath, "utf8") === requirements) return python;
-  rmSync(home, { recursive: true, force: true });
-  await run(["python3", "-m", "venv", home]);
-  await run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", requirementsPath]);
-  writeFileSync(markerPath, requirements);
-  return python;
+export function installPython(name: string, requirementsPath: string): Promise<string> {
+  return installPythonEnvironment(join(CACHE, name), requirementsPath);
 }
 
 /** Returns what the script printed. */

@@ -72,7 +72,14 @@ test("the profile gives the archive its credentials, region and endpoint, and no
   await using stage = await setUp();
   for (let night = 0; night < 2; night++) expect(await stage.backUp()).toStartWith("0 backed up");
   expect(await stage.restoredPayloads()).toEqual(["payload"]);
-  const signers = new Set(stage.offsite.requests.map(({ headers }) => headers.authorization?.match(/=(\S+?)\/\d+\/(\S+?)\//)?.slice(1).join()));
+  const signers = new Set(
+    stage.offsite.requests.map(({ headers }) =>
+      headers.authorization
+        ?.match(/=(\S+?)\/\d+\/(\S+?)\//)
+        ?.slice(1)
+        .join(),
+    ),
+  );
   expect([...signers]).toEqual(["offsite-key,eu-west-9"]);
   expect(await stage.backUp(`s3://${FAKE_BUCKET}?profile=ofsite`)).toMatch(/^1 .*there is no AWS profile "ofsite"/);
   expect(stage.home.requests).toEqual([]);

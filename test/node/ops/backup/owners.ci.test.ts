@@ -60,8 +60,13 @@ describe.skipIf(isSkipped)("as root", () => {
     expect(await run("chown", "-R", USER, join(site.data, part))).toBe("");
     const withoutPrivileges = ["setpriv", "--bounding-set=-dac_override,-fowner"];
     const flags = ["--data-dir", site.data, "--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin", "--no-kafka"];
-    await using child = Bun.spawn([...withoutPrivileges, ...CURRENT_PROGRAM, "serve", ...flags], { env: cleanEnvironment(), stderr: "pipe" });
+    await using child = Bun.spawn([...withoutPrivileges, ...CURRENT_PROGRAM, "serve", ...flags], {
+      env: cleanEnvironment(),
+      stderr: "pipe",
+    });
     expect(await child.exited).toBe(1);
-    expect(await child.stderr.text()).toMatch(new RegExp(`has no write permission for ${join(site.data, part)}.*sudo chown -R root ${site.data}`));
+    expect(await child.stderr.text()).toMatch(
+      new RegExp(`has no write permission for ${join(site.data, part)}.*sudo chown -R root ${site.data}`),
+    );
   });
 });
