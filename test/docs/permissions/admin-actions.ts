@@ -81,6 +81,9 @@ export const ADMIN_ACTIONS: Actions = {
     prepare: (caller) => eventually("the last scrub has ended", async () => !(await caller.admin("GET", "/admin/scrub")).running),
     ways: { HTTP: (caller) => caller.admin("POST", "/admin/scrub", {}), pico: command("scrub") },
   },
+  "let a restored cluster write to its `--files`": {
+    ways: { HTTP: (caller) => caller.admin("POST", "/admin/files", { claim: true }), pico: command("claim-files") },
+  },
   "list tokens": {
     prepare: createToken,
     ways: {
