@@ -292,6 +292,25 @@ test("a start that has lost both a WAL segment and its data objects names both b
   expect(refusal).toMatch(/was durable, but it is missing or corrupt.*With --accept-missing, the records in the missing segments are lost/);
 });
 
+test("the marks and notices of a copy keep their stored form, because a later release must find them", async () => {
+  await using world = await World.create();
+  const copy = await FORMS["an archive"]((await startOriginal(world)).cluster, {});
+  await copy.start();
+  await copy.close();
+  const { metadata } = await copy.start(1, { acceptsMissing: true });
+  const named = ({ nodeId, nodeEpoch }) => `${nodeId}@${nodeEpoch}`;
+  const keyOf = (name) => `picomq/copy/${name.replace("@", "/")}`;
+  const [, restore, ...runs] = Array.from(metadata.view.registrations())
+    .sort((left, right) => left.streamIdBlocks[0] - right.streamIdBlocks[0])
+    .map(({ name }) => named(name));
+  const marksIn = async (bucket) =>
+    Promise.all((await bucket.keys("picomq/copy/")).map(async (key) => [key, Buffer.from(await bucket.read(key)).toString()]));
+  expect(await marksIn(copy.store)).toEqual([[keyOf(restore), restore]]);
+  expect(await marksIn(copy.wal)).toEqual(runs.map((run) => [keyOf(run), restore]));
+  const notices = ["files ", "loss "].flatMap((prefix) => metadata.view.listStreams(prefix, null, 10).map(({ name }) => name));
+  expect(notices).toEqual([`files ${restore} ${Bun.CryptoHasher.hash("sha256", "s3://copy-files", "hex")}`, `loss ${runs.at(-1)}`]);
+});
+
 test("a copy with --pause-retention still has everything a month later", async () => {
   await using world = await World.create();
   const original = await startOriginal(world);
