@@ -140,6 +140,17 @@ describe.each(Object.keys(FORMS))("a copy from %s", (form) => {
     expect(await again.start().catch(String)).toContain("was restored into another store");
   });
 
+  test("with the original's --wal, while the original is down with records that are only there", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const copy = await FORMS[form](original.cluster, { wal: original.cluster.locations.wal });
+    await original.append("only in the WAL");
+    await original.cluster.close();
+    await copy.start();
+    for (let round = 0; round < 6; round++) await world.jump(4 * HOUR_MS);
+    await checkOriginal(original, ["before the backup", "only in the WAL"]);
+  });
+
   test("with the original's --wal, when both crash and the copy starts with --accept-missing", async () => {
     await using world = await World.create();
     const original = await startOriginal(world);
