@@ -58,7 +58,16 @@ export class World {
   readonly #opening = spyOn(s3, "openS3ObjectStore").mockImplementation(async ({ config }) => this.bucket(formatS3Location(config)));
   #seed = 0;
 
-  private constructor(readonly folder) {}
+  readonly #realWorker = globalThis.Worker;
+
+  private constructor(readonly folder) {
+    const { clock } = this;
+    globalThis.Worker = class extends Worker {
+      constructor(url, options) {
+        super(url, { ...options, preload: [join(import.meta.dir, "worker-clock.ts")], env: { WORLD_NOW_MS: String(clock.nowMs()) } });
+      }
+    };
+  }
 
   static async create() {
     return new World(await makeTemporaryFolder());
@@ -136,6 +145,7 @@ export class World {
 
   async [Symbol.asyncDispose]() {
     this.#opening.mockRestore();
+    globalThis.Worker = this.#realWorker;
     for (const cluster of this.#clusters) await cluster.close();
     await this.folder[Symbol.asyncDispose]();
   }
