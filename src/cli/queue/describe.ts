@@ -62,6 +62,9 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
         printNote(call.self, `${formatBytes(bytes)} of finished messages stay stored until the one at seq ${position} is finished`);
       }
       if (lost > 0)
-        printNote(call.self, `a trim, retention or a delete removed ${formatCount(lost, "unfinished message")} from the source`);
+        printNote(
+          call.self,
+          `a trim, retention, a delete or a loss of data removed ${formatCount(lost, "unfinished message")} from the source`,
+        );
     }),
 };

@@ -26,7 +26,7 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
-import { findStoreOfOriginal } from "./copy-marks.ts";
+import { findStoreOfOriginal, findWalOfOriginal } from "./copy-marks.ts";
 import { FIRST_MARKER_INDEX, storeTakenError } from "./first-marker.ts";
 import { findLostCommands } from "./lost-commands.ts";
 import { findMissingObjects, missingObjectsObstacle, waitForObjectsError } from "./missing-objects.ts";
@@ -81,8 +81,9 @@ export async function findStoreObstacles(cluster: ConsistencyCheckDeps): Promise
     throw new PicoError("corrupt", `${message}; ${remedy}`, { where: "the data objects" });
   }
   return [
-    ...(lost === null ? [] : [lostCommands(lost.problem)]),
+    // These come first, because they explain the lost commands.
     ...(await findStoreOfOriginal(cluster, marker)),
+    ...(lost === null ? [] : [...findWalOfOriginal(wal, view, writers), lostCommands(lost.problem)]),
     ...(await findMissingWals(cluster, writers)),
     ...(await findLostObjects(cluster, isStoreEmpty)),
   ];

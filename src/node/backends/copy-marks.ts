@@ -55,6 +55,24 @@ export async function isOfOtherCopy({ copyMarks }: MarkedWal, view: View, name: 
   return restore === null || decodeUtf8(mark) !== formatRegistration(restore.name);
 }
 
+/** A WAL on a local disk has no marks. So of its `writers`, one that a copy does not know may be its own or its original's. */
+export function findWalOfOriginal(
+  wal: Pick<WalStore, "kind" | "description">,
+  view: View,
+  writers: readonly RegistrationName[],
+): Obstacle[] {
+  const unknown = writers.find((name) => view.registration(name) === null);
+  if (unknown === undefined || wal.kind !== "local" || markingRestore(view) === null) return [];
+  return [
+    {
+      kind: "other_store",
+      message: `this cluster comes from a backup, and the WAL ${formatRegistration(unknown)} in ${wal.description} may be its original's`,
+      remedy: "if so, give --wal an empty directory",
+      consequence: "this copy takes those records and deletes that WAL, so an original that still exists loses them",
+    },
+  ];
+}
+
 /** `marker` is the store's highest. Throws the errors of the store and the database. */
 export async function findStoreOfOriginal(deps: CopyStoreDeps, marker: StoreMarker | null): Promise<Obstacle[]> {
   const sign = await findSignOfOtherStore(deps, marker);

@@ -1,5 +1,6 @@
-/** Tells the streams of groups, queues, subscriptions, compaction, Kafka and the outbox from those that the model of plain streams follows. */
+/** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox and notices from those that the model of plain streams follows. */
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
+import { isLossNotice } from "../../../src/services/coordination/history-break.ts";
 import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
@@ -12,6 +13,7 @@ import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
 /** No run deletes such a stream, except for pages of aborted offsets, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
+  if (isLossNotice(name)) return true;
   return [
     groupStreamName(""),
     queueStreamName(""),

@@ -11,7 +11,7 @@ import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
-import { messageOf } from "../../../lib/errors.ts";
+import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
@@ -66,11 +66,19 @@ export class EmptySetup implements Destination {
 
   /** `opened` closes the setup. Throws `settings` if a part of it is in use, and `locked` while another process fills its SQLite file. */
   static async open(deps: CopyDeps, setup: Setup, options: FillOptions, opened: AsyncDisposableStack): Promise<EmptySetup> {
-    const writeDatabase = await openEmptyDatabase(deps, setup, opened);
-    const objects = await openStore(deps, setup.storage, { isReadOnly: false }, opened);
-    const sizes = await listSizes(objects, `${deps.clusterId}/`);
-    assertStoreUnused(deps.clusterId, objects, sizes);
-    await assertWalUnused(deps, setup, opened);
+    const problems: string[] = [];
+    const noteProblem = (error: unknown): null => {
+      if (!isPicoError(error, "settings")) throw error;
+      problems.push(error.message);
+      return null;
+    };
+    const writeDatabase = await openEmptyDatabase(deps, setup, opened).catch(noteProblem);
+    // After a refusal, the other parts are only looked at, so that one message names all that the operator must change.
+    const objects = await openStore(deps, setup.storage, { isReadOnly: writeDatabase === null }, opened).catch(noteProblem);
+    const sizes = objects === null ? new Map<string, number>() : await listSizes(objects, `${deps.clusterId}/`);
+    if (objects !== null) problems.push(...findStoreInUse(deps.clusterId, objects, sizes));
+    problems.push(...((await findWalInUse(deps, setup, opened).catch(noteProblem)) ?? []));
+    if (writeDatabase === null || objects === null || problems.length > 0) throw unusableLocation(problems.join(". Also, "));
     const files = opened.adopt(new LazyFileStore(filesRootOf(setup), deps.log), (store) => store.close());
     return new EmptySetup(deps, setup, options, { objects, files, writeDatabase }, { objects: sizes, files: new Map() });
   }
@@ -190,22 +198,22 @@ async function openEmptyDatabase(deps: CopyDeps, { metadata }: Setup, opened: As
   };
 }
 
-function assertStoreUnused(clusterId: string, objects: ReplacingStore, sizes: ReadonlyMap<string, number>): void {
+function findStoreInUse(clusterId: string, objects: ReplacingStore, sizes: ReadonlyMap<string, number>): string[] {
   const allowed = [`${clusterId}/probe/`];
   if (sizes.has(restoreClaimKey(clusterId))) allowed.push(objectPrefix(clusterId), payloadsPrefix(clusterId), copyMarkPrefix(clusterId));
   const other = sizes.keys().find((key) => !allowed.some((prefix) => key.startsWith(prefix)));
-  if (other !== undefined) throw inUse(`${objects.description}, which holds ${other}`, "--storage");
+  return other === undefined ? [] : [inUse(`${objects.description}, which holds ${other}`, "--storage")];
 }
 
-async function assertWalUnused(deps: CopyDeps, setup: Setup, opened: AsyncDisposableStack): Promise<void> {
+async function findWalInUse(deps: CopyDeps, setup: Setup, opened: AsyncDisposableStack): Promise<string[]> {
   const { wal } = setup;
-  if (wal.kind === "local" && (await listDirectory(wal.directory)).some((name) => parseWalFileName(name) !== null)) {
-    throw inUse(wal.directory, "--wal");
+  if (wal.kind === "local") {
+    return (await listDirectory(wal.directory)).some((name) => parseWalFileName(name) !== null) ? [inUse(wal.directory, "--wal")] : [];
   }
   const remote = await openRemoteWal(deps, setup, opened);
-  if (remote !== null && (await remote.registrations()).length > 0) throw inUse(remote.description, "--wal");
+  return remote !== null && (await remote.registrations()).length > 0 ? [inUse(remote.description, "--wal")] : [];
 }
 
-function inUse(location: string, flag: string): Error {
-  return unusableLocation(`a cluster has used ${location}; give ${flag} an empty location`);
+function inUse(location: string, flag: string): string {
+  return `a cluster has used ${location}; give ${flag} an empty location`;
 }

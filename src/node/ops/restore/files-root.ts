@@ -32,8 +32,9 @@ export async function findTablesInUse(files: LazyFileStore, metadata: MetadataLo
 
 /** For a root that had none of the cluster's tables. `originalRoot` is the name that the original had for its own. */
 export async function mayBeOriginalRoot(files: LazyFileStore, metadata: MetadataLog, originalRoot: string): Promise<boolean> {
-  // The original's root would have had these, so whatever has its name is a new one.
-  if (tablesOf(files, metadata).some(({ pointer }) => pointer.version > 0)) return false;
+  // A root that lacks the committed tables is a new one, or the original has dropped them. Only plain files could then collide.
+  const hasLostTables = tablesOf(files, metadata).some(({ pointer }) => pointer.version > 0);
+  if (hasLostTables && plainSourceNames(metadata).size === 0) return false;
   return files.description === originalRoot || hasPlainFiles(files, metadata);
 }
 
@@ -41,10 +42,15 @@ function tablesOf(files: LazyFileStore, metadata: MetadataLog): Table[] {
   return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, files, scopeId) ?? []);
 }
 
-async function hasPlainFiles(files: LazyFileStore, { view, clusterIdentity }: MetadataLog): Promise<boolean> {
+/** Returns the streams and topics that are exported, but not as a table. */
+function plainSourceNames({ view }: MetadataLog): Set<string> {
   const entries = [...view.streamIdsWithFiles()].flatMap((streamId) => view.streamById(streamId) ?? []);
-  const names = new Set(entries.filter((entry) => !isTableProgress(entry)).map((entry) => sourceName(view, entry)));
-  for (const name of names) {
+  return new Set(entries.filter((entry) => !isTableProgress(entry)).map((entry) => sourceName(view, entry)));
+}
+
+async function hasPlainFiles(files: LazyFileStore, metadata: MetadataLog): Promise<boolean> {
+  const { clusterIdentity } = metadata;
+  for (const name of plainSourceNames(metadata)) {
     const { objects } = await files.list(`${streamDirectory(name)}/`, { after: null, limit: LISTED_FILES_MAX });
     if (objects.some(({ key }) => key.includes(`/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-`))) return true;
   }

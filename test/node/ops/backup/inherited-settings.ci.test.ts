@@ -1,5 +1,6 @@
 /** A backup that is a data directory is started in a shell that still has the variables of its original. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
@@ -35,6 +36,19 @@ test("a node refuses to ignore a database that no node has served, and warns abo
   await (await FileNode.start(site.archive))[Symbol.asyncDispose]();
   await using _node = await startOriginal();
   expect(JSON.stringify(lines)).toContain(`--meta-url or PICO_META_URL wins over --data-dir, so ${site.archive}/meta.db is not used`);
+});
+
+test("a copy on the original's local WAL says that --accept-missing would take the original's records", async () => {
+  await using site = await makeFilledSite();
+  await site.backUp();
+  const crashed = site.newPath();
+  await site.run(async (node) => {
+    await node.write("/s", "after the backup");
+    cpSync(join(site.data, "wal"), join(crashed, "wal"), { recursive: true });
+  });
+  expect(await FileNode.start(site.archive, { wal: setupIn(crashed, "picomq").wal }).catch(String)).toMatch(
+    /^PicoError: this cluster comes from a backup, .* may be its original's; if so, give --wal an empty directory.*still exists loses them/,
+  );
 });
 
 test("the copy leaves the original's table alone until pico admin claim-files", async () => {

@@ -219,9 +219,25 @@ describe("a copy that has taken over the files of an original that is gone", () 
     expect(await copy.flush("/s").catch(String)).toContain("pico admin claim-files");
   });
 
-  test("needs no claim if the root has lost the tables, as in a recovery on a new disk", async () => {
+  test("is told to claim a root from which the original has removed its tables, because both export plain files", async () => {
     await using world = await World.create();
-    const { cluster } = await startOriginal(world);
+    const original = await startOriginal(world);
+    const { cluster } = original;
+    await world.pico("backup", ...cluster.flags, "--to", ARCHIVE);
+    await cluster.files.delete(await cluster.files.keys());
+    const copy = new Application(world.cluster("copy", { files: cluster.locations.files }));
+    expect(await world.pico("restore", ...copy.cluster.flags, "--from", ARCHIVE)).toMatch(/^0 .*pico admin claim-files/s);
+    await copy.cluster.start();
+    await copy.append("in the copy");
+    expect(await copy.flush("/s").catch(String)).toContain("pico admin claim-files");
+    expect(await cluster.files.keys("s/")).toEqual([]);
+  });
+
+  test("needs no claim if it exports only tables and the root has lost them, as in a recovery on a new disk", async () => {
+    await using world = await World.create();
+    const original = await startOriginal(world);
+    const { cluster } = original;
+    await original.at("/s", ({ files }) => files.configure("/s", { format: null }));
     await world.pico("backup", ...cluster.flags, "--to", ARCHIVE);
     await cluster.close();
     await cluster.files.delete(await cluster.files.keys());
@@ -272,6 +288,17 @@ describe("a copy that has taken over the files of an original that is gone", () 
     await copy.flush("/orders");
     expect(await cluster.files.keys("orders/")).toHaveLength(2);
   });
+});
+
+test("a restore with all locations of the original names each that is in use", async () => {
+  await using world = await World.create();
+  const original = await startOriginal(world);
+  const { flags } = original.cluster;
+  await original.append("in the WAL");
+  await world.pico("backup", ...flags, "--to", ARCHIVE);
+  expect(await world.pico("restore", ...flags, "--from", ARCHIVE)).toMatch(
+    /^1 .*meta\.db already exists.*give --storage an.*give --wal an/,
+  );
 });
 
 test("a restore that lacks data and would take over a table names both before --force, and again with it", async () => {
