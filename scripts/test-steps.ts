@@ -105,7 +105,7 @@ const computations: Stage = [
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 3),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   check("type check", ["node_modules/.bin/tsc", "-p", "."], 6),
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 30, 30),
+  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 29, 30),
   // One for each place with each ending, and one per seed.
   program("model of queues, 200 seeds", "test/services/queues/model/run.ts", ["--seeds", "200"], 800, 15),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { connect } from "node:tls";
 import { type CertificatePair, parseCertificatePair } from "../../src/io/tls/certificate-pair.ts";
 import { createIdentity } from "./x509.ts";
@@ -43,7 +43,8 @@ export async function servedFingerprint(url: string, ca: string): Promise<string
 export class TestAuthority {
   readonly directory = mkdtempSync(join(tmpdir(), "pico-tls-"));
   readonly rootPath = join(this.directory, "root.crt");
-  readonly #root = createIdentity({ commonName: "root", issuer: null, days: AUTHORITY_DAYS, serverNames: null });
+  /** A client that trusts two roots with the same name tries only one of them. */
+  readonly #root = createIdentity({ commonName: basename(this.directory), issuer: null, days: AUTHORITY_DAYS, serverNames: null });
   readonly #intermediate = createIdentity({ commonName: "intermediate", issuer: this.#root, days: AUTHORITY_DAYS, serverNames: null });
   readonly root = this.#root.certificate;
   #issuedCount = 0;

@@ -1,4 +1,4 @@
-/** Preloaded into `pico`, to print the help of every command as one JSON object. A process for each command would take over a minute. */
+/** Preloaded into `pico`, to write the help of every command to the file `HELP_PATH`, as one JSON object. A process for each command would take over a minute. */
 import { Command } from "commander";
 
 function* helpTexts(command: Command, words: string): Generator<[words: string, help: string]> {
@@ -11,6 +11,6 @@ function* helpTexts(command: Command, words: string): Generator<[words: string, 
 }
 
 Command.prototype.parseAsync = async function (this: Command): Promise<never> {
-  await Bun.write(Bun.stdout, JSON.stringify(Object.fromEntries(helpTexts(this, "pico"))));
+  await Bun.write(process.env.HELP_PATH, JSON.stringify(Object.fromEntries(helpTexts(this, "pico"))));
   process.exit(0);
 };

@@ -293,7 +293,7 @@ test(
     expect(await node.stop()).toBe(0);
     expect(rejected.exitCode).toBe(1);
     expect(rejected.errors).toMatch(
-      /^pico: the copy is unfinished: WAL segment .* is missing or corrupt, but segment \d+ shows that it was durable\. .*--force/,
+      /^pico: the copy is unfinished: WAL segment .* is missing or corrupt, but segment \d+ shows that it was durable; .*--force/,
     );
   },
   TIMEOUT_MS,

@@ -106,7 +106,8 @@ test("a command that fails at its last step can be repeated, and leaves nothing 
     const objectCount = filesIn(to, "objects/picomq/data/**").length;
     await expect(FileNode.start(to)).rejects.toThrow("there is no database");
     expect(await pico(...words)).toStartWith("0 ");
-    expect(filesIn(to, "objects/picomq/**")).toHaveLength(objectCount);
+    expect(filesIn(to, "objects/picomq/copy/**")).toHaveLength(1);
+    expect(filesIn(to, "objects/picomq/**")).toHaveLength(objectCount + 1);
     expect(filesIn(to, "meta.db*")).toEqual([join(to, "meta.db")]);
   }
 });
@@ -136,5 +137,5 @@ test("a destination that is too full for the WAL's records fails the backup", as
   await node.create("/s");
   await node.write("/s", "in the WAL");
   using _ = spyOn(FileObjectStore.prototype, "create").mockImplementation(() => Promise.reject(new PicoError("storage_full", "no space")));
-  expect(await site.backUp()).toMatch(/^1 .*no space.*unfinished copy in/);
+  expect(await site.backUp()).toMatch(/^1 .*no space.*The unfinished copy was removed/);
 });

@@ -24,7 +24,7 @@ test.each(["**/payloads/**", "**/picomq/data/**"])(
     expect(await site.list()).toMatch(/^1 .*data missing/);
     expect(await site.readRestored((node) => node.contents("/p"))).toEqual(["payload"]);
 
-    fs.copyFileSync(/put back its copy, file:\/\/(.*)/.exec(second)?.[1] ?? "", original);
+    fs.copyFileSync(/put back its copy, file:\/\/([^;]*)/.exec(second)?.[1] ?? "", original);
     expect(await site.backUp()).toStartWith("0 ");
     expect(await site.times()).toHaveLength(1);
   },

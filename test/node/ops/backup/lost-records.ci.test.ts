@@ -62,7 +62,7 @@ test("a local WAL that is lost before its first upload fails every copy, until a
 
   await expectRefusals(
     site,
-    /may hold acknowledged records, but it is missing from [^;]+; check --data-dir, --storage and --wal, or, if it is lost, start node 1 once with --accept-missing\. Then repeat/,
+    /may hold acknowledged records, but it is missing from [^;]+; check --data-dir, --storage and --wal, or, if it is lost, start node 1 once with --accept-missing\. With --force, the records that it had not uploaded are lost\. Repeat/,
   );
   expect(await site.readRestored((restored) => restored.bodies("/s"))).toEqual(["acknowledged"]);
   await acceptMissing(site);
@@ -81,7 +81,7 @@ test("--force backs up a WAL as far as its first damaged segment, and later back
     fs.writeSync(file, "x", at);
     fs.closeSync(file);
   }
-  const cost = "--force leaves out all later segments of that WAL (2 segments), so keep the original";
+  const cost = "--force, the copy leaves out all later segments of that WAL (2 segments), so keep the original";
   for (const refused of [await site.backUp("--keep", "1"), await site.backUp("--to", site.newPath())]) {
     expect(refused).toMatch(/^1 .*is missing or corrupt.*; restore the segment, or start node 1 once with --accept-missing/);
     expect(refused).toContain(cost);
@@ -104,7 +104,7 @@ test("a database that is older than a marker fails every copy, until a node acce
 
   await expectRefusals(
     site,
-    /lacks commands \d+ to \d+[^;]+; restore the newest database, or start each node once with --accept-missing\. Then/,
+    /lacks commands \d+ to \d+[^;]+; restore the newest database, or start each node once with --accept-missing\. With --force, the copy lacks those commands/,
   );
   expect(await site.restore(site.newPath(), "--from", site.data, "--force")).toMatch(/^0 .*lacks commands/s);
   await acceptMissing(site);
@@ -154,7 +154,7 @@ test("a WAL in a bucket that ends before its writer's heartbeat fails the backup
 
   const [earlierKey, earlierSegment] = segments.at(-2) ?? expect.unreachable();
   bucket.objects.delete(earlierKey);
-  expect(await backUp()).toMatch(/^1 .*all later segments of that WAL \(1 segment\), so keep the original.*; restore the segment/);
+  expect(await backUp()).toMatch(/^1 .*; restore the segment.*all later segments of that WAL \(1 segment\), so keep the original/);
   bucket.objects.set(earlierKey, earlierSegment);
   expect(await backUp()).toStartWith("0 ");
 
