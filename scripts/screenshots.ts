@@ -77,7 +77,7 @@ const TOPIC_SHOTS: readonly Shot[] = [
   { name: "partitions", hash: `#/streams${PARTITIONED_TOPIC}`, prepare: (page) => page.locator(".partition-card").first().waitFor() },
 ];
 
-await main();
+await main().finally(Dashboard.closeBrowser);
 
 async function main(): Promise<void> {
   const only = optionOf("--only")?.split(",") ?? null;

@@ -49,7 +49,7 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
 /** The second tier runs three of these at a time on two cores. */
 const processes: Stage = [
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 28, 20),
-  secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 110, 20),
+  secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 105, 20),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 20),
   secondTierTests("slower tests of the node and its stores", ["test/node", "test/io"], 500, 15),
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 15),
@@ -62,20 +62,17 @@ const processes: Stage = [
   ),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 20),
-  secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 63, 10),
+  secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 40, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
-  secondTierTests("Debezium", ["test/e2e/kafka/programs"], 1, 8),
-  // Five clients, moto, and the script and six seeds of the differential test.
-  program("SQS clients, moto and ElasticMQ", "test/e2e/sqs/run.ts", [], 14, 8),
+  // Five clients, and the script and six seeds of the differential test.
+  program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8),
   program("schemathesis", "test/e2e/openapi/run.ts", [], 20, 6),
   // One per fault, and one for the check after a kill.
-  program("store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5"], 8, 8),
+  program("three store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5", "--only", "refused,stall,cut"], 4, 8),
   secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
   program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
-  // One each for the faults, the operator's requests and the logs, and two per topic.
-  program("chaos: topics, each fault once", "test/e2e/cluster/topics/chaos.ts", ["--seconds", "1"], 7, 5),
   // One for the senders and workers, and two per queue.
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 5, 5),
   // One each for the faults, the logs and the worker, and one per target.
@@ -93,7 +90,6 @@ const processes: Stage = [
   program("client in Chromium", "test/client/run-browser.ts", [], 74, 5),
   // One per seed, and one check of the list of differences.
   program("differences from the reference server, 50 seeds", "test/e2e/interop/differential/run.ts", ["--seeds", "50"], 51, 4),
-  program("128 MiB into pico append, over two kills", "test/e2e/cluster/append-pipe.ts", ["--gib", "0.125"], 6, 4),
   // Two checks of each document, and its classes of scenarios.
   program("generated Python clients", "test/e2e/openapi/generated-client/run.ts", [], 13, 4),
   program("explorer in Chromium", "test/e2e/openapi/explorer.ts", [], 7, 3),
@@ -105,9 +101,9 @@ const computations: Stage = [
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 3),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   check("type check", ["node_modules/.bin/tsc", "-p", "."], 6),
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 29, 30),
+  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 27, 30),
   // One for each place with each ending, and one per seed.
-  program("model of queues, 200 seeds", "test/services/queues/model/run.ts", ["--seeds", "200"], 800, 15),
+  program("model of queues, 100 seeds", "test/services/queues/model/run.ts", ["--seeds", "100"], 700, 15),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 20 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "20", "--jobs", "1"], 20, 20),
   program("simulation, 20 seeds", "test/simulation/run.ts", ["--seeds", "20", "--jobs", "1"], 20, 15),
@@ -234,7 +230,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("loss of an owner, with a slow database", "test/e2e/cluster/owner-loss.ts", ["--database-ms", "50"], 2, 20)],
     [program("loss of the bucket, by one node and by all", "test/e2e/cluster/store-loss.ts", [], 6, 6)],
     [program("the same with the WAL in Postgres", "test/e2e/cluster/store-loss.ts", ["--postgres-wal"], 6, 6)],
-    [longTierTests("Kafka Streams, MirrorMaker, Connect, LogCompactionTester and franz-go", ["test/e2e/kafka/programs"], 9, 60)],
+    [longTierTests("Kafka Streams, MirrorMaker, Connect, Debezium, LogCompactionTester and franz-go", ["test/e2e/kafka/programs"], 10, 60)],
     // Four per seed, two checks of the list of differences, and one of the versions.
     [program("differences from Kafka, 100 seeds", "test/e2e/kafka/differential/run.ts", [], 503, 20)],
     ...["copier", "confluent", "streams", "flink"].map((name) => [

@@ -37,6 +37,9 @@ const REPORT_UNFORMATTED_VALUES = String.raw`new MutationObserver((changes) => {
   }
 }).observe(document, { subtree: true, childList: true, characterData: true, attributeFilter: ["aria-label", "title", "href"] })`;
 
+/** A launch takes longer than most tests, and sessions share nothing. The browser ends with the test process, when its pipe is closed. */
+let sharedBrowser: Browser | null = null;
+
 export class Dashboard implements AsyncDisposable {
   readonly violations: Violations = { crossOriginRequests: [], errors: [] };
   readonly #options: NodeOptions;
@@ -57,10 +60,16 @@ export class Dashboard implements AsyncDisposable {
     this.#node = node;
   }
 
+  /** A script calls it last, because the browser would keep its process running. */
+  static async closeBrowser(): Promise<void> {
+    await sharedBrowser?.close();
+  }
+
   static async start(given: Pick<NodeOptions, "flags" | "environment"> = {}): Promise<Dashboard> {
     const directory = mkdtempSync(join(tmpdir(), "pico-dashboard-"));
     const ports = await freePorts();
-    const browser = await launchChromium();
+    if (sharedBrowser?.isConnected() !== true) sharedBrowser = await launchChromium();
+    const browser = sharedBrowser;
     if (browser === null) throw new Error("Chromium is not installed");
     const options = { program, dataDirectory: join(directory, "data"), ports, logPath: join(directory, "log"), ...given };
     return new Dashboard(ports, browser, directory, options, await NodeProcess.start(options));
@@ -130,7 +139,6 @@ export class Dashboard implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.closePages();
-    await this.browser.close();
     if (!this.#node.hasExited) await this.#node.stop();
     rmSync(this.#directory, { recursive: true, force: true });
     if (this.violations.errors.length > 0) throw new Error(`errors in the browser:\n${[...new Set(this.violations.errors)].join("\n")}`);

@@ -390,7 +390,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "after the database is lost, one node restored from the mirror serves everything that three nodes acknowledged",
       async () => {
         await using backup = await setUp("mirrored", [...NO_UPLOADS, "--mirror", "on"]);

@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, s
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
+import { inLongRun } from "../../support/long-run.ts";
 import { waitUntil } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout } from "./install.ts";
 import { testPythonWorker } from "./python-worker.ts";
@@ -155,7 +156,7 @@ const RUNNERS: readonly Runner[] = [
     summary: /Tests +4 passed \(4\)/,
   },
   { name: "node:test with ES modules", file: "node.test.mjs", ...NODE_TEST },
-  { name: "node:test with CommonJS", file: "node.test.cjs", ...NODE_TEST },
+  ...inLongRun({ name: "node:test with CommonJS", file: "node.test.cjs", ...NODE_TEST }),
   {
     name: "bun test",
     file: "bun.test.mjs",

@@ -4,7 +4,7 @@
  *
  *   bun test/e2e/sqs/run.ts [--long] [FILE...] [-t NAME]
  *
- * `--long` adds moto's tests that sleep, more seeds of the differential test, and the failovers.
+ * `--long` adds moto's tests, more seeds of the differential test, and the failovers.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { readJunitCounts } from "../../../scripts/test-report.ts";
 import { canIsolateNetwork, ISOLATE_NETWORK } from "../../support/network-namespace.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { closeSuite } from "../../support/test-report.ts";
-import { installElasticMq, installJavaScript, installMotoTests } from "./install.ts";
+import { installElasticMq, installJavaScript, installMotoTests, installPython } from "./install.ts";
 
 process.exit(await main(process.argv.slice(2)));
 
@@ -21,10 +21,11 @@ async function main(args: readonly string[]): Promise<number> {
     console.log("the network cannot be cut off, so the programs that default to AWS are not run");
     return process.env.CI === undefined ? closeSuite(0, 0, 1) : closeSuite(0, 1);
   }
-  await Promise.all([installMotoTests(), installJavaScript(), installElasticMq()]);
   const isLong = args.includes("--long");
   const given = args.filter((arg) => arg !== "--long");
-  const suites = ["clients", "limits", "moto", "differential", ...(isLong ? ["failover"] : [])].map(
+  const needsMoto = isLong || given.some((arg) => arg.includes("moto"));
+  await Promise.all([needsMoto ? installMotoTests() : installPython(), installJavaScript(), installElasticMq()]);
+  const suites = ["clients", "limits", "differential", ...(isLong ? ["moto", "failover"] : [])].map(
     (name) => `test/e2e/sqs/${name}.test.ts`,
   );
   const files = given.some((arg) => arg.endsWith(".ts")) ? [] : suites;

@@ -4,6 +4,7 @@ import { expect } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { longTest } from "../../../support/long-run.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
 import { diskTest } from "./disk-test.ts";
 import { RECORD_BYTES, SmallNode } from "./small-node.ts";
@@ -14,30 +15,34 @@ const SLACK_BYTES = 4 * MIB;
 const test = await diskTest("tmpfs");
 const ext4Test = await diskTest("ext4");
 
-test("one stream fills 300 MiB, and after restarts a trim, retention and a delete each free space", async () => {
-  await using small = await SmallNode.create(300);
-  const { node } = small;
-  await node.start();
-  const rejection = await small.fill();
-  expect([rejection.status, rejection.headers.get("retry-after")]).toEqual([503, "1"]);
-  expect(JSON.parse(rejection.body.toString())).toMatchObject({ error: "unavailable", message: small.fullMessage });
-  const storedBytes = small.appendedBytes;
-  expect(storedBytes).toBeGreaterThan(180 * MIB);
+longTest(
+  "one stream fills 300 MiB, and after restarts a trim, retention and a delete each free space",
+  async () => {
+    await using small = await SmallNode.create(300);
+    const { node } = small;
+    await node.start();
+    const rejection = await small.fill();
+    expect([rejection.status, rejection.headers.get("retry-after")]).toEqual([503, "1"]);
+    expect(JSON.parse(rejection.body.toString())).toMatchObject({ error: "unavailable", message: small.fullMessage });
+    const storedBytes = small.appendedBytes;
+    expect(storedBytes).toBeGreaterThan(180 * MIB);
 
-  await node.restart();
-  await small.verify();
-  await small.call("POST", "/s0", undefined, { "pico-trim-seq": String(Math.floor(storedBytes / RECORD_BYTES / 4)) });
-  await small.expectSpaceFor(storedBytes / 16);
+    await node.restart();
+    await small.verify();
+    await small.call("POST", "/s0", undefined, { "pico-trim-seq": String(Math.floor(storedBytes / RECORD_BYTES / 4)) });
+    await small.expectSpaceFor(storedBytes / 16);
 
-  await small.fill();
-  expect(await node.process.stop()).toBe(0);
-  await node.start();
-  await small.call("PATCH", "/_streams/s0", { retentionBytes: storedBytes / 2 });
-  await small.expectSpaceFor(storedBytes / 8);
-  await small.delete("/s0");
-  await small.expectSpaceFor(storedBytes / 2);
-  await small.verify();
-});
+    await small.fill();
+    expect(await node.process.stop()).toBe(0);
+    await node.start();
+    await small.call("PATCH", "/_streams/s0", { retentionBytes: storedBytes / 2 });
+    await small.expectSpaceFor(storedBytes / 8);
+    await small.delete("/s0");
+    await small.expectSpaceFor(storedBytes / 2);
+    await small.verify();
+  },
+  300_000,
+);
 
 ext4Test("streams of 1.5 MiB fill the disk, another program takes the rest, and deleting every fourth frees space", async () => {
   await using small = await SmallNode.create(200, "ext4");

@@ -1,7 +1,7 @@
 /** The official Durable Streams clients, with their default settings, against a real `pico serve`. Needs Node, Python 3 and Go. */
 import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { FaultProxy, type ProxyRule } from "../../../client/fault-proxy.ts";
-import { longTest } from "../../../support/long-run.ts";
+import { inLongRun, longTest } from "../../../support/long-run.ts";
 import { eventually } from "../../cluster/eventually.ts";
 import { type ServerProcess, startServer } from "../../pico/server-process.ts";
 import { type Command, DriverRun } from "./driver.ts";
@@ -17,7 +17,7 @@ const SERVER_FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", 
 /** The Python client has no idempotent producer, no close and no SSE for binary streams. */
 const CLIENTS = [
   { name: "TypeScript", install: installTypeScriptDriver, isComplete: true },
-  { name: "Python", install: installPythonDriver, isComplete: false },
+  ...inLongRun({ name: "Python", install: installPythonDriver, isComplete: false }),
   { name: "Go", install: installGoDriver, isComplete: true },
 ];
 
