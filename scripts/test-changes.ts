@@ -2,13 +2,14 @@
 import { posix } from "node:path";
 import { isWithin, ROOT, tierOf } from "./test-files.ts";
 
-const MAIN_BRANCH = "main";
+/** The remote one comes first, so that commits on the local one count as changes too. */
+const MAIN_BRANCHES = ["origin/main", "main"];
 const SOURCE_RULES = "test/source-rules.test.ts";
 const DOCS_TESTS = "test/docs";
 
 /** Returns the files that differ from the point where this branch left the main one, including uncommitted and untracked ones. */
 export function findChangedFiles(): string[] {
-  const base = git("merge-base", "HEAD", MAIN_BRANCH)?.trim() ?? "HEAD";
+  const base = MAIN_BRANCHES.map((branch) => git("merge-base", "HEAD", branch)?.trim()).find((commit) => commit !== undefined) ?? "HEAD";
   const changed = git("diff", "--name-only", "--no-renames", "-z", base);
   const untracked = git("ls-files", "--others", "--exclude-standard", "-z");
   if (changed === null || untracked === null) throw new Error("cannot list the changed files: git failed; run npm test instead");
@@ -21,6 +22,14 @@ export function selectTests(changedFiles: readonly string[], testFiles: readonly
   const selected = new Set(changedFiles.flatMap((file) => nearestTests(testFolderOf(file), candidates)));
   for (const file of changedFiles) selected.add(isWithin(file, "src") ? SOURCE_RULES : file);
   return candidates.filter((file) => selected.has(file));
+}
+
+/** Returns the changed files for which `selectTests` finds no test, such as shared helpers and the tests of later tiers. */
+export function findUntested(changedFiles: readonly string[], testFiles: readonly string[]): string[] {
+  return changedFiles.filter((file) => {
+    if (testFiles.includes(file)) return tierOf(file) !== "first";
+    return selectTests([file], testFiles).every((selected) => selected === SOURCE_RULES);
+  });
 }
 
 /** `test/` mirrors `src/`, and also has folders for `public`, `deploy` and `scripts`. */

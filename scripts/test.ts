@@ -19,7 +19,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, posix } from "node:path";
-import { findChangedFiles, selectTests } from "./test-changes.ts";
+import { findChangedFiles, findUntested, selectTests } from "./test-changes.ts";
 import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
 import { formatFailure, formatSlowestFiles, formatStepLine } from "./test-output.ts";
 import { runStep, type StepResult } from "./test-process.ts";
@@ -31,6 +31,10 @@ import { build, stages } from "./test-steps.ts";
 const CONCURRENT_STEPS_MAX = 4;
 const CONCURRENT_STEPS = Math.min(CONCURRENT_STEPS_MAX, availableParallelism() + 1);
 const EXECUTABLE = join(ROOT, "dist/pico");
+const NAME_FLAG = /^(-t|--test-name-pattern)$/;
+const USAGE = `usage: npm test -- [--tier=first|second|long] [--step=NAME]... [--no-build] [--slowest]
+       npm test -- PATH... [-t NAME] [FLAGS OF BUN TEST]
+       npm run test:changed`;
 
 interface Options {
   tier: Tier;
@@ -69,7 +73,21 @@ function readOptions(words: readonly string[]): Options {
     else if (word === "--changed") options.isChangedOnly = true;
     else options.bunTestArguments.push(word);
   }
+  checkSelection(options);
   return options;
+}
+
+/** Bun ignores a flag that it does not know, and a path that does not exist if another does. */
+function checkSelection({ tier, stepNames, isChangedOnly, bunTestArguments: words }: Options): void {
+  const isTierGiven = tier !== "first" || stepNames.length > 0;
+  const formCount = [isTierGiven, isChangedOnly, words.length > 0].filter(Boolean).length;
+  const isPath = (word: string, at: number): boolean => /^(\.\/)?test\//.test(word) && !NAME_FLAG.test(words[at - 1] ?? "");
+  const selectsTests = words.some((word) => !word.startsWith("-") || NAME_FLAG.test(word.split("=")[0] ?? ""));
+  const isMistyped = words.includes("--step") || words.includes("--tier") || (words.length > 0 && !selectsTests);
+  if (formCount > 1 || isMistyped) exitWithUsageError(USAGE);
+  const testFiles = findTestFiles("test");
+  const unknown = words.filter(isPath).find((path) => !testFiles.some((file) => file.includes(path.replace(/^\.\//, ""))));
+  if (unknown !== undefined) exitWithUsageError(`no test file matches "${unknown}"`);
 }
 
 function readTier(name: string): Tier {
@@ -89,7 +107,10 @@ async function runSelection({ isChangedOnly, bunTestArguments }: Options): Promi
 }
 
 function stepsOfChangedFolders(): Step[] {
-  const filesByFolder = Map.groupBy(selectTests(findChangedFiles(), findTestFiles("test")), (file) => posix.dirname(file));
+  const [changedFiles, testFiles] = [findChangedFiles(), findTestFiles("test")];
+  const untested = findUntested(changedFiles, testFiles);
+  if (untested.length > 0) console.log(`this runs no test for the following; npm test or .ci/run does:\n  ${untested.join("\n  ")}`);
+  const filesByFolder = Map.groupBy(selectTests(changedFiles, testFiles), (file) => posix.dirname(file));
   return [...filesByFolder].map(([folder, files]) => ({ ...selection(folder, files.map(asPath)), isQuick: true }));
 }
 

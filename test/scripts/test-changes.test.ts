@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { selectTests } from "../../scripts/test-changes.ts";
+import { findUntested, selectTests } from "../../scripts/test-changes.ts";
 
 const CLIENT = "test/client/limits.test.ts";
 const LINKS = "test/docs/links.test.ts";
@@ -18,4 +18,10 @@ test.each<[string, string[], string[]]>([
   ["a file that no folder tests selects nothing", ["package.json", "bench/http.ts"], []],
 ])("a change of %s", (_, changed, selected) => {
   expect(selectTests(changed, TEST_FILES)).toEqual(selected);
+});
+
+test("a changed file for which no test runs is named", () => {
+  const testFiles = ["test/lib/a.test.ts", "test/lib/b.ci.test.ts", "test/source-rules.test.ts"];
+  const untested = ["src/other/c.ts", "test/support/helper.ts", "package.json", "test/lib/b.ci.test.ts"];
+  expect(findUntested(["src/lib/a.ts", "test/lib/a.test.ts", ...untested], testFiles)).toEqual(untested);
 });

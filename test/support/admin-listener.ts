@@ -11,7 +11,7 @@ import { PicoMount } from "../../src/node/admin/http/pico-mount.ts";
 import { createAdminListener } from "../../src/node/admin/listener.ts";
 import type { AdminService } from "../../src/node/admin/service/admin-service.ts";
 import { fakeService } from "./fake-service.ts";
-import { silentLog } from "./silent-log.ts";
+import { collectedLog } from "./node-logs.ts";
 
 export interface TestAdminOptions {
   readonly source?: Partial<AdminService>;
@@ -39,7 +39,7 @@ export function testAdminContext({
   source = {},
   files = [],
   corsOrigins = [],
-  log = silentLog,
+  log = collectedLog,
   observer,
 }: TestAdminOptions = {}): AdminContext {
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });

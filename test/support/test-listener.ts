@@ -15,7 +15,7 @@ import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts
 import type { StreamService } from "../../src/services/streams/stream-service.ts";
 import { notFound } from "../../src/services/streams/stream-service.ts";
 import { fakeService } from "./fake-service.ts";
-import { silentLog } from "./silent-log.ts";
+import { collectedLog } from "./node-logs.ts";
 
 export interface TestListeners {
   readonly pico: string;
@@ -63,7 +63,7 @@ export function testContext(
     committed: NOTHING_COMMITTED,
     clock,
     random: systemRandom,
-    log: silentLog,
+    log: collectedLog,
     settings: {
       longPollSeconds: 25,
       sseSeconds: 55,
