@@ -13,7 +13,7 @@ type Locations = Pick<Settings, "clusterId" | "dataDirectory" | "metadata" | "st
 /** A restore writes a few rows for each node, and fewer than these. */
 const RESTORE_ROWS_MAX = 1000;
 
-/** Throws `settings` if the node lacks a permission. It would otherwise retry its first write for good, while it looks healthy. */
+/** Throws `settings` if the node lacks a permission. It would otherwise retry its first write forever, while it looks healthy. */
 export async function assertMayWrite({ clusterId, dataDirectory, metadata, storage, wal }: Locations): Promise<void> {
   const checks: (readonly [path: string, depth: number, includesFiles: boolean])[] = [];
   if (metadata.kind === "sqlite-file") {

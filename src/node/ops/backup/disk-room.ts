@@ -42,7 +42,7 @@ export class DiskRoom {
   }
 }
 
-/** Runs the write at once if there is no room to keep. */
+/** Without a `room`, it runs the write without checking the disk. */
 export function takeRoom<Result>(room: DiskRoom | null | undefined, bytes: number, write: () => Promise<Result>): Promise<Result> {
   return room ? room.take(bytes, write) : write();
 }
