@@ -10,7 +10,7 @@ import fs from "node:fs";
 import { MIB } from "../../../lib/limits.ts";
 import type { MetadataReader } from "../sql-store.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
-import { openSqliteImmutable } from "./open.ts";
+import { hasSqliteWal, openSqliteImmutable } from "./open.ts";
 import { SqliteSnapshotCursor } from "./snapshot.ts";
 import { SqliteStatements } from "./statements.ts";
 import { toNumber } from "./transaction.ts";
@@ -83,8 +83,8 @@ export async function readSqliteFile<T>(path: string, read: (reader: MetadataRea
 }
 
 function openWithoutChanges(path: string): Database | null {
-  const hasWal = (fs.statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
-  if (hasWal) return fs.existsSync(`${path}-shm`) ? new Database(path, { readonly: true, safeIntegers: true, strict: true }) : null;
+  if (hasSqliteWal(path))
+    return fs.existsSync(`${path}-shm`) ? new Database(path, { readonly: true, safeIntegers: true, strict: true }) : null;
   return openSqliteImmutable(path);
 }
 

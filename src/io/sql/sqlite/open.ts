@@ -34,6 +34,8 @@ export function openSqliteFile(path: string): { readonly database: Database; rea
     const database = new Database(path, { create: true, readwrite: true, safeIntegers: true, strict: true });
     try {
       database.run(`PRAGMA busy_timeout = ${SQLITE_BUSY_MS}`);
+      // The SQLite of macOS would keep the -wal and -shm files after the last connection has closed.
+      database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 0);
       const journal = database.query<{ journal_mode: string }, []>("PRAGMA journal_mode = WAL").get()?.journal_mode;
       if (journal !== "wal") throw new Error(`journal mode is ${journal}, not wal`);
       database.run("PRAGMA synchronous = FULL");
@@ -58,6 +60,14 @@ export function openSqliteReader(path: string): Database {
   } catch (error) {
     throw databaseError(`opening ${path}`, error, path);
   }
+}
+
+/**
+ * Whether the database's `-wal` file has content, as it does while a process has the database open, and after a crash. An empty
+ * file is what another program, or an earlier release, leaves behind on macOS.
+ */
+export function hasSqliteWal(path: string): boolean {
+  return (fs.statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
 }
 
 /** Opens a file that no process has open, without creating SQLite's `-wal` and `-shm` files. Errors are not wrapped. */

@@ -5,11 +5,10 @@
  * nothing next to it: the volume may be read-only, and files of another user would lock the node out.
  */
 import type { Database } from "bun:sqlite";
-import fs from "node:fs";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { LOG_PAGE_ROWS } from "../../../lib/limits.ts";
 import type { DatabaseDump, Heartbeat, LogPage, LogRow, SnapshotRow } from "../sql-store.ts";
-import { openSqliteImmutable, openSqliteReader } from "./open.ts";
+import { hasSqliteWal, openSqliteImmutable, openSqliteReader } from "./open.ts";
 import { readSqliteIdentity, readSqliteSecret } from "./schema.ts";
 import { SqliteStatements } from "./statements.ts";
 import { databaseError } from "./transaction.ts";
@@ -22,7 +21,7 @@ export class ReadOnlySqliteSource {
 
   /** Whether a process has the file open, or had it open when it crashed. */
   get isInUse(): boolean {
-    return fs.existsSync(`${this.path}-wal`);
+    return hasSqliteWal(this.path);
   }
 
   /** Returns the snapshot and the log from there on, without the cluster secret. Blocks until done. */

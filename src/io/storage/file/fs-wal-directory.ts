@@ -15,7 +15,7 @@ import { KIB, MIB } from "../../../lib/limits.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError, withFileErrors } from "./errors.ts";
-import { ProcessLock } from "./process-lock.ts";
+import { findLockHolder, type LockHolder, ProcessLock } from "./process-lock.ts";
 import type { WalDirectory, WalFile } from "./wal-directory.ts";
 
 const RESERVED_PREFIX = "~";
@@ -274,4 +274,9 @@ function skipBytes(parts: readonly Uint8Array[], count: number): Uint8Array[] {
     index += 1;
   }
   return parts.slice(index).map((part, i) => (i === 0 ? part.subarray(toSkip) : part));
+}
+
+/** Returns null if the directory's lock was released cleanly or never acquired. */
+export function findDirectoryHolder(directory: string): LockHolder | null {
+  return findLockHolder(join(directory, LOCK_NAME));
 }

@@ -1,21 +1,16 @@
 /** Checks that the node's directories exist or can be created, have free space, and whether a process has locked them. */
 import fs from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import type { Disk, DiskContent } from "../../../io/disk/disk.ts";
 import { type MountKind, mountKindOf } from "../../../io/sql/sqlite/mount-table.ts";
 import { errnoOf, isPathMissing } from "../../../io/storage/file/errors.ts";
-import { findLockHolder, type LockHolder } from "../../../io/storage/file/process-lock.ts";
+import type { LockHolder } from "../../../io/storage/file/process-lock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { disksOf } from "../../backends/disks.ts";
 import { assertMayWrite, checkIgnoredDatabase } from "../../backends/local-files-check.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
 import { checkSpace } from "./space.ts";
-
-/** Returns null if the directory's lock was released cleanly or never acquired. */
-export function findHolder(directory: string): LockHolder | null {
-  return findLockHolder(join(directory, "~lock"));
-}
 
 export async function* checkDirectories(settings: Settings, holder: LockHolder | null): AsyncGenerator<Finding, void, undefined> {
   const disks = await disksOf(settings);

@@ -19,13 +19,14 @@
  * - `system.ts`: open files, and the clock.
  */
 import { join } from "node:path";
+import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { automaticRangeWarning } from "../../config/node-id.ts";
 import { authWarning, formatListenAddress, type Settings, schemeOf, unreachableAddressWarning } from "../../config/settings.ts";
 import { checkBuckets } from "./buckets.ts";
 import { checkDatabase } from "./database.ts";
 import { checkDatabaseAddress } from "./database-address.ts";
-import { checkDirectories, findHolder } from "./directories.ts";
+import { checkDirectories } from "./directories.ts";
 import type { Finding } from "./finding.ts";
 import { checkOutbox } from "./outbox.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
@@ -39,7 +40,7 @@ import { checkWal } from "./wal.ts";
 export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
   const before = readClocks(clock);
   const lockDirectory = lockDirectoryOf(settings);
-  const holder = lockDirectory === null ? null : findHolder(lockDirectory);
+  const holder = lockDirectory === null ? null : findDirectoryHolder(lockDirectory);
   yield* checkDirectories(settings, holder);
   yield* checkBuckets(settings, clock);
   const { findings, lastWriteMs, clusterIdentity, absence } = await checkDatabase(settings.metadata, clock);

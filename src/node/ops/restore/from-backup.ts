@@ -1,6 +1,7 @@
 /** Restores a generation of an archive, or a data directory, into an empty setup. It changes nothing in the backup. */
 import { join } from "node:path";
 import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
+import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import type { ObjectStore, ReplacingStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
@@ -56,10 +57,17 @@ async function restoreDirectory(
     throw new PicoError("corrupt", `${error.message}. ${hint}`, error.details, error);
   });
   const warnings = [...report.warnings, ...notes];
-  if (new ReadOnlySqliteSource(join(directory, DATABASE_FILE_NAME)).isInUse) {
+  if (mayNodeBeRunning(directory, deps.clusterId)) {
     warnings.push(`a node may still be running on ${directory}; what it acknowledges from now on is not in the copy`);
   }
   return { ...report, atMs: summary.appliedAtMs, warnings };
+}
+
+/** The lock of the WAL tells a running node from one that crashed. If the node keeps its WAL elsewhere, only the database shows it. */
+function mayNodeBeRunning(directory: string, clusterId: string): boolean {
+  const { wal } = setupIn(directory, clusterId);
+  const holder = wal.kind === "local" ? findDirectoryHolder(wal.directory) : null;
+  return holder?.isAlive ?? new ReadOnlySqliteSource(join(directory, DATABASE_FILE_NAME)).isInUse;
 }
 
 async function restoreArchive(

@@ -1,3 +1,4 @@
+import { constants, Database } from "bun:sqlite";
 import { expect, spyOn, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
@@ -34,4 +35,18 @@ test("syncs the directories created for the database, up to the first existing o
     syncs.mockRestore();
   }
   expect(synced.sort()).toEqual([folder.path, join(folder.path, "new")]);
+});
+
+test("closing removes the -wal and -shm files, even if SQLite keeps them by default, as on macOS", async () => {
+  await using folder = await makeTemporaryFolder();
+  const { run } = Database.prototype;
+  const firstStatement = spyOn(Database.prototype, "run").mockImplementation(function (this: Database, sql: string) {
+    firstStatement.mockRestore();
+    this.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
+    return run.call(this, sql);
+  });
+  const { database } = openSqliteFile(join(folder.path, "meta.db"));
+  database.run("CREATE TABLE rows (id integer)");
+  database.close();
+  expect(fs.readdirSync(folder.path)).toEqual(["meta.db"]);
 });

@@ -63,6 +63,26 @@ test("a move says that exported files stay behind", async () => {
   expect(await site.restore(site.newPath(), "--from", site.data)).toMatch(/^0 .*exported files other than tables are not copied/s);
 });
 
+test("a restore warns of a node that is running, but not of one that was stopped or killed", async () => {
+  const warning = "may still be running";
+  await using site = await makeFilledSite();
+  const killed = site.newPath();
+  await site.run(async () => {
+    expect(await site.restore(site.newPath(), "--from", site.data)).toContain(warning);
+    // A copy has the files that a crash would leave, and no process holds its lock.
+    fs.cpSync(site.data, killed, { recursive: true });
+  });
+  // On macOS, earlier releases left this file when they stopped.
+  fs.writeFileSync(join(site.data, "meta.db-wal"), "");
+  const stopped = stateOf(site.data);
+  for (const directory of [site.data, killed]) {
+    const output = await site.restore(site.newPath(), "--from", directory);
+    expect(output).toStartWith("0 ");
+    expect(output).not.toContain(warning);
+  }
+  expect(stateOf(site.data)).toEqual(stopped);
+});
+
 test.each([[[]], [["--keep", "1"]]])("with %j, neither command changes what it reads", async (flags) => {
   await using site = await makeFilledSite();
   const data = stateOf(site.data);
