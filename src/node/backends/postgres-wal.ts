@@ -1,6 +1,7 @@
 /** Opens a WAL in Postgres. */
 
 import type { WalStore } from "../../engine/wal/wal-store.ts";
+import { type DurabilityRisk, describeUnsafeWal } from "../../io/sql/postgres/durability.ts";
 import type { PostgresSegmentTable } from "../../io/sql/postgres/segment-table.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -12,15 +13,13 @@ import type { RetryDeps } from "./startup-retry.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
 
+/** Postgres knows nothing of a copy that is kept below it, so the node cannot tell whether there is one. */
 export const NO_STANDBY_WARNING =
-  "WAL commits do not wait for a standby, so a database failover may lose acknowledged records; list a standby in synchronous_standby_names, and do not set synchronousCommit=local";
+  "WAL commits do not wait for a standby, so a database failover may lose acknowledged records; list a standby in synchronous_standby_names, and do not set synchronousCommit=local. " +
+  "This does not apply if the host replicates the database's storage synchronously, as RDS Multi-AZ does";
 
-export function unsafeServerError(database: string): PicoError {
-  return new PicoError(
-    "settings",
-    `cannot use --wal: ${database} runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on, or accept the risk with allowUnsafe=true`,
-    { flag: "--wal", isStartup: true },
-  );
+export function unsafeServerError(database: string, risk: DurabilityRisk): PicoError {
+  return new PicoError("settings", `cannot use --wal: ${describeUnsafeWal(database, risk)}`, { flag: "--wal", isStartup: true });
 }
 
 /**
@@ -32,7 +31,7 @@ export async function openPostgresWal(settings: PostgresWalSettings, clusterId: 
   const table = await openSegmentTable(settings, clusterId, deps.clock);
   try {
     const server = await awaitDatabase("--wal", () => table.describeServer(), deps);
-    if (!server.allowsWrites) throw unsafeServerError(table.description);
+    if (server.unacceptedRisk !== null) throw unsafeServerError(table.description, server.unacceptedRisk);
     if (!server.waitsForStandby) deps.log.warn(NO_STANDBY_WARNING, { database: table.description });
     // An administrator may have revoked access to the statistics views, which must not keep a node from starting.
     const standbys = await table.standbys().catch((error) => deps.log.warn("failed to check the database's standbys", { error }));

@@ -6,7 +6,7 @@ import { postgresWalFromUri } from "../../../src/node/config/postgres-uri.ts";
 import { noted } from "../../support/noted-log.ts";
 import { describeOnPostgres, setStandbys } from "../../support/postgres.ts";
 
-const NO_STANDBY = expect.stringMatching(/^warn: .*do not wait for a standby/);
+const NO_STANDBY = expect.stringMatching(/^warn: .*do not wait for a standby.*RDS Multi-AZ/);
 
 describeOnPostgres("a write-ahead log in Postgres", (server) => {
   test("warns at startup if a database failover could lose acknowledged records", async () => {

@@ -23,7 +23,7 @@ const ADVICE: readonly { readonly state: RegExp; readonly advice: string }[] = [
   { state: /^28/, advice: "check the user and password in the database URL, and the server's pg_hba.conf" },
   { state: /^3D000/, advice: "create the database, or specify another one in the URL" },
   { state: /^42501/, advice: "grant the user permission to create the schema pico in the database, or make it the owner of that schema" },
-  { state: /^53300/, advice: "raise max_connections on the server, or lower max in the database URL" },
+  { state: /^53300/, advice: "raise max_connections on the server, or lower max in the database URL and maxInflight in --wal" },
   { state: /^25006/, advice: "the server is a standby or read-only; connect to the primary" },
   { state: /^55P03/, advice: "another session holds a lock on the rows" },
   { state: /^57014/, advice: "the server is too slow, or another session holds a lock" },
@@ -36,6 +36,11 @@ const POOLER_STATES = /^(08P01|XX000)/;
 const POOLER_REJECTIONS =
   /authentication failed|no such (user|database)|user not found|database ".*" does not exist|unsupported startup parameter/i;
 const POOLER_ADVICE = "check the user, password, database and options in the database URL against the pooler's configuration";
+/** What Supabase's pooler and pgbouncer say if they have too many clients. */
+const POOLER_FULL = /max clients? (connections )?reached|no more connections allowed/i;
+const POOLER_FULL_ADVICE =
+  "raise the pooler's limit on clients (Supabase: the pool size), connect to the server directly, " +
+  "or lower max in the database URL and maxInflight in --wal";
 /** The codes of TLS errors for a certificate that cannot be verified. */
 const CERTIFICATE_CODES = /CERT|UNABLE_TO_VERIFY/;
 const CERTIFICATE_ADVICE =
@@ -109,6 +114,7 @@ export function connectionAdvice(error: unknown, sqlState: string): string | und
 }
 
 function adviceFor(error: unknown, sqlState: string): string | undefined {
+  if (POOLER_STATES.test(sqlState) && POOLER_FULL.test(messageOf(error))) return POOLER_FULL_ADVICE;
   return connectionAdvice(error, sqlState) ?? ADVICE.find(({ state }) => state.test(sqlState))?.advice;
 }
 

@@ -4,7 +4,9 @@
  *
  * No pooler announces its mode, and an idle one returns the same backend every time, so one connection cannot tell. Two can: each
  * must keep its backend, and the two must differ. Reusing the most recent backend fails the second condition, and rotating fails
- * the first. The check changes nothing on the server.
+ * the first.
+ *
+ * RDS Proxy shares backends only until a client changes its session, and then "pins" it to one. So each connection is pinned first.
  */
 import { PicoError } from "../../../lib/errors.ts";
 import { formatPostgresLocation, type PostgresHost } from "./config.ts";
@@ -13,6 +15,9 @@ import { postgresError } from "./errors.ts";
 
 /** Other clients of a busy pooler can make one round pass by chance. */
 const PROBE_ROUNDS = 2;
+
+/** Nothing reads this setting, so it does no harm if a pooler passes it on to other applications. */
+const PIN_SESSION = "SET pico.pinned = on";
 
 /** Hosts that have passed. Probing for every connection would need a spare slot in the pooler whenever the node reconnects. */
 const passed = new WeakSet<PostgresHost>();
@@ -26,14 +31,17 @@ export interface Backend {
   readonly isUsed: boolean;
 }
 
-/** Throws `incompatible` if the connection has no backend of its own, and `database_failed` if that cannot be checked. */
+/** Throws `incompatible` if the connection cannot get a backend of its own, and `database_failed` or the driver's error if that cannot be checked. */
 export async function assertOwnBackend(target: ConnectionTarget, connection: PostgresConnection, backend: Backend): Promise<void> {
-  if (backend.announcedPid === backend.pid || (passed.has(target.address) && !backend.isUsed)) return;
+  if (backend.announcedPid === backend.pid) return;
+  await connection.setUp(PIN_SESSION);
+  if (passed.has(target.address) && !backend.isUsed) return;
   const where = formatPostgresLocation(target.config);
   passed.delete(target.address);
   const second = connect(target);
   try {
-    if (await isShared(connection, backend.pid, second)) throw transactionPoolerError(where);
+    await second.setUp(PIN_SESSION);
+    if (await isShared(connection, second)) throw transactionPoolerError(where);
     passed.add(target.address);
   } catch (error) {
     throw postgresError({ name: "checking the pooler's mode, which needs a second free connection,", mayCommit: false }, error, where);
@@ -42,7 +50,8 @@ export async function assertOwnBackend(target: ConnectionTarget, connection: Pos
   }
 }
 
-async function isShared(first: PostgresConnection, firstPid: number, second: PostgresConnection): Promise<boolean> {
+async function isShared(first: PostgresConnection, second: PostgresConnection): Promise<boolean> {
+  const firstPid = await backendPid(first);
   const secondPid = await backendPid(second);
   if (secondPid === firstPid) return true;
   for (let round = 0; round < PROBE_ROUNDS; round++) {

@@ -367,10 +367,12 @@ export class PostgresStore implements SqlStore {
     return this.#pool.run(operation, (session) => session.transaction(operation, kind, body));
   }
 
-  #warnIfNotDurable(session: PostgresSession): void {
-    if (session.isDurable || this.#hasWarned) return;
+  #warnIfNotDurable({ durabilityRisk: risk }: PostgresSession): void {
+    if (risk === null || this.#hasWarned) return;
     this.#hasWarned = true;
-    this.#onWarning(`${this.description} runs with fsync = off: a power failure may lose commits or the whole database; set fsync = on`);
+    this.#onWarning(
+      `${this.description} runs with ${risk.settings}: a power failure may lose commits or the whole database; ${risk.remedy}`,
+    );
   }
 }
 

@@ -11,6 +11,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { KIB, MIB } from "../../../lib/limits.ts";
 import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
+import { type DurabilityRisk, describeUnsafeWal } from "./durability.ts";
 import { PostgresPool } from "./pool.ts";
 import { createPostgresNamespace, hasPostgresTable, POSTGRES_SCHEMA_LOCK, POSTGRES_WAITS_FOR_STANDBY } from "./schema.ts";
 import type { PostgresParameter, PostgresSession, PostgresTransaction } from "./session.ts";
@@ -81,8 +82,8 @@ export interface PostgresSegmentTableOptions {
 }
 
 export interface SegmentServer {
-  /** Whether segments may be created on this server. */
-  readonly allowsWrites: boolean;
+  /** Why no segment may be created on this server. Null if commits are durable, or the risk has been accepted. */
+  readonly unacceptedRisk: DurabilityRisk | null;
   /** Whether commits are replicated synchronously. */
   readonly waitsForStandby: boolean;
 }
@@ -112,7 +113,7 @@ export class PostgresSegmentTable {
     const text = `SELECT ${POSTGRES_WAITS_FOR_STANDBY} AS waits_for_standby`;
     return this.#pool.run(operation, async (session): Promise<SegmentServer> => {
       const [row] = await session.query<{ waits_for_standby: boolean }>(operation, text, []);
-      return { allowsWrites: this.#allowsWrites(session), waitsForStandby: row?.waits_for_standby === true };
+      return { unacceptedRisk: this.#unacceptedRisk(session), waitsForStandby: row?.waits_for_standby === true };
     });
   }
 
@@ -155,14 +156,12 @@ export class PostgresSegmentTable {
     const operation = { name: "createSegment", mayCommit: true };
     const parameters = [...this.#keyOf(registration), integer(number), isTombstone, bytes];
     const rows = await this.#pool.run(operation, async (session) => {
-      if (!this.#allowsWrites(session)) {
+      const risk = this.#unacceptedRisk(session);
+      if (risk !== null) {
         // End the session, so that the next call reconnects and sees whether the setting was fixed.
         session.end();
-        throw new PicoError(
-          "database_failed",
-          `${operation.name} rejected: ${this.description} now runs with fsync = off, so a power failure would lose acknowledged records; set fsync = on`,
-          { operation: operation.name },
-        );
+        const message = `${operation.name} rejected: ${describeUnsafeWal(this.description, risk)}`;
+        throw new PicoError("database_failed", message, { operation: operation.name });
       }
       return bytes.length > POSTGRES_CHUNK_BYTES
         ? session.queryLarge(operation, INSERT, parameters, bytes.length)
@@ -290,8 +289,8 @@ export class PostgresSegmentTable {
     return this.#pool.close();
   }
 
-  #allowsWrites({ isDurable }: PostgresSession): boolean {
-    return isDurable || this.#isUnsafeAllowed;
+  #unacceptedRisk({ durabilityRisk }: PostgresSession): DurabilityRisk | null {
+    return this.#isUnsafeAllowed ? null : durabilityRisk;
   }
 
   #keyOf({ nodeId, nodeEpoch }: RegistrationName): readonly [string, number, number] {

@@ -15,6 +15,7 @@ import { transferMs } from "../../../lib/transfer-time.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { formatPostgresLocation, type PostgresConfig, type PostgresHost } from "./config.ts";
 import { connect, type PostgresConnection } from "./connection.ts";
+import { type DurabilityRisk, findDurabilityRisk, POSTGRES_IS_NEON, type ServerDurability } from "./durability.ts";
 import { endsSession, isPermanentPostgresError, noResponseError, type PostgresOperation, postgresError } from "./errors.ts";
 import { POSTGRES_STATEMENT_TIMEOUT_MS, POSTGRES_TRANSACTION_TIMEOUT_MS } from "./limits.ts";
 import { assertOwnBackend } from "./pooler.ts";
@@ -55,14 +56,16 @@ interface ServerSettings {
   readonly is_used: boolean;
   readonly version: number;
   readonly fsync: string;
+  readonly is_neon: boolean;
 }
 
 /** The oldest supported server version. It has every feature used here. */
 const SERVER_VERSION_MIN = 140_000;
 
 export class PostgresSession {
-  /** Whether commits survive a power failure (`fsync` is on). */
-  readonly isDurable: boolean;
+  /** Null if commits survive a power failure. */
+  readonly durabilityRisk: DurabilityRisk | null;
+  readonly isNeon: boolean;
   readonly #location: string;
   readonly #clock: Clock;
   readonly #connection: PostgresConnection;
@@ -94,11 +97,12 @@ export class PostgresSession {
     throw new PicoError(failure.code, failures.map(messageOf).join("; at the next host: "), failure.details, failure.cause);
   }
 
-  constructor(config: PostgresConfig, clock: Clock, connection: PostgresConnection, isDurable: boolean) {
+  constructor(config: PostgresConfig, clock: Clock, connection: PostgresConnection, server: ServerDurability) {
     this.#location = formatPostgresLocation(config);
     this.#clock = clock;
     this.#connection = connection;
-    this.isDurable = isDurable;
+    this.durabilityRisk = findDurabilityRisk(server, config);
+    this.isNeon = server.isNeon;
   }
 
   get isEnded(): boolean {
@@ -242,7 +246,7 @@ async function openAt(options: PostgresSessionOptions, address: PostgresHost, un
     // This comes before the settings, which a transaction pooler would pass on to other applications.
     await assertOwnBackend(target, connection, { announcedPid: result.state.pid, pid: found.pid, isUsed: found.is_used });
     await applySessionSettings(connection, config);
-    session = new PostgresSession(config, clock, connection, found.fsync !== "off");
+    session = new PostgresSession(config, clock, connection, { isFsyncOn: found.fsync !== "off", isNeon: found.is_neon });
     if (invalidReason !== null) session.invalidate(invalidReason);
     return session;
   } catch (error) {
@@ -269,5 +273,6 @@ const SELECT_SERVER_SETTINGS = `
   SELECT current_setting('transaction_read_only')::boolean AS is_read_only,
     current_setting('server_version_num')::integer AS version,
     current_setting('fsync') AS fsync,
+    ${POSTGRES_IS_NEON} AS is_neon,
     pg_backend_pid() AS pid,
     (SELECT source = 'session' FROM pg_settings WHERE name = 'statement_timeout') AS is_used`;

@@ -24,7 +24,8 @@ export interface Standbys {
 export async function readStandbys(session: PostgresSession): Promise<Standbys> {
   const operation = { name: "checking the standbys", mayCommit: false };
   const [row] = await session.query<{ setting: string }>(operation, SELECT_SETTING);
-  if (row === undefined) return { isLacking: false, requiredCount: 0, warning: null };
+  // On Neon the setting names Neon's own storage, which is not a replica that a user attaches.
+  if (row === undefined || session.isNeon) return { isLacking: false, requiredCount: 0, warning: null };
   const names = parseStandbyNames(row.setting);
   const requiredCount = Number(COUNTED_LIST.exec(row.setting)?.groups?.count ?? 1);
   const replicas = await session.query<{ name: string; is_logical: boolean }>(operation, SELECT_REPLICAS);

@@ -18,8 +18,8 @@ export async function checkWal(settings: Settings, clock: Clock): Promise<readon
   if (settings.wal.kind !== "postgres") return [];
   const table = await openSegmentTable(settings.wal, settings.clusterId, clock);
   try {
-    const { allowsWrites, waitsForStandby } = await table.describeServer();
-    if (!allowsWrites) throw unsafeServerError(table.description);
+    const { unacceptedRisk, waitsForStandby } = await table.describeServer();
+    if (unacceptedRisk !== null) throw unsafeServerError(table.description, unacceptedRisk);
     const warning = waitsForStandby ? (await table.standbys()).warning : NO_STANDBY_WARNING;
     const detail = `in ${table.description}: ${warning ?? "commits wait for a synchronous standby"}`;
     return [{ level: warning === null ? "ok" : "warn", what, detail }, ...(await checkWalTable(table))];

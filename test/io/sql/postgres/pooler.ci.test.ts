@@ -11,7 +11,7 @@ import { systemRandom } from "../../../../src/lib/random.ts";
 import { PGBOUNCER_MISSING, PGBOUNCER_PATH, startPgbouncer } from "../../../support/pgbouncer.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { clearDatabase, configFromUrl, queryOnce } from "./test-database.ts";
-import { startStartupProxy } from "./wire.ts";
+import { SHARED_BACKEND_PID, startPinningProxy, startStartupProxy } from "./wire.ts";
 
 const IDENTITY = "d".repeat(32);
 const TEST_MS_MAX = 60_000;
@@ -28,6 +28,7 @@ const PARAMETERS = "synchronousCommit=remote_apply&application_name=it's%20pico&
 const SELECT_SETTINGS = `SELECT ${Object.keys(SETTINGS).map((name) => `current_setting('${name}') AS ${name}`)}`;
 const STANDARD_PARAMETERS = ["user", "database", "client_encoding", "application_name"];
 const SHARED = { code: "incompatible", message: expect.stringMatching(/transaction or statement mode.*use session mode/) };
+const FULL_POOLER = /raise the pooler's limit.*max in the database URL.*maxInflight/;
 
 const isSkipped = PGBOUNCER_PATH === null && process.env.CI === undefined;
 if (isSkipped) console.log(`skipped: Postgres behind a pooler: ${PGBOUNCER_MISSING}`);
@@ -115,6 +116,32 @@ describeOnPostgres("Postgres behind a proxy or pooler", (server) => {
     TEST_MS_MAX,
   );
 
+  test(
+    "works through a proxy that shares backends until a session is pinned, and pins every session",
+    async () => {
+      const proxy = await startPinningProxy(server().port);
+      cleanups.push(() => proxy.close());
+      const config = configAt(proxy.port);
+      await expectUsable(config);
+      // The host has passed the check by now, so this connection is not probed.
+      expect(await queryOnce(config, `SELECT pg_backend_pid() <> ${SHARED_BACKEND_PID} AS is_pinned`)).toEqual({ is_pinned: true });
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a full session pooler of Supabase is a transient error that says how to use fewer connections",
+    async () => {
+      const message = "(EMAXCONNSESSION) max clients reached in session mode - max clients are limited to pool_size: 15";
+      const proxy = await startStartupProxy(server().port, () => null, `SFATAL\0VFATAL\0CXX000\0M${message}\0\0`);
+      cleanups.push(() => proxy.close());
+      const error = await queryOnce(configAt(proxy.port));
+      expect(error).toMatchObject({ code: "database_failed", message: expect.stringMatching(FULL_POOLER) });
+      expect(isPermanentPostgresError(error)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
   test.skipIf(isSkipped)(
     "works through pgbouncer in session mode",
     async () => {
@@ -134,6 +161,7 @@ describeOnPostgres("Postgres behind a proxy or pooler", (server) => {
         await session.query({ name: "query", mayCommit: false }, "SELECT 1");
       }
       const error = await queryOnce(config);
+      expect(String(error)).toMatch(FULL_POOLER);
       expect(error).toMatchObject({ code: "database_failed", message: expect.stringContaining("max_client_conn") });
       expect(isPermanentPostgresError(error)).toBe(false);
     },

@@ -40,10 +40,14 @@ async function startProxy(serverPort: number, connect: () => Forward): Promise<F
   };
 }
 
-/** Starts a proxy that passes each unencrypted startup message's parameters through `filter`. Null rejects the connection. */
+/**
+ * Starts a proxy that passes each unencrypted startup message's parameters through `filter`. Null rejects the connection, with the
+ * fields in `rejection`.
+ */
 export function startStartupProxy(
   serverPort: number,
   filter: (parameters: Readonly<Record<string, string>>) => Readonly<Record<string, string>> | null,
+  rejection = STARTUP_REJECTION,
 ): Promise<FaultProxy> {
   let connected = 0;
   return startProxy(serverPort, () => {
@@ -53,7 +57,7 @@ export function startStartupProxy(
       isStarted = true;
       const pairs = [...bytes.toString("utf8", 8).matchAll(/([^\0]+)\0([^\0]*)\0/g)];
       const kept = filter(Object.fromEntries(pairs.map(([, name, value]) => [name, value])));
-      if (kept === null) from.end(Buffer.concat([Buffer.from("E"), withLength(Buffer.from(STARTUP_REJECTION))]));
+      if (kept === null) from.end(Buffer.concat([Buffer.from("E"), withLength(Buffer.from(rejection))]));
       else to.write(withLength(Buffer.concat([bytes.subarray(4, 8), Buffer.from(`${Object.entries(kept).flat().join("\0")}\0\0`)])));
     };
   });
@@ -66,6 +70,26 @@ function withLength(body: Buffer): Buffer {
   const message = Buffer.concat([Buffer.alloc(4), body]);
   message.writeInt32BE(message.length);
   return message;
+}
+
+/** The process id that `startPinningProxy` reports for every connection that is not pinned. */
+export const SHARED_BACKEND_PID = 1;
+
+/** Starts a proxy that behaves as RDS Proxy does: its clients seem to share a backend until they send a `SET` statement. */
+export function startPinningProxy(serverPort: number): Promise<FaultProxy> {
+  const call = "pg_backend_pid()";
+  let connected = 0;
+  return startProxy(serverPort, () => {
+    const isFromServer = connected++ % 2 === 1;
+    let isPinned = false;
+    return (bytes, _from, to) => {
+      const text = bytes.toString("latin1");
+      isPinned ||= /\bSET [\w.]+ (=|TO) /.test(text);
+      // The replacement has the same length, so the message's header stays correct.
+      const shared = text.replaceAll(call, String(SHARED_BACKEND_PID).padEnd(call.length));
+      to.write(isFromServer || isPinned ? bytes : Buffer.from(shared, "latin1"));
+    };
+  });
 }
 
 /** Starts a proxy that limits each direction of each connection to `bytesPerSecond`. */
