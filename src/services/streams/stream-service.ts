@@ -110,6 +110,8 @@ export interface KafkaTerms {
   readonly stamp: KafkaStamp;
   /** What to do if the stream does not know the producer and the sequence is not 0. `retry` throws `unavailable`. */
   readonly ifUnknown: "accept" | "retry";
+  /** Set if the producer is still to retry an earlier batch. It is thrown in place of `sequence_gap` if this one is ahead. */
+  readonly gapError?: Error | undefined;
   /** Set if the batch is part of a transaction. It then needs `submit`. */
   readonly transaction?: TransactionTerms | undefined;
 }

@@ -28,7 +28,7 @@ import { fenceWhileDeaf } from "./fence-while-deaf.ts";
 import { writeBeforePlan } from "./file-before-plan.ts";
 import { forgetSessionsBeforeUpload } from "./forget-sessions-before-upload.ts";
 import { acknowledgeCommitEarly, assignAfterOneParent, forgetAssignment, freeRevokedUnits } from "./group-faults.ts";
-import { acceptAnyFirstSequence } from "./kafka-faults.ts";
+import { acceptAnyFirstSequence, reportEveryGap } from "./kafka-faults.ts";
 import { serveParentDuringReshape, treatTimeoutAsRejection } from "./late-is-refused.ts";
 import { trustOldHeartbeats } from "./long-trust.ts";
 import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "./merge-drops.ts";
@@ -566,6 +566,13 @@ export const VARIANTS: readonly Variant[] = [
     name: "kafka-any-first-sequence",
     fault: "a Kafka producer's second batch is written although its first was rejected",
     factory: composeNodeFactory({ core: acceptAnyFirstSequence }),
+    hasKafka: true,
+    install: nothing,
+  },
+  {
+    name: "kafka-gap-after-rejection",
+    fault: "a Kafka producer's batch is reported as out of order although the previous one is still to be retried",
+    factory: composeNodeFactory({ core: reportEveryGap }),
     hasKafka: true,
     install: nothing,
   },

@@ -29,16 +29,13 @@ import {
   isTransactional,
   mayBeWrapped,
   type ProduceBatch,
-  peekProducer,
-  peekRecordCount,
 } from "../records/produce-batch.ts";
 import { checkRecords, InvalidRecords } from "../records/record-rules.ts";
 import { storedIdOf } from "../transactional-ids.ts";
-import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
+import { KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import { Backpressure, type MayWait } from "./backpressure.ts";
-import { PendingRetries } from "./pending-retries.ts";
-import { RejectedBatches, type SentBatch } from "./rejected-batches.ts";
+import { BatchOrder, identifyBatch, type SentBatch } from "./batch-order.ts";
 import { checkPartitionCount } from "./request-size.ts";
 
 /** A request of at most this size without compression is decoded at once. Others go through the work queue. */
@@ -57,12 +54,6 @@ const SEND_WINDOW_MS = 60;
 const ADDS_PARTITION_VERSION_MIN = 12;
 /** The invalid records that one response names. This is the size of librdkafka's largest batch, by default. */
 const RECORD_ERRORS_MAX = 10_000;
-/** After these errors, a client sends the batch to the same partition again. */
-const TEMPORARY_ERRORS: ReadonlySet<number | undefined> = new Set([
-  ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
-  ERROR_CODES.REQUEST_TIMED_OUT,
-  ERROR_CODES.KAFKA_STORAGE_ERROR,
-]);
 
 type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partitionResponses"][number];
 
@@ -86,8 +77,7 @@ interface Progress {
 
 /** The batch of one partition. */
 interface Part {
-  readonly topic: string;
-  readonly partition: number;
+  readonly sent: SentBatch;
   readonly bytes: Uint8Array | null;
 }
 
@@ -109,15 +99,13 @@ interface Submission {
 }
 
 export class Producing {
-  readonly #rejected: RejectedBatches;
-  readonly #retries: PendingRetries;
+  readonly #order: BatchOrder;
   readonly #backpressure: Backpressure;
   readonly #background = new BackgroundDecompressor();
   #heldBytes = 0;
 
   constructor(private readonly context: ProduceContext) {
-    this.#rejected = new RejectedBatches(context.clock);
-    this.#retries = new PendingRetries(context.clock);
+    this.#order = new BatchOrder(context.clock);
     this.#backpressure = new Backpressure(context);
   }
 
@@ -134,10 +122,12 @@ export class Producing {
     };
     const parts: (ResolvedPart | FailedPart)[] = [];
     for (const { name: topic, partitionData } of topicData) {
-      for (const { index, records } of partitionData)
-        parts.push(await this.#resolve(progress, { topic, partition: index, bytes: records }));
+      for (const { index, records } of partitionData) {
+        const sent = identifyBatch(call.connectionNumber, topic, index, records);
+        parts.push(await this.#resolve(progress, { sent, bytes: records }));
+      }
     }
-    if (parts.some((part) => "entry" in part && !this.#retries.admit(call.connectionNumber, part.entry.streamId, part.bytes)))
+    if (parts.some((part) => "entry" in part && !this.#order.admit(part.sent, part.entry.streamId)))
       throw new KafkaError("NETWORK_EXCEPTION", "a batch could overtake one that was rejected, so the producer must send both again");
     const submitted: Submission[] = [];
     while (submitted.length < parts.length) {
@@ -171,8 +161,8 @@ export class Producing {
     const { partitions } = this.context;
     try {
       checkOptions(request.body);
-      const resolved = partitions.resolve(part.topic, part.partition, call.grant, "append");
-      const entry = resolved instanceof Promise ? await this.#awaitLeader(resolved, part, call) : resolved;
+      const resolved = partitions.resolve(part.sent.topic, part.sent.partition, call.grant, "append");
+      const entry = resolved instanceof Promise ? await this.#awaitLeader(resolved, part.sent, call) : resolved;
       partitions.noteUse(entry.streamId);
       // Batches are converted until the gate is open.
       if (mayBeWrapped(part.bytes)) void tryEnableFeature(this.context.metadata, "compression");
@@ -188,9 +178,10 @@ export class Producing {
    * The batches that follow a rejected one are rejected without waiting for a transfer or a fresher view. The client would meanwhile
    * find the new leader, and send it later records first.
    */
-  #awaitLeader(resolving: Promise<StreamEntry>, { topic, partition, bytes }: Part, call: ProduceCall): Promise<StreamEntry> {
+  #awaitLeader(resolving: Promise<StreamEntry>, sent: SentBatch, call: ProduceCall): Promise<StreamEntry> {
+    const { topic, partition } = sent;
     const streamId = this.context.partitions.streamIdOf(topic, partition, call.grant);
-    if (streamId === null || !this.#retries.mayOvertake(call.connectionNumber, streamId, bytes)) return resolving;
+    if (streamId === null || !this.#order.mayOvertake(sent, streamId)) return resolving;
     const moving = new KafkaError("NOT_LEADER_OR_FOLLOWER", `partition ${partition} of ${topic} is changing its leader`);
     return Promise.race([Promise.reject(moving), resolving]);
   }
@@ -251,19 +242,13 @@ export class Producing {
 
   /** Never rejects. Does not wait for a stream to open, so that the streams of a request open concurrently. */
   async #submit(progress: Progress, part: DecodedPart | FailedPart): Promise<Submission> {
-    const { topic, partition } = part;
-    const producer = peekProducer(part.bytes);
-    const sent = producer === null ? null : { topic, partition, producer };
+    const { sent } = part;
+    const { topic, partition, producer } = sent;
     const refuse = (error: unknown): Submission => {
-      const { grant, connectionNumber } = progress.call;
-      const response = this.#failure(topic, partition, error);
-      const streamId = this.context.partitions.streamIdOf(topic, partition, grant);
-      if (sent === null) {
-        if (streamId !== null && TEMPORARY_ERRORS.has(response.errorCode))
-          this.#retries.noteRejected(connectionNumber, streamId, part.bytes);
-      } else if (isAbandoned(error, peekRecordCount(part.bytes))) this.#rejected.noteAbandoned(sent, streamId);
-      else this.#rejected.noteRejected(sent, streamId);
-      return { response };
+      const rejection = this.#rejectionOf(topic, error);
+      const streamId = this.context.partitions.streamIdOf(topic, partition, progress.call.grant);
+      this.#order.noteRejected(sent, streamId, rejection.errorName);
+      return { response: failureOf(partition, rejection) };
     };
     if ("error" in part) return refuse(part.error);
     try {
@@ -273,7 +258,7 @@ export class Producing {
       const transaction = producer !== null && isTransactional(part.bytes) ? this.#transactionOf(progress, producer) : undefined;
       const append = () => this.#append(entry, batch, sent, progress.request.version, transaction);
       const appended = this.#backpressure.retry(append, progress.mayWait, progress.request.body.acks === 0);
-      const accept = this.#acceptor(entry, topic, partition, sent, batch.storage);
+      const accept = this.#acceptor(entry, sent, batch.storage);
       if (!(appended instanceof Promise)) return accept(appended);
       const later = appended.then(accept, refuse);
       progress.waiting.set(entry.streamId, later);
@@ -303,16 +288,15 @@ export class Producing {
 
   /** Separate from `#submit`, where a closure would keep the records in memory until they are durable. */
   #acceptor(
-    { startOffset, settings }: StreamEntry,
-    topic: string,
-    index: number,
-    sent: SentBatch | null,
+    { streamId, startOffset, settings }: StreamEntry,
+    sent: SentBatch,
     storage: Uint8Array | null,
   ): (append: SubmittedAppend) => Submission {
+    const { topic, partition: index } = sent;
     return ({ result }) => {
       // The WAL has its own copy by now.
       if (storage !== null) freeBuffer(storage);
-      if (sent !== null) this.#rejected.noteAccepted(sent);
+      this.#order.noteSubmitted(sent, streamId);
       const response = result.then(
         (appended) => ({
           index,
@@ -320,43 +304,42 @@ export class Producing {
           logAppendTimeMs: usesAppendTime(settings) ? (appended.timestampMs ?? -1) : -1,
           logStartOffset: startOffset,
         }),
-        (error: unknown) => this.#failure(topic, index, error),
+        (error: unknown) => failureOf(index, this.#rejectionOf(topic, error)),
       );
       return { response };
     };
   }
 
-  #failure(topic: string, index: number, error: unknown): PartitionResponse {
-    const { errorCode, message } = toKafkaError(this.context, error);
-    const errorMessage = isPicoError(error, "closed") ? `topic ${topic} is closed and accepts no more records` : message;
-    return { index, errorCode, errorMessage, baseOffset: -1, recordErrors: error instanceof InvalidRecords ? error.recordErrors : [] };
+  #rejectionOf(topic: string, error: unknown): KafkaError {
+    const rejection = toKafkaError(this.context, error);
+    if (!isPicoError(error, "closed")) return rejection;
+    return new KafkaError(rejection.errorName, `topic ${topic} is closed and accepts no more records`, error);
   }
 
   #append(
     { name, streamId }: StreamEntry,
     { records }: ProduceBatch,
-    sent: SentBatch | null,
+    sent: SentBatch,
     version: number,
     transaction: TransactionTerms | undefined,
   ): MaybePromise<SubmittedAppend> {
     const { streams } = this.context;
     const request = { name, records, close: false, producer: null, matchTail: null, streamSeq: null, mimeType: null };
-    if (sent === null) return streams.submit(request);
-    const ifUnknown = this.#rejected.mayBeFirst(sent, streamId, version) ? "accept" : "retry";
-    return streams.submit({ ...request, kafka: { stamp: { ...sent.producer, recordCount: records.length }, ifUnknown, transaction } });
+    const { producer } = sent;
+    if (producer === null) return streams.submit(request);
+    const stamp = { ...producer, recordCount: records.length };
+    return streams.submit({ ...request, kafka: { stamp, ...this.#order.termsOf(sent, producer, streamId, version), transaction } });
   }
+}
+
+function failureOf(index: number, error: KafkaError): PartitionResponse {
+  const recordErrors = error instanceof InvalidRecords ? error.recordErrors : [];
+  return { index, errorCode: error.errorCode, errorMessage: error.message, baseOffset: -1, recordErrors };
 }
 
 /** A wrapped batch takes no memory beside its request. */
 function heldBytesOf({ records, decompressedBytes }: ProduceBatch): number {
   return records.batches[0] instanceof WrappedBatch ? 0 : decompressedBytes;
-}
-
-/** Whether no client sends these records again. The Java client splits a batch that is too large, unless it has only one record. */
-function isAbandoned(error: unknown, recordCount: number): boolean {
-  if (!(error instanceof KafkaError)) return false;
-  if (error.errorName === "MESSAGE_TOO_LARGE") return recordCount === 1;
-  return error.errorName === "INVALID_RECORD" || error.errorName === "INVALID_TIMESTAMP";
 }
 
 function checkOptions({ acks }: RequestBody<"Produce">): void {

@@ -17,7 +17,7 @@ export function nextSequenceOf(batches: readonly WrittenBatch[]): number {
   return last === undefined ? 0 : (last.baseSequence + last.recordCount) % SEQUENCE_SPACE;
 }
 
-/** Throws `unavailable` if the producer should try again. Unlike a rejection, that need not wait for earlier appends. */
+/** Throws `unavailable` or `gapError` if the producer should try again. Unlike a rejection, that need not wait for earlier appends. */
 export const kafkaRule: ProducerRule = (state, { kafka }) => {
   if (kafka === undefined) return null;
   const { producerId, producerEpoch, baseSequence, recordCount } = kafka.stamp;
@@ -33,6 +33,7 @@ export const kafkaRule: ProducerRule = (state, { kafka }) => {
   if (baseSequence === expected) return null;
   const written = batches.find((batch) => batch.baseSequence === baseSequence && batch.recordCount === recordCount);
   if (written !== undefined) return { kind: "duplicate", lastSeq: null, startOffset: written.baseOffset };
+  if (kafka.gapError !== undefined && isSequenceAfter(baseSequence, expected)) throw kafka.gapError;
   const details = { expected: String(expected), received: String(baseSequence) };
   return reject(new PicoError("sequence_gap", `producer sequence ${baseSequence} is out of order: expected ${expected}`, details));
 };

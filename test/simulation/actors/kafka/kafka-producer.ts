@@ -43,12 +43,11 @@ export class KafkaProducer extends ClientActor {
     const subject = { name: KAFKA_STREAM, detail: ` from ${flight[0]?.labels[0]}`, isUnrouted: true };
     const response = await shared.client.ask("kafka produce", subject, async (_service, _topics, { built }) => {
       const results = (await built.produce?.(batches)) ?? [];
-      // That is fatal for some clients, unless they have given up on the request and moved on.
-      const isOutOfOrder = results[0]?.errorCode === ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER;
-      this.stage.world.check(
-        !isOutOfOrder || !this.#window.some((batch) => batch === flight[0]),
-        () => `the oldest batch${subject.detail} is out of order`,
-      );
+      // This error is fatal for librdkafka, or makes it start a new epoch, unless it has given up on the request and moved on.
+      for (const [at, batch] of flight.entries()) {
+        const isOutOfOrder = results[at]?.errorCode === ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER;
+        this.stage.world.check(!isOutOfOrder || !this.#window.includes(batch), () => `the batch from ${batch.labels[0]} is out of order`);
+      }
       // Only a node that accepts a batch claims to own the stream.
       if (results.every((result) => result?.errorCode !== undefined)) throw unavailable("no batch was accepted");
       return results;
