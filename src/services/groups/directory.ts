@@ -16,16 +16,26 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { summarize } from "./describe.ts";
-import { type GroupOverview, type GroupsByUse, groupOfStream, groupStreamName } from "./group-service.ts";
+import {
+  type GroupFilter,
+  type GroupOverview,
+  type GroupPage,
+  type GroupsByUse,
+  groupOfStream,
+  groupStreamName,
+  type KnownStreams,
+} from "./group-service.ts";
 import type { GroupLookup } from "./lookup.ts";
-import { type GroupMark, markOf, optionsOfMark, roundUsedMs } from "./mark-format.ts";
+import { fitStreams, type GroupMark, markOf, optionsOfMark, roundUsedMs } from "./mark-format.ts";
 
-/** A cluster with no more groups has no marks: they are cheap to load, and fit on one page of the dashboard. */
+/** No more groups than this are cheap to load, and fit on one page of the dashboard. */
 const UNCROWDED_GROUPS_MAX = 100;
 /** A list loads no more groups that lack a mark. */
 export const UNMARKED_GROUPS_MAX = 200;
 /** Nearly all groups that are left behind are like this. */
 const UNMARKED_OVERVIEW = { protocol: "classic", protocolType: "consumer", state: "Empty" } as const;
+const UNKNOWN_STREAMS: KnownStreams = { names: [], othersPrefix: "" };
+const ALL_GROUPS: GroupFilter = { prefix: "", accepts: null };
 /** A group without members counts as live for this long after a commit, unless it was used only briefly. */
 const LIVE_MS = 10 * 60_000;
 /** Ranks the groups that were used only briefly by their age. */
@@ -47,11 +57,11 @@ export class GroupDirectory {
     private readonly lookup: GroupLookup,
   ) {}
 
-  /** Whether the groups in memory get marks. */
+  /** Whether the groups in memory get marks. With tokens, a list needs them to know the streams of the groups on other nodes. */
   get isMarking(): boolean {
     const { view } = this.deps.metadata;
     const isCrowded = view.listStreams(groupStreamName(""), null, UNCROWDED_GROUPS_MAX + 1).length > UNCROWDED_GROUPS_MAX;
-    return isCrowded && hasFeature(view, "streamOptions");
+    return (isCrowded || view.tokenCount > 0) && hasFeature(view, "streamOptions");
   }
 
   createMarkingLoop(isAllowed: () => boolean, onFatal: (error: unknown) => void): BackgroundLoop {
@@ -91,6 +101,7 @@ export class GroupDirectory {
       hasMembers: coordinator.memberCount > 0,
       usedMs: Math.max(stored?.usedMs ?? 0, roundUsedMs(this.#lastUsedAtMs(coordinator) - entry.createdAtMs)),
       offsetStreamId: coordinator.offsets.stored.keys().find((streamId) => liveEntry(view, streamId) !== null) ?? null,
+      streams: fitStreams(coordinator.streamNames()),
     };
     return Bun.deepEquals(mark, stored) ? null : mark;
   }
@@ -100,6 +111,11 @@ export class GroupDirectory {
     const { clock, metadata } = this.deps;
     if (memberCount > 0) return metadata.databaseNowMs();
     return lastWriteMs === null ? log.lastWrittenAtMs : metadata.databaseNowMs() - (clock.monotonicMs() - lastWriteMs);
+  }
+
+  /** Brings the group into memory, where the next round marks it. */
+  async loadForMarking(group: string): Promise<void> {
+    await this.lookup.find(group);
   }
 
   /** See `GroupService.overviews`. */
@@ -142,24 +158,48 @@ export class GroupDirectory {
     }
   }
 
-  /** See `GroupService.byUse`. */
-  async byUse(): Promise<GroupsByUse> {
+  /** See `GroupService.list`. */
+  async list(filter: GroupFilter, after: string | null, limit: number): Promise<GroupPage> {
+    const groups: string[] = [];
+    for await (const entries of this.#scan(filter, after)) {
+      groups.push(...entries.map(({ name }) => groupOfStream(name)));
+      if (groups.length > limit) break;
+    }
+    return { groups: groups.slice(0, limit), hasMore: groups.length > limit };
+  }
+
+  /** Yields the hidden streams of the groups that pass the filter, in byte order and a page at a time. */
+  async *#scan({ prefix, accepts }: GroupFilter, afterGroup: string | null): AsyncGenerator<readonly StreamEntry[]> {
     const { clock, metadata } = this.deps;
     const slices = new TimeSlicer(clock);
+    let after = afterGroup === null ? null : groupStreamName(afterGroup);
+    for (;;) {
+      const entries = metadata.view.listStreams(groupStreamName(prefix), after, PAGE_GROUPS);
+      yield accepts === null ? entries : entries.filter((entry) => accepts(groupOfStream(entry.name), this.#streamsOf(entry)));
+      if (entries.length < PAGE_GROUPS) return;
+      after = entries.at(-1)?.name ?? null;
+      await slices.step(Number.POSITIVE_INFINITY);
+    }
+  }
+
+  #streamsOf(entry: StreamEntry): KnownStreams {
+    const coordinator = this.lookup.ifLoaded(entry.streamId);
+    if (coordinator !== null) return { names: coordinator.streamNames(), othersPrefix: null };
+    return markOf(entry)?.streams ?? UNKNOWN_STREAMS;
+  }
+
+  /** See `GroupService.byUse`. */
+  async byUse(filter: GroupFilter = ALL_GROUPS): Promise<GroupsByUse> {
     const live: string[] = [];
     const idle: { readonly group: string; readonly usedShare: number }[] = [];
-    for (let after: string | null = null, isLast = false; !isLast; ) {
-      const entries = metadata.view.listStreams(groupStreamName(""), after, PAGE_GROUPS);
-      const nowMs = metadata.databaseNowMs();
+    for await (const entries of this.#scan(filter, null)) {
+      const nowMs = this.deps.metadata.databaseNowMs();
       for (const entry of entries) {
         const { isLive, usedMs } = this.#useOf(entry, nowMs);
         const group = groupOfStream(entry.name);
         if (isLive) live.push(group);
         else idle.push({ group, usedShare: Math.max(usedMs, USED_MS_MIN) / Math.max(nowMs - entry.createdAtMs, USED_MS_MIN) });
       }
-      after = entries.at(-1)?.name ?? null;
-      isLast = entries.length < PAGE_GROUPS;
-      if (!isLast) await slices.step(Number.POSITIVE_INFINITY);
     }
     return { live, idle: idle.sort((left, right) => right.usedShare - left.usedShare).map(({ group }) => group) };
   }

@@ -3,7 +3,8 @@
  *
  * A group is abandoned if its last members were Kafka's, and nothing has been written to its stream since they left, for a day if it
  * has no offsets, and otherwise for the retention of offsets, if one is set. Each node checks the groups that it owns, and the lease
- * holder the unowned ones. A group is not loaded if its mark shows that it stays. One that lacks a mark is loaded, and so gets one.
+ * holder the unowned ones. A group is not loaded if its mark shows that it stays. One whose mark is missing or incomplete is loaded, and so
+ * gets a new one.
  */
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -32,7 +33,7 @@ export interface GroupExpiryDeps {
   readonly log: Logger;
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs" | "isLeaseHeld" | "isDatabaseClockSteady">;
   readonly streams: Pick<Streams, "peek">;
-  readonly groups: Pick<Groups, "deleteIf" | "overviews" | "directory">;
+  readonly groups: Pick<Groups, "deleteIf" | "directory">;
   /** Null keeps every group that has offsets. */
   readonly offsetsRetentionMs: number | null;
   readonly isOwn: (registration: RegistrationName) => boolean;
@@ -61,8 +62,9 @@ export class GroupExpiry {
       const entries = metadata.view.listStreams(groupStreamName(""), after, PAGE_GROUPS);
       for (const entry of entries) {
         if (!isAllowed() || !metadata.isDatabaseClockSteady) return;
-        if (!this.#isCheckedHere(entry) || this.#isKeptForGood(entry)) continue;
-        const needsMark = isMarking && markOf(entry) === null;
+        if (!this.#isCheckedHere(entry)) continue;
+        const needsMark = isMarking && (markOf(entry)?.streams ?? null) === null;
+        if (!needsMark && this.#isKeptForGood(entry)) continue;
         const knownMs = needsMark ? 0 : (this.#dueAtMs.get(entry.streamId) ?? 0);
         const isDue = knownMs <= metadata.databaseNowMs() && checkCount++ < CHECKS_PER_ROUND_MAX;
         dueAtMs.set(entry.streamId, isDue ? await this.#check(entry, needsMark) : knownMs);
@@ -97,7 +99,7 @@ export class GroupExpiry {
     const shortestMs = Math.min(WITHOUT_OFFSETS_MS, withOffsetsMs);
     const nowMs = metadata.databaseNowMs();
     try {
-      if (needsMark) await groups.overviews([group]);
+      if (needsMark) await groups.directory.loadForMarking(group);
       const { nextOffset, lastTimestampMs } = await streams.peek(entry);
       const writtenAtMs = lastTimestampMs ?? entry.createdAtMs;
       if (nowMs < writtenAtMs + shortestMs) return writtenAtMs + shortestMs;

@@ -6,7 +6,7 @@ import { GROUP_NAME_BYTES_MAX } from "../../lib/limits.ts";
 import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
 import type { Grant } from "../auth/grant.ts";
-import type { GroupService } from "./group-service.ts";
+import type { GroupFilter, GroupService, KnownStreams } from "./group-service.ts";
 
 const SEGMENT_QUERY = /\?(?:partition|segment)=\d+$/;
 
@@ -62,14 +62,12 @@ export class GroupAccess {
   /** Returns a stream, topic or unit as the client names it. */
   readonly shown = (name: string): string => this.grant?.relative(name) ?? name;
 
-  /** A list does not load the groups, so a token that does not cover all streams sees only the groups that belong to it by name. */
-  listedPrefixes(given: string): readonly string[] {
+  /** Selects the groups that the token may describe, among those whose names start with `given`. */
+  listFilter(given: string): GroupFilter {
     const { grant } = this;
-    if (grant === null || (grant.coversAllStreams && grant.namePrefix === null)) return [given];
-    if (grant.namePrefix !== null) return grant.coversPrefix(grant.resolve(given)) ? [grant.resolve(given)] : [];
-    if (grant.coversPrefix(given)) return [given];
-    const own = grant.scope.streams.flatMap((matcher) => ("prefix" in matcher && matcher.prefix.startsWith(given) ? [matcher.prefix] : []));
-    return [...new Set(own)].filter((prefix) => !own.some((other) => other !== prefix && prefix.startsWith(other))).sort();
+    const prefix = grant?.resolve(given) ?? given;
+    if (grant === null || grant.coversAllStreams) return { prefix, accepts: null };
+    return { prefix, accepts: (group, streams) => mayList(grant, group, streams) };
   }
 
   /** The inverse of `groupName`. */
@@ -77,4 +75,12 @@ export class GroupAccess {
     const short = this.shown(name);
     return short === name ? name : short.slice(1);
   }
+}
+
+function mayList(grant: Grant, group: string, { names, othersPrefix }: KnownStreams): boolean {
+  const isPath = group.startsWith("/");
+  if (isPath && !grant.covers(group)) return false;
+  if (!names.every((name) => grant.covers(name))) return false;
+  // If some streams are unknown, only a name that belongs to the token is safe to show.
+  return othersPrefix === null || grant.coversPrefix(othersPrefix) || isPath;
 }

@@ -261,6 +261,25 @@ export interface TransactionalOffsetService {
 /** Throws to reject a request for a group that has these streams and topics. */
 export type GroupGuard = (streams: readonly string[]) => void;
 
+/** The streams and topics of a group, as far as they are known without loading it. */
+export interface KnownStreams {
+  readonly names: readonly string[];
+  /** The names of the group's other streams begin with this. Null if `names` has all. */
+  readonly othersPrefix: string | null;
+}
+
+/** Selects the groups of a list. */
+export interface GroupFilter {
+  readonly prefix: string;
+  /** Null accepts every group with the prefix. */
+  readonly accepts: ((group: string, streams: KnownStreams) => boolean) | null;
+}
+
+export interface GroupPage {
+  readonly groups: readonly string[];
+  readonly hasMore: boolean;
+}
+
 export interface GroupService {
   readonly classic: ClassicGroupService;
   readonly consumer: ConsumerGroupService;
@@ -282,10 +301,10 @@ export interface GroupService {
   describe(group: string, options?: DescribeOptions): Promise<GroupDescription>;
   /** Throws `conflict` while the group has members. */
   delete(group: string): Promise<void>;
-  /** Lists the cluster's groups in byte order, on any node. */
-  list(prefix: string, after: string | null, limit: number): Promise<{ readonly groups: readonly string[]; readonly hasMore: boolean }>;
+  /** Lists the cluster's groups in byte order, on any node, and loads none. */
+  list(filter: GroupFilter, after: string | null, limit: number): Promise<GroupPage>;
   /** Loads only the groups that may have members. Leaves out those that are gone, and those that it loads and the guard rejects. */
   overviews(groups: readonly string[]): Promise<GroupOverview[]>;
   /** Ranks the cluster's groups, on any node, and loads none. */
-  byUse(): Promise<GroupsByUse>;
+  byUse(filter?: GroupFilter): Promise<GroupsByUse>;
 }

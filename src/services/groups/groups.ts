@@ -11,22 +11,22 @@ import { ConsumerGroups } from "./consumer-groups.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { describeGroup } from "./describe.ts";
 import { GroupDirectory } from "./directory.ts";
-import {
-  type Assignment,
-  type ClassicGroupService,
-  type CommittedOffset,
-  type DescribeOptions,
-  type GroupDescription,
-  type GroupGuard,
-  type GroupOverview,
-  type GroupService,
-  type GroupsByUse,
-  groupOfStream,
-  groupStreamName,
-  type HeldUnits,
-  type JoinRequest,
-  type MemberClaim,
-  type UnitCommit,
+import type {
+  Assignment,
+  ClassicGroupService,
+  CommittedOffset,
+  DescribeOptions,
+  GroupDescription,
+  GroupFilter,
+  GroupGuard,
+  GroupOverview,
+  GroupPage,
+  GroupService,
+  GroupsByUse,
+  HeldUnits,
+  JoinRequest,
+  MemberClaim,
+  UnitCommit,
 } from "./group-service.ts";
 import { type GroupHostDeps, hostGroups } from "./host.ts";
 import { GroupLookup, newMemberId } from "./lookup.ts";
@@ -152,18 +152,12 @@ export class Groups implements GroupService {
     return this.directory.overviews(groups);
   }
 
-  byUse(): Promise<GroupsByUse> {
-    return this.directory.byUse();
+  byUse(filter?: GroupFilter): Promise<GroupsByUse> {
+    return this.directory.byUse(filter);
   }
 
-  async list(
-    prefix: string,
-    after: string | null,
-    limit: number,
-  ): Promise<{ readonly groups: readonly string[]; readonly hasMore: boolean }> {
-    const { metadata } = this.deps;
-    await refreshView(metadata);
-    const entries = metadata.view.listStreams(groupStreamName(prefix), after === null ? null : groupStreamName(after), limit + 1);
-    return { groups: entries.slice(0, limit).map(({ name }) => groupOfStream(name)), hasMore: entries.length > limit };
+  async list(filter: GroupFilter, after: string | null, limit: number): Promise<GroupPage> {
+    await refreshView(this.deps.metadata);
+    return this.directory.list(filter, after, limit);
   }
 }

@@ -65,11 +65,16 @@ export const GROUP_ACTIONS: Actions = {
     },
   },
   "list groups": {
-    prepare: (caller, scene) => createGroup(caller, { ...scene, name: `${scene.stream}/listed` }),
+    prepare: createGroup,
     ways: {
-      HTTP: (caller, { stream }) => requireListed(caller.http("GET", "/_groups"), `${stream}/listed`),
-      client: ({ client }, { stream }) => requireListed(Array.fromAsync(client.listGroups()), `${stream}/listed`),
-      pico: (caller, { stream }) => requireListed(caller.pico("group ls"), `${stream}/listed`),
+      HTTP: (caller, { name }) => requireListed(caller.http("GET", "/_groups"), name),
+      client: ({ client }, { name }) => requireListed(Array.fromAsync(client.listGroups()), name),
+      pico: (caller, { name }) => requireListed(caller.pico("group ls"), name),
+      Kafka: (caller, { name }) =>
+        requireListed(
+          withKafkaAdmin(caller, (admin) => admin.listGroups()),
+          name,
+        ),
     },
   },
   "delete a group": {

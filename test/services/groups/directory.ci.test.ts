@@ -82,7 +82,7 @@ test("after a restart, neither a list nor expiry loads an abandoned group, and t
 
   await settled(node.streams.delete("/orders"));
   await expire(nodes, node, 2 * DAY_MS);
-  expect((await settled(node.groups.list("", null, 10))).groups).toEqual(["workers"]);
+  expect((await settled(node.groups.list({ prefix: "", accepts: null }, null, 10))).groups).toEqual(["workers"]);
 });
 
 test("a list loads a bounded number of the groups that have no mark, and the others get theirs in the background", async () => {

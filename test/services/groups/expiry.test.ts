@@ -10,7 +10,7 @@ import { joinRequest } from "./classic/requests.ts";
 const NEVER = new AbortController().signal;
 const HOUR_MS = 3_600_000;
 
-const listed = async (node: NodeCore) => (await settled(node.groups.list("", null, 10))).groups;
+const listed = async (node: NodeCore) => (await settled(node.groups.list({ prefix: "", accepts: null }, null, 10))).groups;
 
 /** Creates groups of each kind. Only `active` has a member. */
 async function createGroups(node: NodeCore): Promise<void> {

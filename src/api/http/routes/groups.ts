@@ -104,7 +104,7 @@ const list = route({
   path: "/_groups",
   permission: requireViewOfConsumers,
   summary: "List groups",
-  description: "Returns one page of the cluster's groups. Any node can respond.",
+  description: "Returns one page of the groups that the token may describe. Any node can respond.",
   query: {
     prefix: { description: "Only names that start with this.", schema: t.String() },
     order: {
@@ -120,13 +120,9 @@ const list = route({
     const { after, limit } = readListPage(paging);
     const access = new GroupAccess(grant);
     if (order === "use") return listByUse(context.groups, access, given, readRank(after), limit);
-    const found: string[] = [];
-    for (const prefix of access.listedPrefixes(given)) {
-      const page = await context.groups.list(prefix, after === null ? null : (grant?.resolve(after) ?? after), limit - found.length);
-      found.push(...page.groups.map((name) => access.listedName(name)));
-      if (page.hasMore) return listDocument(found, true);
-    }
-    return listDocument(found, false);
+    const page = await context.groups.list(access.listFilter(given), after === null ? null : (grant?.resolve(after) ?? after), limit);
+    const names = page.groups.map((name) => access.listedName(name));
+    return listDocument(names, page.hasMore);
   },
 });
 
@@ -138,9 +134,8 @@ function readRank(after: string | null): number {
 }
 
 async function listByUse(groups: GroupService, access: GroupAccess, given: string, from: number, limit: number) {
-  const prefixes = access.listedPrefixes(given);
-  const { live, idle } = await groups.byUse();
-  const listed = [...live, ...idle].filter((name) => prefixes.some((prefix) => name.startsWith(prefix)));
+  const { live, idle } = await groups.byUse(access.listFilter(given));
+  const listed = [...live, ...idle];
   const to = from + limit;
   const items = listed.slice(from, to).map((name) => access.listedName(name));
   return to < listed.length ? { items, next: encodeCursor(String(to)) } : { items };

@@ -72,15 +72,14 @@ function passes(filter: readonly string[], value: string): boolean {
 
 async function coordinatedGroups(call: GroupCall): Promise<string[]> {
   const found: string[] = [];
-  for (const prefix of call.access.listedPrefixes("")) {
-    let after: string | null = null;
-    do {
-      const { groups, hasMore } = await call.groups.list(prefix, after, LIST_PAGE_GROUPS);
-      const brokers = call.context.brokers.list();
-      found.push(...groups.filter((group) => call.isCoordinator(group, brokers)));
-      after = hasMore ? (groups.at(-1) ?? null) : null;
-    } while (after !== null);
-  }
+  const filter = call.access.listFilter("");
+  let after: string | null = null;
+  do {
+    const { groups, hasMore } = await call.groups.list(filter, after, LIST_PAGE_GROUPS);
+    const brokers = call.context.brokers.list();
+    found.push(...groups.filter((group) => call.isCoordinator(group, brokers)));
+    after = hasMore ? (groups.at(-1) ?? null) : null;
+  } while (after !== null);
   return found;
 }
 

@@ -102,3 +102,10 @@ test("with the consumer protocol, a pattern matches only what the token covers",
   expect([await wide.enter(pattern), await narrow.enter(pattern), await intruder.enter(pattern)]).toEqual(["NONE", "NONE", DENIED]);
   expect([wide.assignment.length, narrow.assignment.length, (await intruder.describeConsumers())?.members]).toEqual([2, 1, []]);
 });
+
+test("a token for a prefix lists a group of its topics, whose name has no such prefix", async () => {
+  const client = await clientWith(under("/acme/"), "billing", "acme.orders");
+  await client.commit({ 0: 1 });
+  const stranger = await clientWith(under("/other/"), "billing", "other.orders");
+  expect([(await client.listed())?.groupState, await stranger.listed()]).toEqual(["Empty", undefined]);
+});
