@@ -1,4 +1,4 @@
-/** MirrorMaker 2 from a real Kafka broker, with the settings of the guide. */
+/** MirrorMaker 2 from a real Kafka broker, with the settings of the guide and no others. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
@@ -9,6 +9,10 @@ import { configsOf, createTopic, Harness, latestValues, readTopic, setConfigs, t
 
 const GUIDE = join(import.meta.dir, "../../../../docs/guides/moving-from-kafka.md");
 const ARTIFACTS = ["mirror", "runtime"].map((name) => `org.apache.kafka:connect-${name}:4.3.1`);
+/** The second is the group of a sink connector. */
+const GROUPS = ["billing", "connect-archive"];
+/** Connect logs these if a task or connector takes 5 s to stop, as when a new group restarts a task or the node is slow to return. */
+const SLOW_STOP = /Graceful stop of task \S+ failed|Connector '\S+' failed to properly shut down/;
 const CONFIGS = {
   orders: { "retention.ms": "86400000" },
   profiles: { "cleanup.policy": "compact", "delete.retention.ms": "3600000" },
@@ -23,7 +27,7 @@ function distinctValues(records: readonly TopicRecord[]) {
   return Object.fromEntries(Array.from(byPartition, ([partition, part]) => [partition, [...new Set(part.map(({ payload }) => payload))]]));
 }
 
-test("records, configs and group offsets arrive across a kill of the node, and a consumer continues where it stopped", async () => {
+test("records, configs and group offsets arrive across a kill of the node, and groups continue where they stopped", async () => {
   const jars = [await jarsOf("mirror-maker", [...ARTIFACTS, LOGGER])];
   await using kafka = await startKafkaBroker();
   await using harness = await Harness.start();
@@ -33,21 +37,11 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await writeTopic(kafka.address, "images", [`large:${"x".repeat(5_000_000)}`, "small:x"]);
 
   const guide = await Bun.file(GUIDE).text();
-  const settings = /```properties\n(.*?)```/s.exec(guide)?.[1] ?? "";
-  const intervals = ["sync.topic.configs", "refresh.groups", "emit.checkpoints", "sync.group.offsets"];
-  const forThisTest = [
-    `kafka.bootstrap.servers = ${kafka.address}`,
-    `pico.bootstrap.servers = ${harness.address}`,
-    // The source has one broker.
-    ...["config", "offset", "status"].map((kind) => `kafka.${kind}.storage.replication.factor = 1`),
-    ...["offset-syncs", "heartbeats"].map((kind) => `${kind}.topic.replication.factor = 1`),
-    // A write of MirrorMaker's position must outlast the node's restart, or it logs an error before it tries again.
-    "pico.offset.flush.timeout.ms = 120000",
-    // These only save time.
-    ...intervals.map((name) => `${name}.interval.seconds = 2`),
-  ];
+  const settings = (/```properties\n(.*?)```/s.exec(guide)?.[1] ?? "")
+    .replace("kafka.example.com:9092", kafka.address)
+    .replace("pico.example.com:9092", harness.address);
   const path = join(harness.directory, "mm2.properties");
-  await Bun.write(path, settings + forThisTest.join("\n"));
+  await Bun.write(path, settings);
   const mirrorMaker = harness.java(jars, "org.apache.kafka.connect.mirror.MirrorMaker", path, "--clusters", "pico");
 
   const awaitSame = (topic: string, view: (records: TopicRecord[]) => unknown) =>
@@ -65,23 +59,27 @@ test("records, configs and group offsets arrive across a kill of the node, and a
   await setConfigs(kafka.port, "orders", { "retention.ms": "172800000" });
   await harness.until("the change is mirrored", async () => (await configsOf(harness.port, "orders"))["retention.ms"] === "172800000");
 
-  const consume = (address: string) =>
-    runProgram(["kcat", "-b", address, "-G", "billing", "-X", "auto.offset.reset=earliest", "-eq", "orders"]);
-  await consume(kafka.address);
-  await harness.until("the group has offsets, which are about to be stale", async () => (await harness.lagsOf("billing")).length > 0);
+  const consume = (address: string, group: string) =>
+    runProgram(["kcat", "-b", address, "-G", group, "-X", "auto.offset.reset=earliest", "-eq", "orders"]);
+  for (const group of GROUPS) {
+    await consume(kafka.address, group);
+    await harness.until(`${group} has offsets, which are about to be stale`, async () => (await harness.lagsOf(group)).length > 0);
+  }
   await writeTopic(kafka.address, "orders", numbered(30_000, 545));
-  await consume(kafka.address);
+  for (const group of GROUPS) await consume(kafka.address, group);
   const check = (/```bash\n(.*?)```/s.exec(guide)?.[1] ?? "")
     // The first bootstrap address is down.
     .replace("kafka.example.com:9092", `127.0.0.1:${await freePort()},${kafka.address}`)
     .replace("pico.example.com:9092", harness.address);
   const isCopied = async (topic: string) => (await runProgram(["bash", "-c", `${check.replaceAll("orders", topic)}true`])) === "copied\n";
   for (const topic of Object.keys(CONFIGS)) await harness.until(`the last records of ${topic} are copied`, () => isCopied(topic));
-  await harness.until("the group has no lag", async () => Bun.deepEquals(await harness.lagsOf("billing"), [0, 0, 0]));
+  for (const group of GROUPS)
+    await harness.until(`${group} has no lag`, async () => Bun.deepEquals(await harness.lagsOf(group), [0, 0, 0]));
   await writeTopic(kafka.address, "orders", ["key:after the switch"]);
   await awaitSame("orders", distinctValues);
-  expect(await consume(harness.address)).toBe("after the switch\n");
-  expect(mirrorMaker.output).not.toMatch(/ ERROR .*Mirror(Source|Checkpoint)/);
+  for (const group of GROUPS) expect(await consume(harness.address, group)).toBe("after the switch\n");
+  const errors = mirrorMaker.output.match(/ ERROR .*Mirror(Source|Checkpoint).*/g) ?? [];
+  expect(errors.filter((line) => !SLOW_STOP.test(line))).toEqual([]);
 
   // Keys in Protobuf have newlines too.
   const writeBinaryKey = () => runProgram(["bash", "-c", `printf '\\nid:value' | kcat -b ${kafka.address} -P -t orders -p 0 -K : -D ';'`]);
