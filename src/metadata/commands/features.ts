@@ -65,6 +65,7 @@ const FEATURES = {
   walGaps: { version: 11, label: "continuing a stream after exported records that it has lost" },
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
   outboxStatus: { version: 11, label: "asking another node about the outbox" },
+  fourthFileLayout: { version: 12, label: "the fourth layout of Parquet files" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
 } as const satisfies Record<string, { version: number; label: string }>;

@@ -40,6 +40,7 @@ import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, siz
 import { holdsSameRecords } from "./formats/file-records.ts";
 import { dayEndMs, filePath, IDENTITY_DIGITS } from "./formats/paths.ts";
 import { dataFileKey } from "./iceberg/table-paths.ts";
+import { PREVIOUS_LAYOUT } from "./parquet/layout.ts";
 import { findTable } from "./table-lookup.ts";
 
 const PAGE_BYTES = 512 * 1024;
@@ -87,6 +88,10 @@ interface EncodedFile extends WrittenFile {
   readonly chunks: Uint8Array[];
   readonly sizeBytes: number;
   readonly sha256: string;
+}
+
+interface EncodeOptions extends Pick<FileOptions, "format" | "endMs" | "bytesMax" | "layout"> {
+  readonly recordBytesMax: number;
 }
 
 /** The stream has moved, been deleted or had its export changed. The view tells what to do instead. */
@@ -155,9 +160,25 @@ export class FileWriter {
     const exists = (await store.size(plan.key)) !== null;
     // With typed columns it is encoded again, to count the values that do not fit.
     if (exists && plan.format === "iceberg" && this.#columnsOf(entry).length === 0) return { to: plan.to, misfits: [] };
-    if (!exists) return this.#encode(entry, from, plan.to, unlimited, (file) => this.#create(plan, file));
+    if (!exists) return this.#createPlanned(entry, from, plan, unlimited);
     const { misfits } = await this.#encode(entry, from, Math.min(end, plan.to), unlimited, (file) => this.#checkFound(plan, file));
     return { to: plan.to, misfits };
+  }
+
+  /**
+   * A node of 0.5.0 that takes its plan back accepts only a file of the size that it would write. So while such a node can still start, a
+   * plan that the current layout does not fit is completed in that node's layout.
+   */
+  async #createPlanned(entry: StreamEntry, from: number, plan: FilePlan, options: EncodeOptions): Promise<WrittenFile> {
+    const hasSize = plan.format === "parquet" && plan.sizeBytes !== FILE_SIZE_UNKNOWN;
+    const mayBeOlderPlan = hasSize && !supports(this.deps.metadata.view, "fourthFileLayout");
+    let needsPreviousLayout = false;
+    const written = await this.#encode(entry, from, plan.to, options, async (file) => {
+      needsPreviousLayout = mayBeOlderPlan && file.sizeBytes !== plan.sizeBytes;
+      if (!needsPreviousLayout) await this.#create(plan, file);
+    });
+    if (!needsPreviousLayout) return written;
+    return this.#encode(entry, from, plan.to, { ...options, layout: PREVIOUS_LAYOUT }, (file) => this.#create(plan, file));
   }
 
   /** Moves the watermark. */
@@ -203,7 +224,7 @@ export class FileWriter {
     entry: StreamEntry,
     from: number,
     end: number,
-    { recordBytesMax, ...limits }: Pick<FileOptions, "format" | "endMs" | "bytesMax"> & { readonly recordBytesMax: number },
+    { recordBytesMax, ...limits }: EncodeOptions,
     use: (file: EncodedFile) => Promise<void>,
   ): Promise<WrittenFile> {
     const { clusterId, engine, schemas, openBuilder, priority, stopping } = this.deps;

@@ -1,11 +1,15 @@
-/** Nodes of 0.4.0 write other bytes for the same Parquet file. Each record must still be in one file, whichever version writes it. */
+/** Nodes of 0.4.0 and 0.5.0 write other bytes for the same Parquet file. Each record must still be in one file, whichever version writes it. */
 import { expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { parquetMetadata } from "hyparquet";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { FILE_SIZE_UNKNOWN } from "../../../src/metadata/apply/files.ts";
 import type { FilePlan } from "../../../src/metadata/commands/file-commands.ts";
+import type { FileColumn } from "../../../src/services/export/formats/column-extractor.ts";
 import { ParquetEncoder } from "../../../src/services/export/formats/parquet-encoder.ts";
+import { readRecords } from "../../../src/services/export/formats/parquet-input.ts";
+import type { ParquetLayout } from "../../../src/services/export/parquet/layout.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { startTableStage } from "./table-stage.ts";
@@ -33,9 +37,9 @@ async function planFile(stage: Stage): Promise<FilePlan> {
   return plan;
 }
 
-/** Records the plan that a node of 0.4.0 would. */
-async function planOlderFile({ core: { metadata } }: Stage): Promise<FilePlan> {
-  const plan = { to: 2, key: "s/older.parquet", format: "parquet", sizeBytes: OLDER_FILE.length } as const;
+/** Records the plan that an older node would. */
+async function planOlderFile({ core: { metadata } }: Stage, sizeBytes: number = OLDER_FILE.length): Promise<FilePlan> {
+  const plan = { to: 2, key: "s/older.parquet", format: "parquet", sizeBytes } as const;
   await settled(metadata.propose({ type: "plan_file", streamId: metadata.view.streamByName("/s")?.streamId ?? 0, from: 0, plan }).outcome);
   return plan;
 }
@@ -117,13 +121,67 @@ test("a table's manifest describes the file that was written first, and a merge 
   expect(await stage.files(SEQ)).toEqual([[0n, 1n, 2n]]);
 });
 
-test("the bytes of a file are pinned, because other bytes need a new layout and its feature", () => {
-  const columns = [{ id: 101, name: "n", path: "n", type: "double" }] as const;
-  const encoder = new ParquetEncoder({ contentType: "application/json", segment: 1, columns });
+/** Returns the file that 0.5.0 writes for the records of `startWithRecords`. */
+async function thirdLayoutFile(): Promise<Uint8Array> {
+  using stage = await startWithRecords("parquet");
+  const plan = await planFile(stage);
+  stage.store.fault = null;
+  const encoder = new ParquetEncoder({ contentType: "application/octet-stream", segment: 0, layout: 3 });
+  const records = (await Array.fromAsync(readRecords(await expectOneFile(stage, plan)))).flat();
+  return concatBytes([...records.map((record) => encoder.add(record)), encoder.finish()]);
+}
+
+test("a plan of 0.5.0 gets a file of the planned size, so that such a node can take the export back", async () => {
+  const planned = await thirdLayoutFile();
+  using stage = await startWithRecords("parquet");
+  expect(await expectOneFile(stage, await planOlderFile(stage, planned.length))).toEqual(planned);
+});
+
+test("the file of a plan of 0.5.0 is recognized, and the next file has the current layout", async () => {
+  const planned = await thirdLayoutFile();
+  using stage = await startWithRecords("parquet");
+  await stage.store.create("s/older.parquet", planned);
+  expect(await expectOneFile(stage, await planOlderFile(stage, planned.length))).toEqual(planned);
+  await stage.append("c");
+  await stage.flush();
+  const next = await stage.store.read([...stage.store.keys].at(-1) ?? "");
+  expect(parquetMetadata(new Uint8Array(next ?? []).buffer).created_by).toBe("picomq-export version 4");
+});
+
+const DOUBLE_COLUMN: FileColumn = { id: 101, name: "n", path: "n", type: "double" };
+const LOCAL_TIME_COLUMN: FileColumn = { id: 102, name: "at", path: "at", type: "timestamp_ntz" };
+
+function encodeSample(columns: readonly FileColumn[], layout?: ParquetLayout): Uint8Array {
+  const encoder = new ParquetEncoder({ contentType: "application/json", segment: 1, columns, layout });
   const headers = [{ name: "h", value: Buffer.from("v") }];
   const chunks = Array.from({ length: 20 }, (_, offset) =>
     encoder.add({ offset, timestampMs: offset, key: Buffer.from("k"), headers, body: Buffer.from(`{"n":${offset}}`) }),
   );
-  const pinned = readFileSync(join(import.meta.dir, "golden/third-layout.parquet"));
-  expect(concatBytes([...chunks, encoder.finish()]).toHex()).toBe(pinned.toHex());
+  return concatBytes([...chunks, encoder.finish()]);
+}
+
+function goldenFile(name: string): Uint8Array {
+  return new Uint8Array(readFileSync(join(import.meta.dir, `golden/${name}.parquet`)));
+}
+
+test("the footer has what the format asks of writers", () => {
+  const { version, schema, row_groups: rowGroups } = parquetMetadata(new Uint8Array(encodeSample([LOCAL_TIME_COLUMN])).buffer);
+  const chunks = rowGroups.flatMap(({ columns }) => columns);
+  const encodingsOf = (name: string) => chunks.find(({ meta_data }) => meta_data?.path_in_schema[0] === name)?.meta_data?.encodings;
+  expect(version).toBe(1);
+  expect(schema.at(-1)).toMatchObject({ converted_type: "TIMESTAMP_MICROS", logical_type: { isAdjustedToUTC: false } });
+  expect(new Set(chunks.map((chunk) => chunk.file_offset))).toEqual(new Set([0n]));
+  // A required column has no levels.
+  expect(["seq", "value", "key"].map(encodingsOf)).toEqual([["PLAIN"], ["PLAIN", "RLE"], ["PLAIN", "RLE_DICTIONARY", "RLE"]]);
+});
+
+test("the bytes of each layout are pinned, because other bytes need a new one", () => {
+  expect(encodeSample([DOUBLE_COLUMN], 3).toHex()).toBe(goldenFile("third-layout").toHex());
+  expect(encodeSample([DOUBLE_COLUMN, LOCAL_TIME_COLUMN]).toHex()).toBe(goldenFile("fourth-layout").toHex());
+});
+
+test.each(["third-layout", "fourth-layout"])("the records and typed values of %s are read back", async (name) => {
+  const records = (await Array.fromAsync(readRecords(goldenFile(name)))).flat();
+  const rows = records.map(({ offset, body, typedValues }) => [offset, Buffer.from(body ?? []).toString(), typedValues?.(101)]);
+  expect(rows).toEqual(Array.from({ length: 20 }, (_, offset) => [offset, `{"n":${offset}}`, offset]));
 });

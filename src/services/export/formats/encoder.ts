@@ -1,6 +1,7 @@
 /** The interface of the encoders, which turn the records of one stream or topic segment into the bytes of one file. */
 import { MIB } from "../../../lib/limits.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
+import type { ParquetLayout } from "../parquet/layout.ts";
 import type { FileColumn } from "./column-extractor.ts";
 import type { FileRecord } from "./columns.ts";
 
@@ -16,6 +17,8 @@ export interface EncoderOptions {
   readonly columns?: readonly FileColumn[];
   /** The typed columns get only the `typedValues` of the records, and nothing from their bodies. @default false */
   readonly isCopy?: boolean;
+  /** Only for Parquet. @default CURRENT_LAYOUT */
+  readonly layout?: ParquetLayout | undefined;
 }
 
 /**

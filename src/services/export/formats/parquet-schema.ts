@@ -28,7 +28,7 @@ const COLUMN_ELEMENTS: Readonly<Record<Exclude<ColumnKind, "decimal" | "json">, 
   boolean: { type: "BOOLEAN", repetition_type: "OPTIONAL" },
   timestamp: { ...TIME, repetition_type: "OPTIONAL" },
   timestamp_ntz: {
-    type: "INT64",
+    ...TIME,
     repetition_type: "OPTIONAL",
     logical_type: { type: "TIMESTAMP", isAdjustedToUTC: false, unit: "MICROS" },
   },

@@ -103,7 +103,7 @@ test("Parquet files have plain encodings, microseconds and permanent field ids",
   const records = Array.from({ length: 100 }, (_, offset) => recordOf(offset, "{}", { eventTimeMs: offset }));
   const { schema, row_groups: groups } = parquetMetadata((await encode("parquet", records)).buffer);
   const encodings = groups.flatMap(({ columns }) => columns.flatMap(({ meta_data: data }) => data?.encodings ?? []));
-  expect(encodings.filter((encoding) => encoding !== "PLAIN" && encoding !== "RLE_DICTIONARY")).toEqual([]);
+  expect(new Set(encodings)).toEqual(new Set(["PLAIN", "RLE"]));
   expect(schema.filter((field) => field.converted_type === "TIMESTAMP_MICROS").map(({ name }) => name)).toEqual([
     "timestamp",
     "event_time",
