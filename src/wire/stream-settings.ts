@@ -171,6 +171,20 @@ export const STREAM_SETTINGS = {
     header: { name: "Key-Format" },
     flag: { name: "--key-format", help: "decode the keys with the server's schema registry" },
   },
+  schemaContext: {
+    section: "decoding",
+    type: { kind: "text", noun: "a context of the schema registry, such as .staging", lengthMax: 255 },
+    default: null,
+    description: "The context of the registry from which the records have their ids. `.` is the default context, and with null it is searched for",
+    flag: { name: "--schema-context", help: "take the schemas from this context of the registry; . is its default context" },
+  },
+  avroBytes: {
+    section: "decoding",
+    type: { kind: "choice", choices: ["raw", "prefixed"] },
+    default: null,
+    description: "Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. With null, one that may is not decoded",
+    flag: { name: "--avro-bytes", help: "whether a key or body that is only Avro bytes or a decimal is prefixed with its length" },
+  },
   minSegments: {
     section: "scaling",
     type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },
@@ -274,7 +288,8 @@ export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTION
 export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");
 export const HEADER_SETTINGS = settingsWith("header", SETTINGS);
 export const SCALING_SETTINGS = SETTINGS.filter(({ section }) => section === "scaling");
-export const FORMAT_SETTINGS = SETTINGS.filter(({ section }) => section === "schemas");
+export const DECODING_SETTINGS = SETTINGS.filter(({ section }) => section === "decoding");
+export const FORMAT_SETTINGS = [...SETTINGS.filter(({ section }) => section === "schemas"), ...DECODING_SETTINGS];
 export const FILES_SETTINGS = SETTINGS.filter(({ section }) => section === "files");
 
 /** Returns the values that a stream's state reports. Pass `{}` for their defaults. */

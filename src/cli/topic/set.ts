@@ -2,7 +2,7 @@
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { isDefaultType } from "../../lib/mime.ts";
-import { COMMON_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
+import { COMMON_SETTINGS, DECODING_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";
 import { type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
@@ -75,8 +75,9 @@ export const TOPIC_SET_COMMAND: CommandDefinition = {
     }
     const connection = await readClientSettings(values, self);
     const topic = openTopic(connection, name);
-    // The sample is read with the new format.
-    if (columnChange?.added === "auto" && changes.valueFormat) await topic.updateSettings({ valueFormat: changes.valueFormat });
+    // The sample is read with the new format, and from the new context.
+    const formats = { ...readSettingFlags(DECODING_SETTINGS, values), ...(changes.valueFormat && { valueFormat: changes.valueFormat }) };
+    if (columnChange?.added === "auto" && Object.keys(formats).length > 0) await topic.updateSettings(formats);
     const columns = columnChange === null ? {} : { columns: await changedColumns(connection, name, columnChange, self, changes) };
     const settings = await topic.updateSettings({ ...changes, ...columns });
     if (columnChange !== null && (settings.files ?? "jsonl") === "jsonl" && settings.columns !== undefined) {

@@ -13,6 +13,10 @@ export interface RecordFormats {
 }
 
 export interface StreamOptions extends Compaction, RecordFormats {
+  /** The context of the schema registry from which the records have their ids, or `.` for its default. Null by default, and absent if the server is older. */
+  readonly schemaContext?: string | null;
+  /** Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. Null or absent in the same way. */
+  readonly avroBytes?: "raw" | "prefixed" | null;
   /** How long a tombstone stays after compaction has removed its key's values. One day by default. */
   readonly tombstoneRetentionMs: number;
   /** Compaction leaves a record alone until it is this old. 0 by default. */

@@ -4,7 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
 import { byName, isNumberType, parseText } from "../../wire/setting.ts";
-import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
+import { COMMON_SETTINGS, type CommonValues, DECODING_SETTINGS, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import type { FilesCreateOptions } from "../core/files.ts";
 import { malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
@@ -80,9 +80,13 @@ export function toStreamSettings(document: SettingsDocument): StreamSettings {
   return { partitions: document.partitions, ...readCommonSettings(document), ...readFilesSettings(document) };
 }
 
-/** An older server does not report the content type, nor the settings that it lacks. Those have their defaults. */
+/**
+ * An older server does not report the content type, nor the settings that it lacks. Those have their defaults, except that the ones for
+ * decoding are left out, so that the result can be sent back to that server.
+ */
 export function readCommonSettings(document: SettingsDocument): ContentTypeSetting & CommonValues {
   const { contentType } = document;
-  const values = byName(COMMON_SETTINGS, (setting) => readSetting(document, setting) ?? setting.default) as CommonValues;
+  const reported = COMMON_SETTINGS.filter((setting) => setting.name in document || !DECODING_SETTINGS.includes(setting));
+  const values = byName(reported, (setting) => readSetting(document, setting) ?? setting.default) as CommonValues;
   return typeof contentType === "string" ? { contentType, ...values } : values;
 }

@@ -84,6 +84,13 @@ const WITH_REGISTRY: Readonly<Record<"set_options" | "create_topic_with_options"
   create_stream: { ...CREATE_WITH_OPTIONS, number: 177, feature: "schemaRegistry" },
 };
 
+/** Likewise the options for decoding, without which an older node would export other values. */
+const WITH_DECODING: typeof WITH_REGISTRY = {
+  set_options: { ...FORMATS.set_options, number: 200, feature: "decodingOptions" },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 201, feature: "decodingOptions" },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 202, feature: "decodingOptions" },
+};
+
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
 for (const format of [
   ...Object.values(FORMATS),
@@ -92,6 +99,7 @@ for (const format of [
   SET_FILES_TO_TABLE,
   SET_EXACT_COLUMNS,
   ...Object.values(WITH_REGISTRY),
+  ...Object.values(WITH_DECODING),
 ]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
@@ -110,6 +118,7 @@ function storedFormatOf(command: Command): CommandFormat {
   if (command.type === "set_columns" && !command.columns.every(({ type }) => type in FIRST_TYPE_CODES)) return SET_EXACT_COLUMNS;
   if (command.type === "set_options" || command.type === "create_topic_with_options" || command.type === "create_stream") {
     const { options } = command.type === "create_stream" ? command.settings : command;
+    if (options?.schemaContext || options?.avroBytes) return WITH_DECODING[command.type];
     if (options?.valueFormat || options?.keyFormat) return WITH_REGISTRY[command.type];
   }
   if (command.type !== "create_stream") return FORMATS[command.type];

@@ -66,6 +66,7 @@ const FEATURES = {
   thirdQueueRecord: { version: 11, label: "a queue's history and snoozing" },
   outboxStatus: { version: 11, label: "asking another node about the outbox" },
   fourthFileLayout: { version: 12, label: "the fourth layout of Parquet files" },
+  decodingOptions: { version: 12, label: "the settings schemaContext and avroBytes" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
 } as const satisfies Record<string, { version: number; label: string }>;

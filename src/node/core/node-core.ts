@@ -56,7 +56,7 @@ import { Transfers } from "../../services/ownership/transfers.ts";
 import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
 import { Queues } from "../../services/queues/service/queues.ts";
-import { Schemas } from "../../services/schemas/schemas.ts";
+import { type SchemaScope, Schemas } from "../../services/schemas/schemas.ts";
 import { Cleaner } from "../../services/streams/cleaning/cleaner.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
 import { CommittedReads } from "../../services/streams/service/committed-reads.ts";
@@ -310,9 +310,8 @@ export class NodeCore {
     const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store, ids });
-    const nameOf = (scopeId: number): string | null =>
-      (metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId))?.name ?? null;
-    this.schemas = new Schemas({ ...shared, nameOf, schemaRegistry: context.schemaRegistry });
+    const scopeOf = (scopeId: number): SchemaScope | null => metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId);
+    this.schemas = new Schemas({ ...shared, scopeOf, schemaRegistry: context.schemaRegistry });
     const writing = { ...shared, schemas: this.schemas, store, openBuilder, priority: new EncodingPriority(clock), isOwn, onFatal };
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
     this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });

@@ -68,7 +68,7 @@ export interface FileService {
    * starts again if a column is new or gets another field, because the rows that it has done lack those values.
    */
   setColumns(name: string, columns: readonly TypedColumn[], isBackfill?: boolean): Promise<void>;
-  /** Runs `change`, which may set the formats of keys and bodies. If it does, a running backfill starts again. */
+  /** Runs `change`, which may set how keys and bodies are decoded. If it does, a running backfill starts again. */
   changeFormats(name: string, change: () => Promise<unknown>): Promise<void>;
   /** Uses this node's view as it is. */
   columnsOf(name: string): readonly TypedColumn[];

@@ -131,7 +131,7 @@ export class Files implements FileService {
     await requireCurrentView(this.deps.metadata);
     const before = this.#tableOf(name);
     await change();
-    if (!isRunning(before?.backfill) || Bun.deepEquals(this.#tableOf(name)?.framedParts, before.framedParts)) return;
+    if (!isRunning(before?.backfill) || Bun.deepEquals(this.#tableOf(name)?.formats, before.formats)) return;
     await this.#startBackfill(name, this.columnsOf(name));
   }
 

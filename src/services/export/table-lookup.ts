@@ -4,6 +4,8 @@ import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { type Backfill, type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
 import type { View } from "../../metadata/state/view.ts";
+import { byName, type SettingValue, storedValue } from "../../wire/setting.ts";
+import { FORMAT_SETTINGS } from "../../wire/stream-settings.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { RecordPart } from "../schemas/schema.ts";
 import { TableDirectory, type TableStore } from "./iceberg/table-directory.ts";
@@ -17,6 +19,8 @@ export interface Table {
   readonly columns: ColumnSet;
   readonly backfill: Backfill | undefined;
   readonly framedParts: readonly RecordPart[];
+  /** The settings that decide how its records are decoded, by name. */
+  readonly formats: Readonly<Record<string, SettingValue>>;
   readonly directory: TableDirectory;
 }
 
@@ -30,7 +34,8 @@ export function findTable(
   if (scope?.table === undefined) return null;
   const { name, table: pointer, columns = NO_COLUMNS, backfill, settings } = scope;
   const directory = new TableDirectory(store, tableDirectory(name, metadata.clusterIdentity, pointer.tableId));
-  return { scopeId, name, pointer, columns, backfill, framedParts: framedPartsOf(settings), directory };
+  const formats = byName(FORMAT_SETTINGS, (setting) => storedValue(setting, settings));
+  return { scopeId, name, pointer, columns, backfill, framedParts: framedPartsOf(settings), formats, directory };
 }
 
 /** Includes every scope that has a table, and may include others. */

@@ -6,6 +6,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isJson } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
+import { readWholeBytes } from "./avro-whole-bytes.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { type CompiledSchema, type SchemaSource, unionShape, type ValueDecoder } from "./schema.ts";
@@ -67,12 +68,13 @@ const VARIABLE_DECIMAL: ValueDecoder = {
 };
 
 /** Throws if the schema is invalid. */
-export function compileAvro({ text, references }: SchemaSource): CompiledSchema {
+export function compileAvro({ text, references, avroBytes }: SchemaSource): CompiledSchema {
   const types = new AvroTypes();
   for (const reference of references) types.compile(JSON.parse(reference.text), "");
   const schema: unknown = isJson(text) ? JSON.parse(text) : text;
   const definition: Definition = isObject(schema) ? schema : { type: schema };
-  const decoder = definition.type === "bytes" ? binary(definition, readTopLevelBytes) : types.compile(schema, "");
+  const readWhole = (input: BinaryInput): Uint8Array => readWholeBytes(input, avroBytes, definition.logicalType === "decimal");
+  const decoder = definition.type === "bytes" ? binary(definition, readWhole) : types.compile(schema, "");
   return () => decoder;
 }
 
@@ -240,23 +242,6 @@ function timestamp(digits: number, zone: "Z" | ""): ValueDecoder {
 
 function readBytes(input: BinaryInput): Uint8Array {
   return input.take(input.zigzag());
-}
-
-/**
- * If the whole schema is `bytes`, even with a logical type, Confluent's serializers write no length, except Python's up to 2.12, which
- * follows the specification. Nothing marks the form, so a leading integer counts as the length if exactly that many bytes follow it.
- */
-function readTopLevelBytes(input: BinaryInput): Uint8Array {
-  const start = input.at;
-  try {
-    const length = input.zigzag();
-    if (length === input.end - input.at) return input.rest();
-  } catch (error) {
-    // Bytes without a length need not begin with a valid integer.
-    if (!(error instanceof Undecodable)) throw error;
-  }
-  input.at = start;
-  return input.rest();
 }
 
 function choose<T>(choices: readonly T[], index: number, what: string): T {

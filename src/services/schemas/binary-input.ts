@@ -4,6 +4,9 @@ import { shortestFloat } from "../../lib/shortest-float.ts";
 /** A record does not match its schema, or is beyond a limit. */
 export class Undecodable extends Error {}
 
+/** A record can be read in more than one way. */
+export class Ambiguous extends Undecodable {}
+
 /** A bigint only if a number could not hold it exactly. */
 export type Integer = number | bigint;
 

@@ -33,6 +33,8 @@ export class JsonOutput {
   naming: TypeNaming | null = null;
   /** Whether the input may have text that the document does not show, because it is in base64 or in an unknown field. */
   hidesText = false;
+  /** Whether the document has an escape for half of a surrogate pair, which only JSON that is copied can have. */
+  hasHalfSurrogate = false;
   #buffer = new Uint8Array(0);
   #start = 0;
   #at = 0;
@@ -45,6 +47,7 @@ export class JsonOutput {
   begin(bytesMax: number, naming: TypeNaming | null): void {
     this.naming = naming;
     this.hidesText = false;
+    this.hasHalfSurrogate = false;
     this.#at = this.#start;
     this.#bytesMax = bytesMax;
     this.#depth = 0;

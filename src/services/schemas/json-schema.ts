@@ -1,7 +1,8 @@
-/** Records with a JSON Schema are JSON already. The schema only gives the types of their columns. */
-import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
-import { isPortableJson, membersOf, toJsonLine } from "../../lib/json-text.ts";
+/** Records with a JSON Schema are JSON already, and are read like bodies without a schema. The schema only gives the types of their columns. */
+import { utf8Encoder } from "../../lib/bytes.ts";
+import { hasHalfSurrogate, membersOf, toJsonLine } from "../../lib/json-text.ts";
 import { isObject } from "../../lib/json-value.ts";
+import { jsonOf } from "../values/json-body.ts";
 import { Undecodable } from "./binary-input.ts";
 import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";
 import { TYPE_STEP, typeNameOf } from "./type-names.ts";
@@ -47,8 +48,9 @@ export function compileJsonSchema({ text, references }: SchemaSource): CompiledS
     shape: shapeOf(root, root),
     typeNames: title === null ? [] : [title],
     write(input, output) {
-      const json = decodeUtf8(input.rest());
-      if (json === null || !isPortableJson(json)) throw new Undecodable("it is not valid JSON");
+      const json = jsonOf(input.rest());
+      if (json === null) throw new Undecodable("it is not valid JSON");
+      output.hasHalfSurrogate = hasHalfSurrogate(json);
       const line = toJsonLine(json);
       if (output.naming === null || typeName === null || !lacksType(line)) return output.raw(utf8Encoder.encode(line));
       const members = line.slice(1).trimStart();

@@ -11,17 +11,17 @@ import { boundedText } from "../../lib/plain-text.ts";
 import type { ColumnType } from "../../lib/typed-column.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
 import { compileAvro } from "./avro.ts";
-import { BinaryInput, Undecodable } from "./binary-input.ts";
+import { Ambiguous, BinaryInput, Undecodable } from "./binary-input.ts";
 import { JsonOutput } from "./json-output.ts";
 import { compileJsonSchema } from "./json-schema.ts";
 import {
   type CompiledSchema,
   FIELDS_MAX,
+  type FoundSchema,
   type LookUpSchemas,
   lengthOf,
   type RecordPart,
   type SchemaId,
-  type SchemaSource,
   type Shape,
 } from "./schema.ts";
 import { TYPE_STEP, type TypeNaming } from "./type-names.ts";
@@ -35,10 +35,22 @@ interface DecodedValue {
   readonly typeNames: readonly string[] | undefined;
   /** Whether the stored bytes may have text that the JSON does not show. */
   readonly hidesText: boolean;
+  /** Whether the JSON has an escape for half of a surrogate pair, which some parsers reject. */
+  readonly hasHalfSurrogate: boolean;
   readonly problem?: undefined;
+  readonly isAmbiguous?: undefined;
 }
 
-export type Decoded = DecodedValue | { readonly json?: undefined; readonly hidesText?: undefined; readonly problem: string };
+interface DecodingFailure {
+  readonly json?: undefined;
+  readonly hidesText?: undefined;
+  readonly hasHalfSurrogate?: undefined;
+  readonly problem: string;
+  /** Whether it can be read in several ways, so that an earlier reading cannot be trusted either. */
+  readonly isAmbiguous?: boolean;
+}
+
+export type Decoded = DecodedValue | DecodingFailure;
 
 const HEADER_NAMES: Readonly<Record<RecordPart, string>> = { key: "__key_schema_id", body: "__value_schema_id" };
 const INPUT_BYTES_MAX = 4 * MIB;
@@ -50,7 +62,7 @@ const FIELD_DEPTH_MAX = 3;
 const LISTED_NAMES_MAX = 20;
 
 /** A compiled schema lives as long as the cache holds its source. */
-const compiledSchemas = new WeakMap<SchemaSource, Promise<CompiledSchema>>();
+const compiledSchemas = new WeakMap<FoundSchema, Promise<CompiledSchema>>();
 
 /** Returns the parts of a stream's records that its settings declare as framed. */
 export function framedPartsOf(settings: Partial<StoredSections>): readonly RecordPart[] {
@@ -117,10 +129,12 @@ export class RecordDecoder {
       this.#output.begin(Math.min(OUTPUT_BYTES_MAX, OUTPUT_PER_INPUT_BYTE * bytes.length + schema.spareBytes), naming);
       write(input, this.#output);
       if (input.at < input.end) throw new Undecodable("more bytes follow its last field");
-      return { json: this.#output.end(), shape, typeNames, hidesText: this.#output.hidesText };
+      const json = this.#output.end();
+      return { json, shape, typeNames, hidesText: this.#output.hidesText, hasHalfSurrogate: this.#output.hasHalfSurrogate };
     } catch (error) {
       // Any error counts, because a schema is input too, and can for example exhaust the stack.
-      return { problem: boundedText(`the ${part} cannot be decoded with the schema ${id}: ${messageOf(error)}`, PROBLEM_CHARACTERS_MAX) };
+      const problem = boundedText(`the ${part} cannot be decoded with the schema ${id}: ${messageOf(error)}`, PROBLEM_CHARACTERS_MAX);
+      return { problem, isAmbiguous: error instanceof Ambiguous };
     }
   }
 }
@@ -147,7 +161,8 @@ function readId(frame: BinaryInput): SchemaId | null {
   return id < 0 ? null : id;
 }
 
-async function compile(source: SchemaSource): Promise<CompiledSchema> {
+async function compile(source: FoundSchema): Promise<CompiledSchema> {
+  if ("ambiguity" in source) throw new Ambiguous(source.ambiguity);
   if (source.type === "AVRO") return compileAvro(source);
   if (source.type === "JSON") return compileJsonSchema(source);
   if (source.type === "PROTOBUF") return (await import("./protobuf.ts")).compileProtobuf(source);
@@ -155,7 +170,7 @@ async function compile(source: SchemaSource): Promise<CompiledSchema> {
 }
 
 function rejectRecords(cause: unknown): CompiledSchema {
-  const error = new Undecodable(`the schema cannot be used: ${messageOf(cause)}`);
+  const error = cause instanceof Ambiguous ? cause : new Undecodable(`the schema cannot be used: ${messageOf(cause)}`);
   return () => {
     throw error;
   };

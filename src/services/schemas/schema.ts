@@ -15,10 +15,20 @@ export interface SchemaSource {
   readonly text: string;
   /** All that it refers to, also indirectly. Each comes after those that it needs. */
   readonly references: readonly { readonly name: string; readonly text: string }[];
+  /** The stream's setting of this name, if it has one. */
+  readonly avroBytes?: "raw" | "prefixed";
 }
 
+/** An id that may stand for more than one schema. */
+export interface AmbiguousSchema {
+  /** The reason and the remedy. */
+  readonly ambiguity: string;
+}
+
+export type FoundSchema = SchemaSource | AmbiguousSchema;
+
 /** An id that the registry does not have is absent. */
-export type SchemaSources = ReadonlyMap<SchemaId, SchemaSource>;
+export type SchemaSources = ReadonlyMap<SchemaId, FoundSchema>;
 
 /** Rejects if the registry cannot say whether it has one of the ids. One id can stand for different schemas in keys and in bodies. */
 export type LookUpSchemas = (ids: readonly SchemaId[], part: RecordPart) => Promise<SchemaSources>;
@@ -41,8 +51,9 @@ export interface ValueDecoder {
 /** Selects the type of one record. Only Protobuf has several in a schema, and reads from the frame which it is. */
 export type CompiledSchema = (frame: BinaryInput) => ValueDecoder;
 
-export function lengthOf({ text, references }: SchemaSource): number {
-  return references.reduce((sum, reference) => sum + reference.text.length, text.length);
+export function lengthOf(found: FoundSchema): number {
+  if ("ambiguity" in found) return found.ambiguity.length;
+  return found.references.reduce((sum, reference) => sum + reference.text.length, found.text.length);
 }
 
 /** Returns the shape of a value that has any one of these shapes. */

@@ -2,7 +2,8 @@
  * A node's cache of the schema registry. A schema never changes, so it is fetched once. That the registry lacks one is believed only
  * after retries, because a replica may lag, and is checked again for later records, because the id may have been assigned since.
  *
- * An id means something only together with a subject, because each context of a registry has its own ids. So the cache is keyed by both.
+ * An id means something only together with a subject, because each context of a registry has its own ids. So the cache is keyed by both,
+ * and by the stream's settings for decoding. Every reader of records gets its schemas here, and so follows those settings.
  *
  * Any writer can append records with made-up ids. Only the registry can tell them from real ones, so every new id is looked up. But each
  * stream has few lookups at a time, and one that finds nothing lasts as long as its retries, which bounds the rate of requests.
@@ -14,8 +15,10 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
-import { fetchSchema } from "./registry.ts";
-import { type LookUpSchemas, lengthOf, type RecordPart, type SchemaId, type SchemaSource } from "./schema.ts";
+import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
+import { normalizeContext } from "./context-names.ts";
+import { findSchema, type SchemaQuery } from "./find-schema.ts";
+import { type FoundSchema, type LookUpSchemas, lengthOf, type RecordPart, type SchemaId, type SchemaSource } from "./schema.ts";
 
 const CACHED_SCHEMAS_MAX = 2000;
 const CACHED_CHARACTERS_MAX = 8 * MIB;
@@ -25,19 +28,24 @@ const RETRY_DELAYS_MS = [500, 2500];
 const CONCURRENT_LOOKUPS_MAX = 50;
 const RECHECKS_PER_MINUTE = 100;
 
+/** A stream or topic. */
+export interface SchemaScope {
+  readonly name: string;
+  readonly settings: Partial<StoredSections>;
+}
+
 export interface SchemasDeps {
   readonly clock: Clock;
   /** Absent if the node has none. */
   readonly schemaRegistry?: RegistryConnection | undefined;
-  /** Returns the name of a stream or topic, or null if it no longer exists. */
-  readonly nameOf: (scopeId: number) => string | null;
+  /** Returns null if it no longer exists. */
+  readonly scopeOf: (scopeId: number) => SchemaScope | null;
   readonly stopping: AbortSignal;
 }
 
-interface Query {
-  readonly id: SchemaId;
-  readonly subject: string;
-  /** Both, for the maps. */
+interface Query extends SchemaQuery {
+  readonly avroBytes: NonNullable<SchemaSource["avroBytes"]> | null;
+  /** All of these, for the maps. */
   readonly key: string;
 }
 
@@ -51,35 +59,33 @@ interface Allowance {
 
 export class Schemas {
   /** By the hash of the source, so that the topics that share a schema hold and compile it once. */
-  readonly #sources = new LruMap<string, SchemaSource>(Number.POSITIVE_INFINITY);
+  readonly #sources = new LruMap<string, FoundSchema>(Number.POSITIVE_INFINITY);
   #cachedCharacters = 0;
   /** By a query's key. */
   readonly #hashes = new LruMap<string, string>(REMEMBERED_MAX);
   readonly #unknownKeys = new LruMap<string, true>(REMEMBERED_MAX);
   readonly #allowances = new LruMap<number, Allowance>(REMEMBERED_MAX);
-  readonly #lookups = new Map<string, Promise<SchemaSource | null>>();
+  readonly #lookups = new Map<string, Promise<FoundSchema | null>>();
   readonly #requests = new Semaphore(CONCURRENT_REQUESTS_MAX);
 
   constructor(private readonly deps: SchemasDeps) {}
 
   /** For the records of one stream or topic. It rejects with `unavailable` while the registry is down, and `conflict` if there is none. */
   lookUpFor(scopeId: number): LookUpSchemas {
-    const name = this.deps.nameOf(scopeId);
+    const scope = this.deps.scopeOf(scopeId);
     return async (ids, part) => {
-      if (name === null) throw unavailable("the stream was deleted while its records were decoded");
-      const subject = subjectOf(name, part);
-      const found = new Map<SchemaId, SchemaSource>();
+      if (scope === null) throw unavailable("the stream was deleted while its records were decoded");
+      const found = new Map<SchemaId, FoundSchema>();
       await mapConcurrently(ids, CONCURRENT_LOOKUPS_MAX, async (id) => {
-        const key = `${id} ${subject}`;
-        const source =
-          this.#cached(key) ?? (await (this.#lookups.get(key) ?? this.#lookUp({ id, subject, key }, this.#allowanceOf(scopeId))));
+        const query = queryOf(id, scope, part);
+        const source = this.#cached(query.key) ?? (await (this.#lookups.get(query.key) ?? this.#lookUp(query, this.#allowanceOf(scopeId))));
         if (source !== null) found.set(id, source);
       });
       return found;
     };
   }
 
-  #cached(key: string): SchemaSource | undefined {
+  #cached(key: string): FoundSchema | undefined {
     const hash = this.#hashes.get(key);
     return hash === undefined ? undefined : this.#sources.get(hash);
   }
@@ -94,7 +100,7 @@ export class Schemas {
     return renewed;
   }
 
-  async #lookUp(query: Query, allowance: Allowance): Promise<SchemaSource | null> {
+  async #lookUp(query: Query, allowance: Allowance): Promise<FoundSchema | null> {
     const { key } = query;
     const isNew = this.#unknownKeys.get(key) === undefined;
     if (!isNew && allowance.rechecks <= 0) return null;
@@ -112,19 +118,20 @@ export class Schemas {
     return run().finally(() => permits.release());
   }
 
-  async #fetch(query: Query, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<SchemaSource | null> {
+  async #fetch(query: Query, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<FoundSchema | null> {
     const { clock, schemaRegistry, stopping } = this.deps;
     if (schemaRegistry === undefined) {
       throw new PicoError("conflict", "the records need a schema registry, and this node has none; start it with --schema-registry URL");
     }
-    const source = await this.#withPermit(this.#requests, () => fetchSchema(schemaRegistry, query.id, query.subject));
+    const source = await this.#withPermit(this.#requests, () => findSchema(schemaRegistry, query));
+    if (source !== null && query.avroBytes !== null) return { ...source, avroBytes: query.avroBytes };
     if (source !== null || delayMs === undefined) return source;
     await sleep(clock, delayMs, stopping);
     return this.#fetch(query, laterDelaysMs);
   }
 
   /** Returns the equal source that is cached already, if there is one. */
-  #remember(key: string, fetched: SchemaSource): SchemaSource {
+  #remember(key: string, fetched: FoundSchema): FoundSchema {
     const hash = Bun.CryptoHasher.hash("sha256", JSON.stringify(fetched), "base64");
     const source = this.#sources.get(hash) ?? fetched;
     if (source === fetched) this.#cachedCharacters += lengthOf(source);
@@ -138,6 +145,14 @@ export class Schemas {
     }
     return source;
   }
+}
+
+function queryOf(id: SchemaId, { name, settings }: SchemaScope, part: RecordPart): Query {
+  const subject = subjectOf(name, part);
+  const givenContext = optionOf(settings, "schemaContext");
+  const context = givenContext === null ? null : normalizeContext(givenContext);
+  const avroBytes = optionOf(settings, "avroBytes");
+  return { id, subject, context, avroBytes, key: JSON.stringify([id, subject, context, avroBytes]) };
 }
 
 /** Returns the subject that Confluent's serializers use by default: `shop.orders-value` for the bodies of `/shop/orders`. */

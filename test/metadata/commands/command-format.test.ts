@@ -169,6 +169,22 @@ const golden: readonly (readonly [Command, string])[] = [
     },
     "b107012f01740000000000" + "01096b6579466f726d6174050178",
   ],
+  [{ type: "set_options", scopeId: 7, options: { avroBytes: "x" }, retention: {} }, "c80701096176726f42797465730501780000"],
+  [
+    { type: "create_topic_with_options", name: "/", contentType: "t", retention: null, scaling: null, segments: [], options: { avroBytes: "x" } },
+    "c9012f0174000000" + "01096176726f4279746573050178",
+  ],
+  [
+    {
+      type: "create_stream",
+      streamId: 7,
+      name: "/",
+      settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, options: { schemaContext: "x" } },
+      isClosed: false,
+      fork: null,
+    },
+    "ca07012f01740000000000" + "010d736368656d61436f6e74657874050178",
+  ],
   [{ type: "mark_topic", topicId: 7, mark: "close" }, "330700"],
   [{ type: "skip_reshape", action: "split", streamIds: [7], reason: "r" }, "350001070172"],
   [{ type: "issue_token", token: { id: "é", verifier: "ab", scope: {} as Scope, issuedBy: "r" } }, "7002c3a9026162027b7d0172"],
@@ -265,7 +281,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [10, 120, 121, 122, 123, 127, 132, 140, 150, 151, 152, 153, 154, 155, 156],
     [160, 170, 171, 172, 173, 174, 175, 176, 177],
     [192],
-    [193],
+    [193, 200, 201, 202],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -6,11 +6,13 @@ import { ManualClock } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { avroRecord, FakeRegistry, framed, guidOf, varint } from "./fake-registry.ts";
 
+const OPTIONS_BY_SCOPE = [undefined, undefined, { avroBytes: "raw" }, { avroBytes: "prefixed" }];
+const [UNDECLARED, RAW, PREFIXED] = [1, 2, 3];
 const registry = new FakeRegistry();
 const schemas = new Schemas({
   clock: new ManualClock(),
   schemaRegistry: registry,
-  nameOf: () => "/orders",
+  scopeOf: (scopeId) => ({ name: "/orders", settings: { options: OPTIONS_BY_SCOPE[scopeId] } }),
   stopping: new AbortController().signal,
 });
 const decoder = new RecordDecoder(["body"], schemas.lookUpFor(1));
@@ -57,27 +59,54 @@ describe("Avro", () => {
     expect(await decode(framed(registry.add(avroRecord("R", { a: type })), ...values))).toEqual([`{"a":${json}}`, `a:${column}`]);
   });
 
+  /** Returns the JSON or the problem, which must be the same for a key and a body. */
+  async function decodeWhole(scopeId: number, id: number, bytes: readonly number[]): Promise<string> {
+    const value = framed(id, bytes);
+    const record = { key: value, headers: [], body: value };
+    const both = new RecordDecoder(["key", "body"], schemas.lookUpFor(scopeId));
+    await both.load([record]);
+    const [key, body] = [both.decode(record, "key"), both.decode(record, "body")];
+    expect(key?.json).toEqual(body?.json);
+    return body?.json === undefined ? String(body?.problem) : Buffer.from(body.json).toString();
+  }
+
+  const addWhole = (schema: unknown): number => registry.add(JSON.stringify(schema), { schemaType: "AVRO" });
+  const MONEY = logical("bytes", "decimal", { precision: 9, scale: 2 });
+
   test.each([
     ["bytes", [...Buffer.from("hello")], '"aGVsbG8="'],
     ["bytes", [], '""'],
-    ["bytes", [0], '""'],
-    ["bytes", [...Buffer.from("\x0ahello")], '"aGVsbG8="'],
-    ["bytes", [0x84, 0x01, ...Buffer.alloc(66)], `"${"A".repeat(88)}"`],
     ["bytes", [...Buffer.alloc(12, 0xff)], `"${"/".repeat(16)}"`],
     [{ type: "bytes" }, [...Buffer.from("\x04abc")], '"BGFiYw=="'],
     [{ type: "bytes" }, [...Buffer.from("\x08abc")], '"CGFiYw=="'],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x04, 0xd2], "12.34"],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x04, 0x04, 0xd2], "12.34"],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x9c], "-1.00"],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0x02, 0x9c], "-1.00"],
-    [logical("bytes", "decimal", { precision: 9, scale: 2 }), [0], "0.00"],
-  ])("a key or body whose whole schema is %j decodes with or without a length (case %#)", async (schema, bytes, json) => {
-    const value = framed(registry.add(JSON.stringify(schema), { schemaType: "AVRO" }), bytes);
-    const record = { key: value, headers: [], body: value };
-    const parts = ["key", "body"] as const;
-    const both = new RecordDecoder(parts, schemas.lookUpFor(1));
-    await both.load([record]);
-    for (const part of parts) expect(both.decode(record, part)).toMatchObject({ json: new TextEncoder().encode(json) });
+    [MONEY, [0x04, 0xd2], "12.34"],
+    [MONEY, [0x9c], "-1.00"],
+    [MONEY, [0], "0.00"],
+  ])("a value whose whole schema is %j is raw if it cannot have a length (case %#)", async (schema, bytes, json) => {
+    const id = addWhole(schema);
+    expect([await decodeWhole(UNDECLARED, id, bytes), await decodeWhole(RAW, id, bytes)]).toEqual([json, json]);
+    expect(await decodeWhole(PREFIXED, id, bytes)).toContain("does not start with its length");
+  });
+
+  test.each([
+    ["bytes", [0], '"AA=="', '""'],
+    ["bytes", [...Buffer.from("\x0ahello")], '"CmhlbGxv"', '"aGVsbG8="'],
+    ["bytes", [0x84, 0x01, ...Buffer.alloc(66)], `"hAEA${"A".repeat(87)}="`, `"${"A".repeat(88)}"`],
+    [MONEY, [0x04, 0x04, 0xd2], "2633.78", "12.34"],
+    [MONEY, [0x02, 0x9c], "6.68", "-1.00"],
+  ])("a value whose whole schema is %j needs the setting if it may have a length (case %#)", async (schema, bytes, raw, prefixed) => {
+    const id = addWhole(schema);
+    expect([await decodeWhole(RAW, id, bytes), await decodeWhole(PREFIXED, id, bytes)]).toEqual([raw, prefixed]);
+    expect(await decodeWhole(UNDECLARED, id, bytes)).toContain("--avro-bytes raw");
+  });
+
+  test("no decimal from 1 to 1,000 is read as another", async () => {
+    const id = addWhole(logical("bytes", "decimal", { precision: 9 }));
+    for (let number = 1; number <= 1000; number++) {
+      const bytes = number < 128 ? [number] : [number >> 8, number & 0xff];
+      expect(await decodeWhole(UNDECLARED, id, bytes)).toMatch(bytes[0] === 2 && number > 2 ? /--avro-bytes/ : new RegExp(`^${number}$`));
+      expect(await decodeWhole(RAW, id, bytes)).toBe(String(number));
+    }
   });
 
   test("bytes in a union or a field have their length", async () => {
@@ -260,6 +289,14 @@ test("JSON Schema gives the types, also through references, and the body stays a
   const id = registry.add({ properties, $defs: { day: { type: "string", format: "date" } } }, { schemaType: "JSON" });
   expect(await decode(framed(id, Buffer.from('{"price":\n10}\n')))).toEqual(['{"price": 10}', "price:double,day:date"]);
   expect((await decode(framed(id, Buffer.from('1,"seq":2'))))[0]).toContain("not valid JSON");
+});
+
+test.each([
+  ['{"a":NaN,"b":[-Infinity,"NaN"],"c":1}', '{"a":"NaN","b":["-Infinity","NaN"],"c":1}'],
+  ['\ufeff{"c":1}', '{"c":1}'],
+  ['{"a":"\\ud83d","c":1}', '{"a":"\\ud83d","c":1}'],
+])("with a JSON Schema, %s is read as it would be without one", async (body, json) => {
+  expect((await decode(framed(registry.add({}, { schemaType: "JSON" }), Buffer.from(body))))[0]).toBe(json);
 });
 
 /** Each level has two fields of the level below, so a record of no bytes has 2^60 values. */

@@ -6,7 +6,7 @@ import { FakeRegistry, guidOf } from "./fake-registry.ts";
 
 function start() {
   const [clock, registry] = [new ManualClock(), new FakeRegistry()];
-  const schemas = new Schemas({ clock, schemaRegistry: registry, nameOf: () => "/orders", stopping: new AbortController().signal });
+  const schemas = new Schemas({ clock, schemaRegistry: registry, scopeOf: () => ({ name: "/orders", settings: {} }), stopping: new AbortController().signal });
   const lookUp = (ids: readonly SchemaId[]) => schemas.lookUpFor(1)(ids, "body");
   const find = async (...ids: SchemaId[]): Promise<SchemaId[]> => {
     const found = lookUp(ids);
@@ -16,12 +16,16 @@ function start() {
   return { clock, registry, schemas, lookUp, find };
 }
 
-test("concurrent and later lookups share one request, and work while the registry is down", async () => {
+function schemaRequests({ requests }: FakeRegistry): string[] {
+  return requests.filter((path) => path.startsWith("/schemas/"));
+}
+
+test("concurrent and later reads share one lookup, and work while the registry is down", async () => {
   const { registry, lookUp, find } = start();
   registry.add({ type: "int" });
   await Promise.all([lookUp([1]), lookUp([1])]);
   registry.fault = "down";
-  expect([await find(1), registry.requests]).toEqual([[1], ["/schemas/ids/1?subject=orders-value"]]);
+  expect([await find(1), registry.requests]).toEqual([[1], ["/schemas/ids/1?subject=orders-value", "/contexts"]]);
 });
 
 test.each([
@@ -49,8 +53,8 @@ test("made-up ids are looked up at a bounded rate, and hide no real one", async 
   const madeUp = Array.from({ length: 500 }, (_, at) => 1_000_000 + at);
   const reads = Promise.all(madeUp.map((id) => lookUp([id])));
   await clock.advance(10_000);
-  // An attempt that finds nothing asks with the subject, and then without it.
-  const requestsPerAttempt = 2;
+  // An attempt that finds nothing asks with the subject, without it, and for other contexts.
+  const requestsPerAttempt = 3;
   expect(registry.requests.length).toBeLessThanOrEqual(requestsPerAttempt * 600);
   const real = guidOf(registry.add({ type: "int" }));
   expect(await find(...madeUp, real)).toEqual([real]);
@@ -63,12 +67,12 @@ test("the cache drops its oldest schemas when it is full", async () => {
   const { registry, find } = start();
   for (let count = 0; count < 3; count++) await find(registry.add(String(count).repeat(3_000_000)));
   await find(1, 3);
-  expect(registry.requests.slice(3)).toEqual(["/schemas/ids/1?subject=orders-value"]);
+  expect(schemaRequests(registry).slice(3)).toEqual(["/schemas/ids/1?subject=orders-value"]);
 });
 
 test("the subjects that have one schema share its place in the cache", async () => {
   const { registry, schemas } = start();
   const id = registry.add(" ".repeat(5_000_000));
   for (const part of ["key", "body", "key", "body"] as const) await schemas.lookUpFor(1)([id], part);
-  expect(registry.requests).toEqual(["/schemas/ids/1?subject=orders-key", "/schemas/ids/1?subject=orders-value"]);
+  expect(schemaRequests(registry)).toEqual(["/schemas/ids/1?subject=orders-key", "/schemas/ids/1?subject=orders-value"]);
 });

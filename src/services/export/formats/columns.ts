@@ -33,6 +33,8 @@ export interface FileRecord extends StoredRecord {
   /** Present if the key or the body has a schema: its JSON, or null if it cannot be decoded. The `_binary` column then has the original. */
   readonly decodedKey?: Uint8Array | null | undefined;
   readonly decodedBody?: Uint8Array | null | undefined;
+  /** Whether `decodedBody` has half of a surrogate pair. Typed columns still take its other fields, but it fits no column of JSON. */
+  readonly hasHalfSurrogate?: boolean | undefined;
   /** Like `decodedBody`, with the names of its types. Present only if a column has a path with `@type`, and the schema is available. */
   readonly bodyWithTypes?: Uint8Array | undefined;
   /** Present if the record was read back from a table, whose files can mix segments. */

@@ -7,7 +7,7 @@ import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts"
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
-import { RecordDecoder } from "../../schemas/record-decoder.ts";
+import { type Decoded, RecordDecoder } from "../../schemas/record-decoder.ts";
 import type { LookUpSchemas, RecordPart } from "../../schemas/schema.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import type { FilePayload, FileRecord } from "./columns.ts";
@@ -119,16 +119,14 @@ class LocalBuilder implements FileBuilder {
     return { chunks, hasMore: true };
   }
 
-  /**
-   * A row of a table is decoded again, because its JSON may come from an earlier release or a wrong schema. It keeps that JSON if this
-   * fails, because the registry may have lost the schema since.
-   */
+  /** A row of a table is decoded again, because its JSON may come from an earlier release or a wrong schema. */
   #decode(record: { -readonly [Field in keyof FileRecord]: FileRecord[Field] }): FileRecord {
     if (this.decoder === null) return record;
     const key = this.decoder.decode(record, "key");
     const body = this.decoder.decode(record, "body");
-    if (key !== null) record.decodedKey = key.json ?? record.decodedKey ?? null;
-    if (body !== null) record.decodedBody = body.json ?? record.decodedBody ?? null;
+    if (key !== null) record.decodedKey = jsonToStore(key, record.decodedKey);
+    if (body !== null) record.decodedBody = jsonToStore(body, record.decodedBody);
+    if (body?.hasHalfSurrogate) record.hasHalfSurrogate = true;
     if (body !== null && this.#needsTypes) record.bodyWithTypes = this.decoder.decode(record, "body", "full")?.json;
     return record;
   }
@@ -148,6 +146,11 @@ class LocalBuilder implements FileBuilder {
     // An encoder's buffer may be much larger than its output.
     chunks.push(chunk.length === chunk.buffer.byteLength ? chunk : chunk.slice());
   }
+}
+
+/** A row keeps its earlier JSON if decoding fails, because the registry may have lost the schema since. But it keeps no guess. */
+function jsonToStore({ json, isAmbiguous }: Decoded, earlier: Uint8Array | null = null): Uint8Array | null {
+  return json ?? (isAmbiguous ? null : earlier);
 }
 
 function recordsOf({ bytes, parts }: BatchPage, payloadPrefix: string): FileRecord[] {

@@ -29,7 +29,9 @@ export class JsonLinesEncoder implements FileEncoder {
     return 2 * this.#lines.length;
   }
 
-  add({ offset, timestampMs, eventTimeMs, key, headers, body, payload, decodedKey, decodedBody }: FileRecord): Uint8Array {
+  add(record: FileRecord): Uint8Array {
+    const { offset, timestampMs, eventTimeMs, key, headers, body, payload, decodedKey } = record;
+    const decodedBody = record.hasHalfSurrogate ? null : record.decodedBody;
     this.#lines +=
       `{"segment":${this.#segment},"seq":${offset},"timestamp":${timeOf(timestampMs)},` +
       `${textMembers("key", key, decodedKey)},"headers":[${headers.map(headerObject).join(",")}],${this.#valueMembers(body, decodedBody)},` +

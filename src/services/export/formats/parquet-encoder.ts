@@ -123,9 +123,10 @@ export class ParquetEncoder implements FileEncoder {
     }
   }
 
-  #addBody({ body, decodedBody }: FileRecord): void {
+  #addBody({ body, decodedBody, hasHalfSurrogate }: FileRecord): void {
+    const decoded = hasHalfSurrogate && this.#valueType === "json" ? null : (decodedBody ?? null);
     const fitsAsItIs = decodedBody === undefined && body !== null && fitsValueType(body, this.#valueType);
-    this.#columns.value.addBytes(fitsAsItIs ? body : (decodedBody ?? null));
+    this.#columns.value.addBytes(fitsAsItIs ? body : decoded);
     this.#columns.value_binary.addBytes(fitsAsItIs ? null : body);
   }
 
