@@ -8,7 +8,7 @@ import { makeCommandBox } from "./command-box.js";
 import { table as dataTable, definitionList, panel } from "./details-view.js";
 import { duckDbQuery } from "./duckdb-query.js";
 import { makeSettingsPanel } from "./settings-panel.js";
-import { tableQueries } from "./table-queries.js";
+import { formatTableName, tableQueries } from "./table-queries.js";
 
 const FORMAT_NAMES = { parquet: "Parquet", jsonl: "JSON Lines", iceberg: "Iceberg table" };
 
@@ -88,7 +88,7 @@ function misfitHint(columns) {
 function properties({ files, filesIntervalMs, filesStatus: { location, table, fileCount, lagRecords, backfill } }) {
   return [
     ["Format", FORMAT_NAMES[files] ?? files],
-    ...(table ? [["Table", element("span", { class: "mono" }, table.join("."))]] : []),
+    ...(table ? [["Table", element("span", { class: "mono" }, formatTableName(table))]] : []),
     ["Interval", formatDuration(filesIntervalMs)],
     ["Location", element("span", { class: "mono" }, location)],
     ["Files written", formatCount(fileCount)],

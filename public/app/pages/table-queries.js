@@ -7,6 +7,11 @@ const quoteWith = (mark) => (text) => `${mark}${text.replaceAll(mark, mark + mar
 const sqlString = quoteWith("'");
 const shellWord = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
+/** A part with a dot is quoted as in SQL, or it would read as two. */
+export function formatTableName(table) {
+  return table.map((part) => (/[."]/.test(part) ? quoteWith('"')(part) : part)).join(".");
+}
+
 /**
  * Returns pairs of a title and a program. `table` has the levels of the namespace, and then the name. With `needsToken`, the programs
  * take the token from `PICO_TOKEN`.

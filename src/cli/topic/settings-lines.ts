@@ -38,11 +38,16 @@ function filesLines(settings: FilesSettings): readonly string[] {
   return [
     `${describeSettings(FILES_SETTINGS, settings).join(" ")} files-written=${fileCount} files-lag=${lagRecords ?? "-"}`,
     `files-location=${toPlainLine(location)}`,
-    ...(table ? [`files-table=${toPlainLine(table.join("."))}`] : []),
+    ...(table ? [`files-table=${toPlainLine(formatTableName(table))}`] : []),
     ...(backfill ? [`backfill-done=${backfill.doneRecords} backfill-remaining=${backfill.remainingRecords ?? "-"}`] : []),
     ...(misfitCounts.length === 0 ? [] : [`files-misfits=${toPlainLine(misfitCounts.join(","))}`]),
     ...(error === null ? [] : [`files-error=${toPlainLine(error)}`]),
   ];
+}
+
+/** A part with a dot is quoted as in SQL, or it would read as two. */
+function formatTableName(parts: readonly string[]): string {
+  return parts.map((part) => (/[."]/.test(part) ? `"${part.replaceAll('"', '""')}"` : part)).join(".");
 }
 
 /** Has the bounds and the policy only for an elastic topic. */

@@ -24,7 +24,7 @@ export interface FilesStatus {
     /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. Such a node does not send it. */
     readonly hasOlderNode?: boolean;
   };
-  /** Present for a table: the levels of its namespace in the catalog, and then its name. Null if it cannot have a name. */
+  /** Present for a table: the levels of its namespace in the catalog, and then its name. An older server may have null. */
   readonly table?: readonly string[] | null;
   /** Present while the content type is the default, with which the files hold the bodies as binary data. */
   readonly warning?: string;

@@ -35,8 +35,8 @@ export interface FilesStatus {
     /** Whether a node of 0.4.0 is live, which keeps the values that a column already has. */
     readonly hasOlderNode: boolean;
   };
-  /** Present for a table: the namespace and the name that it has in the catalog. Null if it cannot have one. */
-  readonly table?: readonly string[] | null;
+  /** Present for a table: the namespace and the name that it has in the catalog. */
+  readonly table?: readonly string[];
   /** Present while the stream has the default content type, with which queries do not see the bodies as JSON or text. */
   readonly warning?: string;
 }
@@ -74,12 +74,14 @@ export interface FileService {
   columnsOf(name: string): readonly TypedColumn[];
   /** Returns the names of the streams and topics that have a table, in order. */
   listTables(): Promise<readonly string[]>;
+  /** Returns the first of these names that a stream or topic has, with or without a table. */
+  firstExisting(names: readonly string[]): Promise<string | null>;
   /** Returns the table's current metadata file, or null if there is no such table. It names only files below this node's files root. */
   loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null>;
   /** Resolves once every record that was acknowledged before the call is in a file, or in a snapshot of the table. Throws `conflict` if the export is off. */
   flush(name: string, signal: AbortSignal): Promise<void>;
   /** Lets a copy of a cluster write to this node's files root. Returns that root, and whether the cluster could not write there before. */
   claimRoot(): Promise<{ readonly root: string; readonly isNew: boolean }>;
-  /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. */
-  status(name: string): Promise<FilesStatus | null>;
+  /** Uses this node's view as it is. Returns null if the export is off or the name is unknown. `namePrefix` is that of the caller's token. */
+  status(name: string, namePrefix?: string | null): Promise<FilesStatus | null>;
 }

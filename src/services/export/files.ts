@@ -149,6 +149,11 @@ export class Files implements FileService {
     return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, store, scopeId)?.name ?? []).sort();
   }
 
+  async firstExisting(names: readonly string[]): Promise<string | null> {
+    await requireCurrentView(this.deps.metadata);
+    return names.find((name) => this.#findScopeId(name) !== null) ?? null;
+  }
+
   async loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null> {
     await requireCurrentView(this.deps.metadata);
     await this.#watch.until(() => this.#tableOf(name)?.pointer.version !== 0, FIRST_VERSION_WAIT_MS, signal);
@@ -244,7 +249,7 @@ export class Files implements FileService {
     return { root, isNew: true };
   }
 
-  async status(name: string): Promise<FilesStatus | null> {
+  async status(name: string, namePrefix: string | null = null): Promise<FilesStatus | null> {
     const { cluster, store } = this.deps;
     const streams = this.#streamsOf(name).flatMap((entry) => (entry.files === undefined ? [] : [{ ...entry, files: entry.files }]));
     const { format = null, intervalMs = 0 } = streams[0]?.files ?? {};
@@ -259,7 +264,7 @@ export class Files implements FileService {
     const waitingRecords = table?.pointer.waiting.map(({ recordCount }) => recordCount) ?? [];
     const lagRecords = [...lags, ...waitingRecords].reduce((sum, lag) => sum + lag, 0);
     const columns = format === "jsonl" ? [] : this.#storedColumnsOf(name);
-    const tableName = tableNameOf(name);
+    const tableName = tableNameOf(name, namePrefix);
     const hasBinaryBodies =
       table === null && streams.some(({ settings }) => isDefaultType(settings.contentType) && !settings.options?.valueFormat);
     const { doneRecords = 0, remainingRecords = 0, error: backfillError = null } = table?.backfill ?? {};
@@ -273,7 +278,7 @@ export class Files implements FileService {
       error: streams.find(({ files }) => files.error !== null)?.files.error ?? table?.pointer.error ?? backfillError,
       ...(remainingRecords === 0 ? {} : { backfill: { doneRecords, remainingRecords, hasOlderNode } }),
       ...(columns.length === 0 ? {} : { misfits: Object.fromEntries(columns.map((column) => [column.name, column.misfitCount])) }),
-      ...(table === null ? {} : { table: tableName && [...tableName.namespace, tableName.name] }),
+      ...(table === null ? {} : { table: [...tableName.namespace, tableName.name] }),
       ...(hasBinaryBodies ? { warning: DEFAULT_TYPE_WARNING } : {}),
     };
   }

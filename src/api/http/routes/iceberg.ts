@@ -2,7 +2,7 @@
 
 import { Type as t } from "@sinclair/typebox";
 import { type ErrorCode, PicoError } from "../../../lib/errors.ts";
-import { DEFAULT_NAMESPACE, streamNameOf, type TableName, tableNameOf } from "../../../services/export/iceberg/table-names.ts";
+import { DEFAULT_NAMESPACE, streamNamesOf, type TableName, tableNameOf } from "../../../services/export/iceberg/table-names.ts";
 import { toRejection, WIRE_ERRORS } from "../../../wire/error-table.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { type Check, onNamedStreams } from "../access/permissions.ts";
@@ -121,8 +121,9 @@ const listNamespaces = route({
   },
   async handle(call) {
     const { parent } = call.query();
-    const levels = parent ? parent.split(LEVEL_SEPARATOR) : [];
-    const below = (await tablesUnder(call, levels)).filter(({ namespace }) => namespace.length > levels.length);
+    const tables = await visibleTables(call);
+    const levels = parent ? readParent(parent, tables) : [];
+    const below = tablesUnder(tables, levels).filter(({ namespace }) => namespace.length > levels.length);
     const names = new Set([...(parent ? [] : [DEFAULT_NAMESPACE]), ...below.map(({ namespace }) => namespace[levels.length] ?? "")]);
     return { namespaces: [...names].map((name) => [...levels, name]) };
   },
@@ -145,7 +146,7 @@ const loadNamespace = route({
   },
   async handle(call) {
     const { namespace } = call.params;
-    await tablesUnder(call, namespace);
+    tablesUnder(await visibleTables(call), namespace);
     return call.exchange.method === "HEAD" ? call.respond(204) : { namespace, properties: {} };
   },
 });
@@ -166,7 +167,7 @@ const listTables = route({
     404: NO_NAMESPACE,
   },
   async handle(call) {
-    const tables = await tablesUnder(call, call.params.namespace);
+    const tables = tablesUnder(await visibleTables(call), call.params.namespace);
     return { identifiers: tables.filter(({ namespace }) => namespace.length === call.params.namespace.length) };
   },
 });
@@ -197,8 +198,8 @@ const loadTable = route({
     404: failure("The stream does not exist, or has no table", "not_found", 'table "shop.clicks" does not exist'),
   },
   async handle({ protocol, context, exchange, params: { namespace, table }, respond }) {
-    const relative = streamNameOf({ namespace, name: table });
-    const name = relative === null ? null : (exchange.grant?.resolve(relative) ?? relative);
+    const candidates = streamNamesOf({ namespace, name: table }, exchange.grant?.namePrefix);
+    const name = (candidates.length > 1 ? await context.files.firstExisting(candidates) : null) ?? candidates[0] ?? null;
     if (name !== null) exchange.grant?.require("view", name);
     const loaded = name === null ? null : await context.files.loadTable(name, exchange.request.signal);
     if (loaded === null) {
@@ -216,17 +217,31 @@ function decodeName(what: string, raw: string): string {
   return decodeSegment(what, raw.replaceAll("+", " "));
 }
 
-/** Returns the tables in the namespace and below it that the token covers. Throws `not_found` if the namespace does not exist. */
-async function tablesUnder(
-  { context, exchange: { grant } }: Pick<Call<unknown>, "context" | "exchange">,
-  levels: readonly string[],
-): Promise<TableName[]> {
-  const visible = (await context.files.listTables()).filter(
-    (name) => grant === null || (grant.covers(name) && grant.resolve(name) === name),
-  );
-  const tables = visible
-    .flatMap((name) => tableNameOf(grant?.relative(name) ?? name) ?? [])
-    .filter(({ namespace }) => levels.every((level, at) => namespace[at] === level));
+/** PyIceberg encodes each level of this parameter twice. That reading counts only if no namespace has the name as it was sent. */
+function readParent(parent: string, tables: readonly TableName[]): readonly string[] {
+  const levels = parent.split(LEVEL_SEPARATOR);
+  if (tables.some((table) => isUnder(table, levels))) return levels;
+  try {
+    return levels.map(decodeURIComponent);
+  } catch {
+    // It has a percent sign that is no escape.
+    return levels;
+  }
+}
+
+/** Returns the tables that the token covers, under the names that they have for it. */
+async function visibleTables({ context, exchange: { grant } }: Pick<Call<unknown>, "context" | "exchange">): Promise<TableName[]> {
+  const isVisible = (name: string): boolean => grant === null || (grant.covers(name) && grant.resolve(name) === name);
+  return (await context.files.listTables()).filter(isVisible).map((name) => tableNameOf(name, grant?.namePrefix));
+}
+
+function isUnder({ namespace }: TableName, levels: readonly string[]): boolean {
+  return levels.every((level, at) => namespace[at] === level);
+}
+
+/** Selects the tables in the namespace and below it. Throws `not_found` if the namespace does not exist. */
+function tablesUnder(visible: readonly TableName[], levels: readonly string[]): TableName[] {
+  const tables = visible.filter((table) => isUnder(table, levels));
   if (tables.length > 0 || levels.length === 0 || levels.join(LEVEL_SEPARATOR) === DEFAULT_NAMESPACE) return tables;
   throw new PicoError("not_found", `namespace ${quoteInput(levels.join("."))} does not exist`, { what: "namespace" });
 }

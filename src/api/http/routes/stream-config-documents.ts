@@ -57,7 +57,7 @@ const FILES_MEMBERS = {
         ),
         table: t.Optional(
           t.Union([t.Array(t.String()), t.Null()], {
-            description: "Only for a table: its namespace and its name in the catalog, if it has one",
+            description: "Only for a table: its namespace and its name in the catalog, for this token. An older server may have null",
           }),
         ),
         warning: t.Optional(

@@ -119,7 +119,7 @@ const flush = route({
   async handle({ context, exchange, params: { name }, respond }) {
     findTopic(context, exchange, name);
     await context.files.flush(name, AbortSignal.any([exchange.request.signal, context.stopping]));
-    return respond(200, filesMembers(await context.files.status(name)));
+    return respond(200, filesMembers(await context.files.status(name, exchange.grant?.namePrefix)));
   },
 });
 
@@ -203,7 +203,7 @@ async function configResponse(
     ...byName(COMMON_SETTINGS, (setting) => storedValue(setting, settings)),
     ...scaling,
     ...(columns.length === 0 ? {} : { columns }),
-    ...filesMembers(await files.status(name)),
+    ...filesMembers(await files.status(name, exchange.grant?.namePrefix)),
   });
 }
 

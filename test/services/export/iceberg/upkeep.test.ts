@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { streamNameOf, tableNameOf } from "../../../../src/services/export/iceberg/table-names.ts";
+import { streamNamesOf, tableNameOf } from "../../../../src/services/export/iceberg/table-names.ts";
 import { FILE_RECORDS, SimulatedDays } from "./simulated-days.ts";
 
 test("after days of commits, a table has few snapshots and manifests, and a finished day has one file", async () => {
@@ -22,12 +22,16 @@ test.each([
   ["/a/b/c", "a.b.c"],
   ["/default", "default.default"],
   ["/default/clicks", "default.default.clicks"],
+  ["/escaped/clicks", "escaped.clicks"],
+  ["/default/escaped/clicks", "default.default.escaped.clicks"],
+  ["/a//b", "default.escaped.~2fa~2f~2fb"],
+  ["/É~/", "default.escaped.~2f~c3~89~7e~2f"],
 ])("the stream %s is the table %s", (stream, expected) => {
-  const table = tableNameOf(stream) ?? { namespace: [], name: "" };
-  expect([[...table.namespace, table.name].join("."), streamNameOf(table)]).toEqual([expected, stream]);
+  const table = tableNameOf(stream);
+  expect([[...table.namespace, table.name].join("."), streamNamesOf(table)]).toEqual([expected, [stream]]);
 });
 
 test("no other name leads to a stream", () => {
-  expect([tableNameOf("/a//b"), tableNameOf("/a/")]).toEqual([null, null]);
-  expect([streamNameOf({ namespace: ["default", "a"], name: "b" }), streamNameOf({ namespace: ["a"], name: "b/c" })]).toEqual([null, null]);
+  expect(streamNamesOf({ namespace: ["default", "a"], name: "b" })).toEqual([]);
+  expect(streamNamesOf({ namespace: ["a"], name: "b/c" })).toEqual([]);
 });
