@@ -175,14 +175,16 @@ export const STREAM_SETTINGS = {
     section: "decoding",
     type: { kind: "text", noun: "a context of the schema registry, such as .staging", lengthMax: 255 },
     default: null,
-    description: "The context of the registry from which the records have their ids. `.` is the default context, and with null it is searched for",
+    description:
+      "The context of the registry from which the records have their ids. `.` is the default context, and with null it is searched for",
     flag: { name: "--schema-context", help: "take the schemas from this context of the registry; . is its default context" },
   },
   avroBytes: {
     section: "decoding",
     type: { kind: "choice", choices: ["raw", "prefixed"] },
     default: null,
-    description: "Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. With null, one that may is not decoded",
+    description:
+      "Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. With null, one that may is not decoded",
     flag: { name: "--avro-bytes", help: "whether a key or body that is only Avro bytes or a decimal is prefixed with its length" },
   },
   minSegments: {

@@ -64,7 +64,12 @@ async function findById(registry: RegistryConnection, id: number, { subject, con
   return searchContexts(registry, id, subject, contexts);
 }
 
-async function searchContexts(registry: RegistryConnection, id: number, subject: string, contexts: readonly string[]): Promise<FoundSchema | null> {
+async function searchContexts(
+  registry: RegistryConnection,
+  id: number,
+  subject: string,
+  contexts: readonly string[],
+): Promise<FoundSchema | null> {
   const candidates: Candidate[] = [];
   let isComplete = true;
   for (const context of contexts) {

@@ -121,7 +121,11 @@ async function get(registry: RegistryConnection, path: string, { isGuess = false
   return readSchema(registry, path, response);
 }
 
-async function readSchema(registry: RegistryConnection, path: string, { status, body }: RegistryResponse): Promise<RegisteredSchema | null> {
+async function readSchema(
+  registry: RegistryConnection,
+  path: string,
+  { status, body }: RegistryResponse,
+): Promise<RegisteredSchema | null> {
   const { schema, schemaType, references, subject, error_code: code } = isObject(body) ? body : ({} as Record<string, unknown>);
   if (status === 200 && typeof schema === "string") {
     return {

@@ -171,7 +171,15 @@ const golden: readonly (readonly [Command, string])[] = [
   ],
   [{ type: "set_options", scopeId: 7, options: { avroBytes: "x" }, retention: {} }, "c80701096176726f42797465730501780000"],
   [
-    { type: "create_topic_with_options", name: "/", contentType: "t", retention: null, scaling: null, segments: [], options: { avroBytes: "x" } },
+    {
+      type: "create_topic_with_options",
+      name: "/",
+      contentType: "t",
+      retention: null,
+      scaling: null,
+      segments: [],
+      options: { avroBytes: "x" },
+    },
     "c9012f0174000000" + "01096176726f4279746573050178",
   ],
   [

@@ -127,7 +127,8 @@ describe.each<Behaviour>([{}, { omitsSubject: true }, { otherSubjectStatus: 404 
     const record = { key: framed(1, 7), body: framed(1, 500) };
     const problem = expect.stringMatching(/"\.", "\.pay", "\.keys".*--schema-context/);
     expect(await decode("/events", record)).toEqual([problem, problem]);
-    for (const context of [".pay", "pay", ":.pay:"]) expect(await decode("/events", record, context)).toEqual(['{"cents":7}', '{"cents":500}']);
+    for (const context of [".pay", "pay", ":.pay:"])
+      expect(await decode("/events", record, context)).toEqual(['{"cents":7}', '{"cents":500}']);
     expect(await decode("/events", record, ".")).toEqual(['{"user_id":7}', '{"user_id":500}']);
   });
 

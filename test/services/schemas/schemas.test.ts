@@ -6,7 +6,12 @@ import { FakeRegistry, guidOf } from "./fake-registry.ts";
 
 function start() {
   const [clock, registry] = [new ManualClock(), new FakeRegistry()];
-  const schemas = new Schemas({ clock, schemaRegistry: registry, scopeOf: () => ({ name: "/orders", settings: {} }), stopping: new AbortController().signal });
+  const schemas = new Schemas({
+    clock,
+    schemaRegistry: registry,
+    scopeOf: () => ({ name: "/orders", settings: {} }),
+    stopping: new AbortController().signal,
+  });
   const lookUp = (ids: readonly SchemaId[]) => schemas.lookUpFor(1)(ids, "body");
   const find = async (...ids: SchemaId[]): Promise<SchemaId[]> => {
     const found = lookUp(ids);

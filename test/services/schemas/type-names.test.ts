@@ -7,7 +7,12 @@ import { avroRecord, FakeRegistry, framed } from "./fake-registry.ts";
 
 const registry = new FakeRegistry();
 const stopping = new AbortController().signal;
-const schemas = new Schemas({ clock: new ManualClock(), schemaRegistry: registry, scopeOf: () => ({ name: "/events", settings: {} }), stopping });
+const schemas = new Schemas({
+  clock: new ManualClock(),
+  schemaRegistry: registry,
+  scopeOf: () => ({ name: "/events", settings: {} }),
+  stopping,
+});
 const decoder = new RecordDecoder(["body"], schemas.lookUpFor(1));
 
 async function decode(body: Uint8Array) {

@@ -67,14 +67,17 @@ async function listAll(token: string, parent: readonly string[] = []): Promise<s
   return tables;
 }
 
-test.each([null, "/acme/", "/acme"])("with the prefix %p, each table is listed once, under the name that its status has", async (prefix) => {
-  const token = await tokenFor(prefix);
-  const covered = STREAMS.filter((name) => name.startsWith(prefix ?? "/"));
-  const reported: string[][] = [];
-  for (const name of covered) reported.push((await get(token, `/_streams${encodeStreamPath(name)}`)).filesStatus.table);
-  expect((await listAll(token)).sort()).toEqual(reported.toSorted());
-  expect(await Promise.all(reported.map((table) => load(token, table)))).toEqual(covered.map(streamDirectory));
-});
+test.each([null, "/acme/", "/acme"])(
+  "with the prefix %p, each table is listed once, under the name that its status has",
+  async (prefix) => {
+    const token = await tokenFor(prefix);
+    const covered = STREAMS.filter((name) => name.startsWith(prefix ?? "/"));
+    const reported: string[][] = [];
+    for (const name of covered) reported.push((await get(token, `/_streams${encodeStreamPath(name)}`)).filesStatus.table);
+    expect((await listAll(token)).sort()).toEqual(reported.toSorted());
+    expect(await Promise.all(reported.map((table) => load(token, table)))).toEqual(covered.map(streamDirectory));
+  },
+);
 
 test("a name is relative to the prefix, and is taken as absolute only if no stream has the relative one", async () => {
   const token = await tokenFor("/acme/");
