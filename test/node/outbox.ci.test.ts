@@ -79,12 +79,25 @@ describeOnPostgres("a node with an outbox", (server) => {
 
     expect(await bodiesOf(node, "/events")).toEqual(["one", "two"]);
     expect(outboxLines()).toEqual([
-      expect.stringMatching(/^warn: .*"pico_outbox_state" does not exist; create the tables with the SQL that pico outbox sql prints/),
+      expect.stringMatching(/^warn: .*"pico_outbox" does not exist; create the tables with the SQL that pico outbox sql prints/),
       "info: the outbox works again",
       expect.stringMatching(/^warn: .*check that the database is running/),
       "info: the outbox works again",
     ]);
     expect(shown.join() + Bun.inspect(lines, { depth: 10 })).not.toContain(POSTGRES_PASSWORD.replace(/\W+$/, ""));
+  });
+
+  test("reports a row that every scan finds and no round can load as its problem, until that ends", async () => {
+    await using application = await Application.create(server());
+    await application.sql.unsafe(`ALTER TABLE pico_outbox DROP CONSTRAINT pico_outbox_pkey;
+      INSERT INTO pico_outbox (id, stream, error) OVERRIDING SYSTEM VALUE VALUES (7, '/events', 'failed'), (7, '/events', NULL)`);
+    await using node = await MemoryNode.start(outboxOf(application.url));
+    await fetch(`${node.pico}/events`, { method: "PUT" });
+    const readProblem = async () => ((await (await fetch(`${node.admin}/admin/outbox`)).json()) as { problem: string | null }).problem;
+    await eventually("the status names the row", async () => (await readProblem())?.includes("row 7 of pico_outbox") === true);
+    await application.sql`DELETE FROM pico_outbox WHERE error IS NOT NULL`;
+    await drained(application);
+    await eventually("the problem has ended", async () => (await readProblem()) === null);
   });
 
   test("reports a trigger that cancels the deletes as its problem", async () => {

@@ -1,5 +1,5 @@
 /** `pico outbox sql`: the statements that create the outbox's tables. */
-import { OUTBOX_PRIVILEGES, OUTBOX_TABLES, OUTBOX_TABLES_SQL } from "../../io/sql/outbox/tables.ts";
+import { END_USER_ROLES, OUTBOX_POLICY, OUTBOX_PRIVILEGES, OUTBOX_TABLES, OUTBOX_TABLES_SQL } from "../../io/sql/outbox/tables.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 
@@ -7,6 +7,8 @@ import type { CommandDefinition } from "../framework/command-definition.ts";
 const GRANTS = `-- Unless the role in --outbox owns these tables, it needs:
 -- GRANT ${OUTBOX_PRIVILEGES.join(", ")} ON ${OUTBOX_TABLES.join(", ")} TO pico
 -- The application needs only INSERT on pico_outbox.
+-- If you enable row-level security, the role in --outbox also needs this on each table:
+-- CREATE POLICY ${OUTBOX_POLICY} ON pico_outbox TO pico USING (true)
 `;
 
 export const OUTBOX_SQL_COMMAND: CommandDefinition = {
@@ -14,7 +16,8 @@ export const OUTBOX_SQL_COMMAND: CommandDefinition = {
   summary: "print the SQL that creates the outbox's tables",
   description: [
     "Add it to your application's migrations, because a node never creates the tables. A comment has the GRANT for the node's role. " +
-      "Running the SQL twice does no harm. The command needs no node and no database.",
+      `The SQL revokes all rights on the tables from PUBLIC, ${END_USER_ROLES.join(", ")}. ` +
+      "Running it twice does no harm. The command needs no node and no database.",
   ],
   operands: [],
   flags: [],

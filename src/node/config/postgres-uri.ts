@@ -61,7 +61,10 @@ export function postgresConfigFromUrl(
   return readConfig(new PostgresParameters(splitConnectionString(text, invalid), environment, invalid, []), resolvePath, environment);
 }
 
-/** Prisma's parameters, because the outbox is often given the application's URL. All but `schema` tune Prisma's own pool, and are ignored. */
+/**
+ * Prisma's parameters, because the outbox is often given the application's URL. All but `schema` tune Prisma's own pool, and are ignored.
+ * So is `row_security`, which the relay sets according to the tables' policies.
+ */
 const OUTBOX_PARAMETERS: readonly string[] = [
   "schema",
   "connection_limit",
@@ -70,6 +73,7 @@ const OUTBOX_PARAMETERS: readonly string[] = [
   "statement_cache_size",
   "max_connection_lifetime",
   "max_idle_connection_lifetime",
+  "row_security",
 ];
 
 /** Like `postgresConfigFromUrl`, for the application's database. `schema` replaces the search path. */

@@ -48,14 +48,14 @@ export class OutboxRelay {
   }
 
   get status(): OutboxStatus {
-    const { appendedRows, failedRows, waiting } = this.#rounds;
+    const { appendedRows, failedRows, waiting, unloaded } = this.#rounds;
     return {
       location: this.deps.database.location,
       isActive: this.#isStarted && !this.#stopped.signal.aborted && this.deps.isAllowed(),
       appendedRows,
       failedRows,
       lastSuccessAtMs: this.#lastSuccessAtMs,
-      problem: this.#problem ?? this.#keptRowProblem(),
+      problem: this.#problem ?? this.#keptRowProblem() ?? unloaded.problem,
       waiting: waiting.list(),
     };
   }

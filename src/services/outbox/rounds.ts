@@ -36,6 +36,7 @@ import { planClaim } from "./claim-plan.ts";
 import { planFinish } from "./finish-plan.ts";
 import { missingProblem, nameHint, nameProblem, toRecord } from "./row-rules.ts";
 import { LEASE_MS, TableLease } from "./table-lease.ts";
+import { UnloadedRows } from "./unloaded-rows.ts";
 import { WaitingStreams } from "./waiting-streams.ts";
 
 const SCAN_ROWS_MAX = 20_000;
@@ -85,6 +86,7 @@ class LeaseTaken extends Error {}
 
 export class OutboxRounds {
   readonly waiting: WaitingStreams;
+  readonly unloaded: UnloadedRows;
   appendedRows = 0;
   failedRows = 0;
   readonly #sender: BatchSender;
@@ -106,6 +108,7 @@ export class OutboxRounds {
   ) {
     this.#lease = new TableLease(deps.clock, leaseMs);
     this.waiting = new WaitingStreams(deps.clock, deps.log);
+    this.unloaded = new UnloadedRows(deps.clock);
     this.#sender = new BatchSender(deps);
   }
 
@@ -125,6 +128,7 @@ export class OutboxRounds {
       if (error instanceof NotApplied) return Math.min(RETRY_MS, settings.pollMs);
       if (!(error instanceof LeaseTaken)) throw error;
       this.waiting.clear();
+      this.unloaded.clear();
       this.#lease.checkPatience(this.deps.database.location);
       return LEASE_POLL_MS;
     }
@@ -136,6 +140,7 @@ export class OutboxRounds {
   standBy(): void {
     this.forget();
     this.waiting.clear();
+    this.unloaded.clear();
     this.#lease.endWait();
   }
 
@@ -181,6 +186,7 @@ export class OutboxRounds {
     this.#state = state;
     this.#scanTime = { databaseUs: nowUs, monotonicMs: clock.monotonicMs() };
     this.#scanned = this.#withoutMissingStreams(rows);
+    this.unloaded.noteScan(rows);
     // One slow scan is a hiccup of the database. Only two in a row show that scans have much to pass over.
     const usualMs = Math.min(durationMs, this.#lastScanDurationMs);
     this.#lastScanDurationMs = durationMs;
@@ -234,6 +240,7 @@ export class OutboxRounds {
     // A row that has been given another stream since the scan is left to the next scan. A truncated name is too long in any case.
     const isAsScanned = ({ id, stream }: OutboxRow) => stream === streamOfId.get(id) || this.#nameProblem(stream) !== null;
     const rows = loaded.rows.filter((row) => !row.hasError && isAsScanned(row));
+    this.unloaded.noteLoad(streamOfId.keys(), rows);
     const epoch = this.#nextEpoch;
     const problemOf = (stream: string, streamRows: readonly OutboxRow[]) => this.#streamProblem(stream, streamRows);
     const { attempts, failed, postponed } = planClaim(rows, { view: metadata.view, epoch, requestBytesMax, problemOf });

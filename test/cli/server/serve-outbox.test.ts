@@ -25,6 +25,11 @@ test("a URL of Prisma sets the search path, and its pool's parameters are ignore
   ]);
 });
 
+test("a URL may have row_security=on", () => {
+  const environment = { PICO_OUTBOX: URL, PICO_OUTBOX_ALLOW: "/" };
+  expect(read({ ...environment, PICO_OUTBOX: `${URL}?row_security=on` })).toEqual(read(environment));
+});
+
 test.each<[Environment, string]>([
   [{ PICO_OUTBOX: URL }, "--outbox needs --outbox-allow"],
   [{ PICO_OUTBOX_ALLOW: "/" }, "--outbox-allow needs --outbox"],

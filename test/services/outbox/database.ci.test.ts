@@ -1,11 +1,12 @@
 /** The ways to reach the application's database, and the ways in which it fails. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
 import { POSTGRES_PASSWORD, POSTGRES_USER } from "../../../scripts/postgres.ts";
 import { OUTBOX_RESPONSE_TIMEOUT_MS, OutboxConnection } from "../../../src/io/sql/outbox/outbox-connection.ts";
+import { surveyOutbox } from "../../../src/io/sql/outbox/survey.ts";
 import { OUTBOX_TABLES_SQL } from "../../../src/io/sql/outbox/tables.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { startResponseDropper } from "../../io/sql/postgres/answer-cutter.ts";
@@ -66,14 +67,115 @@ describeOnPostgres("the outbox's database", (server) => {
     }
   });
 
-  test("row-level security works if the URL turns it on, and a policy allows everything", async () => {
+  describe("under row-level security", () => {
+    const ENABLE = "ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; ALTER TABLE pico_outbox_state ENABLE ROW LEVEL SECURITY";
+    const TURNED_ON = "?options=-c%20row_security%3Don";
+    const policies = (...definitions: string[]) =>
+      definitions.map((definition, at) => `CREATE POLICY policy_${at} ON pico_outbox ${definition}`).join("; ");
+
+    async function secure(stage: Stage, statements: string): Promise<string> {
+      const url = await createRole(stage.application, "SELECT, UPDATE, DELETE");
+      const all = `${ENABLE}; CREATE POLICY relay ON pico_outbox_state TO $ROLE USING (true); ${statements}`;
+      await stage.application.sql.unsafe(all.replaceAll("$ROLE", new URL(url).username));
+      return url;
+    }
+
+    test.each([
+      ["one policy for the role", policies("TO $ROLE USING (true)"), ""],
+      ["row_security=on in the options", policies("USING (true)"), TURNED_ON],
+      [
+        "a policy for each command, and restrictions on others",
+        `CREATE ROLE $ROLE_group ROLE $ROLE; CREATE ROLE $ROLE_other; ${policies(
+          ...["SELECT", "UPDATE", "DELETE"].map((command) => `FOR ${command} TO $ROLE_group USING (true)`),
+          "AS RESTRICTIVE FOR INSERT WITH CHECK (false)",
+          "AS RESTRICTIVE TO $ROLE_other USING (false)",
+        )}`,
+        "",
+      ],
+    ])("rows are sent, failed and counted with %s", async (_name, statements, parameters) => {
+      await using stage = await Stage.start(server());
+      const url = (await secure(stage, statements)) + parameters;
+      await stage.application.insert("/a", ["good"]);
+      await stage.application.insert("no slash", ["bad"]);
+      await stage.drain(stage.relay({ url }));
+      expect(await stage.bodies("/a")).toEqual(["good"]);
+      const connection = new OutboxConnection(configOf(url), new ManualClock());
+      expect((await surveyOutbox(connection).finally(() => connection.close())).failed.rowCount).toBe(1);
+    });
+
+    test("the relay and the survey fail if a policy could hide a row from a command, whatever the URL says", async () => {
+      await using stage = await Stage.start(server());
+      const { application } = stage;
+      const url = (await secure(stage, "")) + TURNED_ON;
+      await application.insert("/a", ["one"]);
+      const relay = stage.relay({ url });
+      const connection = new OutboxConnection(configOf(url), new ManualClock());
+      const failure = { details: { remedy: expect.stringContaining("CREATE POLICY") } };
+      for (const definitions of [
+        [],
+        ["USING (stream <> '/a')"],
+        ["TO CURRENT_USER USING (true)"],
+        ["USING (true) WITH CHECK (error IS NULL)"],
+        ["FOR SELECT USING (true)", "FOR UPDATE USING (true)"],
+        ["FOR SELECT USING (true)", "FOR DELETE USING (true)"],
+        ["USING (true)", "AS RESTRICTIVE FOR SELECT USING (stream <> '/a')"],
+        ["USING (true)", "AS RESTRICTIVE FOR DELETE USING (false)"],
+      ]) {
+        const drops = [0, 1].map((at) => `DROP POLICY IF EXISTS policy_${at} ON pico_outbox`);
+        await application.sql.unsafe([...drops, policies(...definitions)].join("; "));
+        expect(await relay.step().catch((error: unknown) => error), definitions.join()).toMatchObject(failure);
+        expect(await surveyOutbox(connection).catch((error: unknown) => error), definitions.join()).toMatchObject(failure);
+      }
+      connection.close();
+      expect(relay.appendSizes).toEqual([]);
+    });
+
+    test("a policy that commits while the relay waits to delete a row does not have it sent twice", async () => {
+      await using stage = await Stage.start(server());
+      const { application } = stage;
+      const url = await secure(stage, policies("USING (true)"));
+      await application.insert("/a", ["one"]);
+      const relay = stage.relay({ url: url + TURNED_ON });
+      const migration = application.connect();
+      const commitOnceAwaited = `DO $$ BEGIN
+        FOR attempt IN 1..2000 LOOP EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE NOT granted); PERFORM pg_sleep(0.01); END LOOP;
+      END $$; COMMIT`;
+      let committed: Promise<unknown> | null = null;
+      relay.onAppend = async (_stream, append) => {
+        if (committed !== null) return append();
+        await migration.unsafe("BEGIN; CREATE POLICY hiding ON pico_outbox AS RESTRICTIVE USING (false)");
+        committed = migration.unsafe(commitOnceAwaited).execute();
+        return append();
+      };
+      await expect(relay.step()).rejects.toThrow("cannot be used");
+      await committed;
+      await migration.unsafe("DROP POLICY hiding ON pico_outbox");
+      await stage.drain(relay);
+      expect(await stage.bodies("/a")).toEqual(["one"]);
+    });
+  });
+
+  test("an added column does no harm, even if it is named like any word in the relay's statements", async () => {
     await using stage = await Stage.start(server());
     const { application } = stage;
-    const url = await createRole(application, "SELECT, UPDATE, DELETE");
-    await application.sql.unsafe("ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY relay ON pico_outbox USING (true)");
-    await application.insert("/a", ["one"]);
-    await stage.drain(stage.relay({ url: `${url}?options=-c%20row_security%3Don` }));
-    expect(await stage.bodies("/a")).toEqual(["one"]);
+    const directory = join(import.meta.dir, "../../../src/io/sql/outbox");
+    const sources = ["postgres-outbox.ts", "readable-text.ts", "row-security.ts", "survey.ts"].map((file) => join(directory, file));
+    const words = new Set(sources.flatMap((path) => readFileSync(path, "utf8").match(/\b[a-z_]+\b/g) ?? []));
+    // A system column has this name.
+    words.delete("xmin");
+    const columns = [...words].map((word) => `ADD IF NOT EXISTS "${word}" integer`).join();
+    await application.sql.unsafe(`ALTER TABLE pico_outbox ${columns}; ALTER TABLE pico_outbox_state ${columns}`);
+    await application.insert("/a", ["one", "two"]);
+    await application.insert("no slash", ["bad"]);
+    await application.insert("/missing", ["waits"]);
+    const relay = stage.relay();
+    await relay.leaveOpen("not stored");
+    expect(relay.appendSizes).toEqual([2]);
+    await relay.stepUntil("the rows are deleted", () => relay.rounds.appendedRows === 2);
+    expect([await stage.bodies("/a"), await relay.database.findLocked(["3"])]).toEqual([["one", "two"], []]);
+    const connection = new OutboxConnection(configOf(application.url), new ManualClock());
+    const survey = await surveyOutbox(connection).finally(() => connection.close());
+    expect(survey).toMatchObject({ waiting: { rowCount: 1 }, failed: { rowCount: 1 } });
   });
 
   test("the password may come from a file, and the primary may be the second host", async () => {
@@ -149,6 +251,13 @@ describeOnPostgres("the outbox's database", (server) => {
         "ALTER TABLE pico_outbox DISABLE ROW LEVEL SECURITY",
         "row-level security",
       ],
+      ...["NULL", "OLD"].map((result) => [
+        `with a trigger on the state that returns ${result}`,
+        `CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN ${result}; END';
+          CREATE TRIGGER keep BEFORE UPDATE ON pico_outbox_state FOR EACH ROW EXECUTE FUNCTION keep()`,
+        "DROP FUNCTION keep CASCADE",
+        "correct that trigger",
+      ]),
       ["if it is read-only", "ALTER ROLE $ROLE SET default_transaction_read_only = on", "ALTER ROLE $ROLE RESET ALL", "primary"],
       ["with a wrong password", "ALTER ROLE $ROLE PASSWORD 'other'", "ALTER ROLE $ROLE PASSWORD 'hush'", "check the user and password"],
       ["while a migration locks the table", "BEGIN; LOCK pico_outbox", "COMMIT", "end the transaction"],

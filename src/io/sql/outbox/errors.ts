@@ -2,7 +2,7 @@
 import { messageOf, PicoError } from "../../../lib/errors.ts";
 import { connectionAdvice, serverErrorOf } from "../postgres/errors.ts";
 import { LOCKED } from "./outbox-database.ts";
-import { OUTBOX_PRIVILEGES, OUTBOX_TABLES } from "./tables.ts";
+import { OUTBOX_POLICY, OUTBOX_PRIVILEGES, OUTBOX_TABLES } from "./tables.ts";
 
 const LOCK_TIMEOUT = "55P03";
 const NO_PRIVILEGE = "42501";
@@ -18,6 +18,11 @@ const STATE_LOCKED_REMEDY =
 const TRIGGER_REMEDY =
   "a trigger on the outbox's tables has failed. It runs with the rights and search_path of the role in --outbox, so give the role what it needs, or correct the trigger";
 const OTHER_RIGHT_REMEDY = "give the role in --outbox the right that this error names";
+const POLICY_REMEDY =
+  "on both tables, row-level security must let the role in --outbox reach every row. It needs " +
+  `CREATE POLICY ${OUTBOX_POLICY} ON the table TO the role USING (true), and no restrictive policy; pico doctor prints the statements`;
+/** The server's function that raises the error. Unlike the message, it does not depend on the language. */
+const ROW_SECURITY_ROUTINE = "check_enable_rls";
 /** Errors in data, constraints, names and rights, and those that a function raises. */
 const TRIGGER_STATES = /^(22|23|42|P0)/;
 
@@ -31,7 +36,7 @@ const REMEDIES: readonly { readonly state: RegExp; readonly remedy: string }[] =
   { state: /^(42703|42883|42804)/, remedy: "give the tables the columns that pico outbox sql prints" },
   {
     state: /^42501/,
-    remedy: `GRANT ${OUTBOX_PRIVILEGES.join(", ")} ON ${OUTBOX_TABLES.join(", ")} TO the role in --outbox, and exempt it from row-level security`,
+    remedy: `GRANT ${OUTBOX_PRIVILEGES.join(", ")} ON ${OUTBOX_TABLES.join(", ")} TO the role in --outbox`,
   },
   { state: /^(42704|42602|22023|55P02)/, remedy: "check options in --outbox, and PGOPTIONS" },
   { state: /^28/, remedy: "check the user and password in --outbox, and the server's pg_hba.conf" },
@@ -67,6 +72,7 @@ function remedyFor(error: unknown, sqlState: string | null): string {
   if (sqlState === LOCK_TIMEOUT && context.includes("pico_outbox_state")) return STATE_LOCKED_REMEDY;
   if (TRIGGER_STATES.test(sqlState) && context.includes("PL/")) return TRIGGER_REMEDY;
   if (sqlState === NO_PRIVILEGE && !message.includes("pico_outbox")) return OTHER_RIGHT_REMEDY;
+  if (error instanceof Error && "routine" in error && error.routine === ROW_SECURITY_ROUTINE) return POLICY_REMEDY;
   return REMEDIES.find(({ state }) => state.test(sqlState))?.remedy ?? OTHER_REMEDY;
 }
 

@@ -1,9 +1,8 @@
 /** Reads what the catalog says about the outbox's tables, for `pico doctor`. Each function rejects with `database_failed`. */
 import { assert } from "../../../lib/assert.ts";
 import type { OutboxConnection } from "./outbox-connection.ts";
-import { OUTBOX_PRIVILEGES, type OUTBOX_TABLES } from "./tables.ts";
-
-export type OutboxTable = (typeof OUTBOX_TABLES)[number];
+import { hasOpenPolicies, hidingPolicies } from "./row-security.ts";
+import { OUTBOX_PRIVILEGES, type OutboxTable } from "./tables.ts";
 
 export interface Column {
   /** Without a length or precision. */
@@ -42,7 +41,13 @@ export interface TableInspection {
   /** The usable indexes that begin with the column `id`: the condition of each partial one, and null for the others. */
   readonly idIndexes: readonly (string | null)[];
   readonly missingPrivileges: readonly string[];
+  /** Whether the table's policies apply to the role. */
   readonly hasRowSecurity: boolean;
+  readonly policies: readonly string[];
+  /** Whether permissive policies let the role read, update and delete every row. */
+  readonly hasOpenPolicies: boolean;
+  /** The restrictive policies that could still hide a row from it. */
+  readonly hidingPolicies: readonly string[];
   readonly isUnlogged: boolean;
   /** Those that point to this table. */
   readonly foreignKeys: readonly ForeignKey[];
@@ -89,6 +94,9 @@ export async function inspectTable(connection: OutboxConnection, name: OutboxTab
         SELECT privilege FROM unnest('{${OUTBOX_PRIVILEGES.join()}}'::text[]) AS privilege WHERE NOT has_table_privilege(target, privilege)
       )) AS "missingPrivileges",
       coalesce(row_security_active(target), false) AS "hasRowSecurity",
+      to_json(ARRAY(SELECT quote_ident(polname) FROM pg_policy WHERE polrelid = target)) AS policies,
+      ${hasOpenPolicies("target")} AS "hasOpenPolicies",
+      to_json(ARRAY(${hidingPolicies("target")} ORDER BY 1)) AS "hidingPolicies",
       coalesce(relpersistence = 'u', false) AS "isUnlogged",
       to_json(ARRAY(
         SELECT json_build_object('name', quote_ident(conname), 'table', conrelid::regclass::text) FROM pg_constraint
@@ -109,7 +117,7 @@ export async function inspectTable(connection: OutboxConnection, name: OutboxTab
 }
 
 export async function countStateRows(connection: OutboxConnection): Promise<number> {
-  const [found] = await connection.query<{ count: number }>("SELECT count(*) FROM pico_outbox_state");
+  const [found] = await connection.query<{ count: number }>("SELECT count(*) FROM pico_outbox_state", ["pico_outbox_state"]);
   return found?.count ?? 0;
 }
 

@@ -13,6 +13,8 @@ import type { PostgresConnection } from "../postgres/connection.ts";
 import { endsSession } from "../postgres/errors.ts";
 import { literal } from "../postgres/session-settings.ts";
 import { NO_RESPONSE, outboxFailure, READ_ONLY_REMEDY, toOutboxFailure } from "./errors.ts";
+import { rowSecurityGuard } from "./row-security.ts";
+import type { OutboxTable } from "./tables.ts";
 
 const STATEMENT_TIMEOUT_MS = 20_000;
 /** Longer than the server's timeout, whose error says more. */
@@ -22,7 +24,7 @@ const TRANSACTION_SETTINGS: Readonly<Record<string, string | number>> = {
   statement_timeout: STATEMENT_TIMEOUT_MS,
   // All streams wait meanwhile.
   lock_timeout: 500,
-  // A policy that hides rows from a DELETE would have them sent for ever. With this setting, it causes an error instead.
+  // A policy then causes an error, instead of hiding rows. `rowSecurityGuard` turns it on if no policy can hide any.
   row_security: "off",
   // The table's size changes faster than its statistics, so a plan for an empty table may meet a million rows.
   enable_seqscan: "off",
@@ -54,13 +56,15 @@ export class OutboxConnection {
 
   /**
    * Runs statements that have no parameters, and returns the rows of the last. Rejects with `database_failed`, whose message has the
-   * remedy. Its detail `causeMessage` is the driver's or the server's message alone.
+   * remedy. Its detail `causeMessage` is the driver's or the server's message alone. `tables` are those that the statements use: if
+   * row-level security could hide one of their rows, the query fails.
    */
-  async query<Row>(statement: string): Promise<Row[]> {
+  async query<Row>(statement: string, tables: readonly OutboxTable[] = []): Promise<Row[]> {
     let connection: PostgresConnection | null = null;
     try {
       connection = await this.#open();
-      const sent = connection.sql.unsafe(`${this.#preamble} ${statement}`);
+      const guard = tables.length === 0 ? "" : rowSecurityGuard(tables);
+      const sent = connection.sql.unsafe(`${this.#preamble} ${guard} ${statement}`);
       const results = await withTimeout(this.clock, OUTBOX_RESPONSE_TIMEOUT_MS, sent, () => new Error(NO_RESPONSE));
       if (this.#invalidReason !== null) {
         this.#discard(connection);

@@ -9,6 +9,7 @@ import { outboxFailure } from "./errors.ts";
 import { IS_READ_ONLY, jsonLiteral, OutboxConnection, readOnlyFailure } from "./outbox-connection.ts";
 import type { LoadedRows, OpenBatch, OutboxChange, OutboxDatabase, OutboxRow, OutboxState, Scan, ScanRequest } from "./outbox-database.ts";
 import { cutText, escapeToAscii, type IsUnreadable, isEncodingFailure, queryReadable } from "./readable-text.ts";
+import { OUTBOX_TABLES } from "./tables.ts";
 
 const IS_OLD = `created_at < now() - interval '${OUTBOX_MISSING_STREAM_MS} milliseconds'`;
 /**
@@ -20,6 +21,7 @@ const ALL_TEXT = "concat_ws(' ', stream, key, body, headers)";
 const IS_WRITTEN_HERE = "xmin = pg_current_xact_id_if_assigned()::xid";
 const KEPT_ROW = "a trigger or rule has kept row ";
 const KEPT_ROW_ID = new RegExp(`${KEPT_ROW}(-?\\d+)`);
+const KEPT_STATE = "a trigger or rule cancels or alters the update of pico_outbox_state";
 /** The classes of SQLSTATE that concern the connection or the server, and so no particular row. */
 const SERVER_FAILURE = /^(08|25|28|3D|40|53|57|58|XX)/;
 /** The column may have lost its NOT NULL. Such a row must fail, instead of being passed over. */
@@ -74,7 +76,8 @@ export class PostgresOutbox implements OutboxDatabase {
         (extract(epoch FROM now()) * 1000000)::bigint AS now_us,
         extract(epoch FROM clock_timestamp() - now())::float8 * 1000 AS duration_ms
       FROM state`;
-    const [found] = await queryReadable<ScanResult>(this.#connection, { statement, texts: `${head} SELECT DISTINCT stream FROM head` });
+    const texts = `${head} SELECT DISTINCT stream FROM head`;
+    const [found] = await queryReadable<ScanResult>(this.#connection, { statement, texts, tables: OUTBOX_TABLES });
     if (found === undefined) throw outboxFailure(this.location, "pico_outbox_state has no row", STATE_REMEDY);
     if (found.is_read_only) {
       this.#connection.disconnect();
@@ -95,7 +98,10 @@ export class PostgresOutbox implements OutboxDatabase {
     return { producer, epoch: Number(epoch), open: new Map(Object.entries(open as Record<string, OpenBatch>)) };
   }
 
-  /** The recursion stops at the limit. A running sum would have to measure all the rows, which may have a gigabyte. */
+  /**
+   * The recursion stops at the limit. A running sum would have to measure all the rows, which may have a gigabyte. The application may
+   * add columns of any name, so an outer name needs its qualifier wherever the table is in scope.
+   */
   async load(ids: readonly string[], bytesMax: number): Promise<LoadedRows> {
     const taken = `
       WITH RECURSIVE taken (n, total, id, stream, key, body, headers, size, checksum, has_error, is_old) AS (
@@ -104,7 +110,7 @@ export class PostgresOutbox implements OutboxDatabase {
         SELECT n + 1, total + coalesce(next.size, 0), next.* FROM taken LEFT JOIN LATERAL (
           SELECT id, stream, key, body, headers::text, octet_length(concat(stream, key, body, headers)) AS size,
             ${CHECKSUM}, error IS NOT NULL, ${IS_OLD}
-          FROM pico_outbox WHERE id = (${idsLiteral(ids)})[n + 1] LIMIT 1
+          FROM pico_outbox WHERE id = (${idsLiteral(ids)})[taken.n + 1] LIMIT 1
         ) next ON true
         WHERE n < ${ids.length} AND total < ${bytesMax}
       )`;
@@ -113,7 +119,8 @@ export class PostgresOutbox implements OutboxDatabase {
         has_error AS "hasError", is_old AS "isOld", texts.stream IS NULL AS "isUnreadable"
       FROM taken LEFT JOIN LATERAL (SELECT ${STREAM} AS stream, key, body, headers WHERE NOT ${isUnreadable(ALL_TEXT)}) texts ON true
       WHERE n > 0 ORDER BY n`;
-    const results = await queryReadable<LoadResult>(this.#connection, { statement, texts: `${taken} SELECT ${ALL_TEXT} FROM taken` });
+    const texts = `${taken} SELECT ${ALL_TEXT} FROM taken`;
+    const results = await queryReadable<LoadResult>(this.#connection, { statement, texts, tables: ["pico_outbox"] });
     return { rows: results.filter((row) => row.id !== null), idCount: results.length };
   }
 
@@ -124,7 +131,8 @@ export class PostgresOutbox implements OutboxDatabase {
         return this.#apply(from, { ...change, failed: change.failed.map((row) => ({ ...row, error: escapeToAscii(row.error) })) });
       });
     } catch (error) {
-      throw withRefusal(error);
+      const isStateKept = isPicoError(error) && String(error.details.causeMessage).includes(KEPT_STATE);
+      throw isStateKept ? outboxFailure(this.location, KEPT_STATE, "drop or correct that trigger or rule") : withRefusal(error);
     }
   }
 
@@ -133,7 +141,8 @@ export class PostgresOutbox implements OutboxDatabase {
    * be claimed and appended again.
    *
    * A trigger or a rule can cancel a row's change without an error. So a second statement looks at the result, and rolls everything back
-   * if such a row is left. It does so with a cast that fails, because plain SQL cannot raise an error.
+   * if such a row is left, or if the state lacks the new epoch although no other relay came first. It does so with a cast that fails,
+   * because plain SQL cannot raise an error.
    */
   async #apply(from: OutboxState, { epoch, closed, opened, deleted, failed }: OutboxChange): Promise<boolean> {
     const checksums = jsonLiteral(Object.fromEntries([...deleted, ...failed].map(({ id, checksum }) => [id, checksum])));
@@ -143,7 +152,7 @@ export class PostgresOutbox implements OutboxDatabase {
     const isFailed = `id = ANY (${idsLiteral(failed.map(({ id }) => id))})`;
     const isKept = `(${IS_WRITTEN_HERE} OR ${isUnchanged})`;
     const newOpen = `(open - ARRAY(SELECT jsonb_array_elements_text(${jsonLiteral(closed)}))) || ${jsonLiteral(Object.fromEntries(opened))}`;
-    const won = await this.#connection.query(`
+    const statements = `
       WITH won AS (
         UPDATE pico_outbox_state SET epoch = ${epoch}, open = ${closed.length + opened.size === 0 ? "open" : newOpen}
         WHERE ${isState(from)}
@@ -158,20 +167,23 @@ export class PostgresOutbox implements OutboxDatabase {
         UNION ALL
         SELECT id FROM pico_outbox WHERE ${isFailed} AND error IS NULL AND ${isKept}
       )
-      SELECT (SELECT ('${KEPT_ROW}' || id)::integer FROM kept LIMIT 1)
-      FROM pico_outbox_state WHERE epoch = ${epoch} AND ${IS_WRITTEN_HERE}`);
+      SELECT CASE WHEN epoch = ${epoch} THEN (SELECT ('${KEPT_ROW}' || id)::integer FROM kept LIMIT 1)
+        ELSE ('${KEPT_STATE} at ' || epoch)::integer END
+      FROM pico_outbox_state WHERE ${IS_WRITTEN_HERE} OR (${isState(from)})`;
+    const won = await this.#connection.query(statements, OUTBOX_TABLES);
     return won.length > 0;
   }
 
   async findLocked(ids: readonly string[]): Promise<string[]> {
     const rows = `SELECT id::text FROM pico_outbox WHERE id = ANY (${idsLiteral(ids)})`;
-    const locked = await this.#connection.query<{ id: string }>(`WITH free AS (${rows} FOR UPDATE SKIP LOCKED) ${rows} EXCEPT TABLE free`);
+    const statement = `WITH free AS (${rows} FOR UPDATE SKIP LOCKED) ${rows} EXCEPT TABLE free`;
+    const locked = await this.#connection.query<{ id: string }>(statement, ["pico_outbox"]);
     return locked.map(({ id }) => id);
   }
 
   async findStreamsWithRows(streams: readonly string[]): Promise<string[]> {
     const statement = `SELECT DISTINCT stream FROM pico_outbox WHERE error IS NULL AND ${setLiteral(streams)} ? stream`;
-    const found = await this.#connection.query<{ stream: string }>(statement);
+    const found = await this.#connection.query<{ stream: string }>(statement, ["pico_outbox"]);
     return found.map(({ stream }) => stream);
   }
 

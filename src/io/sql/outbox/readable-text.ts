@@ -4,6 +4,7 @@
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import type { OutboxConnection } from "./outbox-connection.ts";
+import type { OutboxTable } from "./tables.ts";
 
 const ENCODING = "current_setting('server_encoding')";
 const CHARACTER_BYTES_MAX = 4;
@@ -17,6 +18,8 @@ export interface TextQuery {
   readonly statement: (isUnreadable: IsUnreadable) => string;
   /** A query with one column: the texts that the statement asks `isUnreadable` about. */
   readonly texts: string;
+  /** The tables that both use. */
+  readonly tables: readonly OutboxTable[];
 }
 
 export function isEncodingFailure(error: unknown): boolean {
@@ -26,12 +29,15 @@ export function isEncodingFailure(error: unknown): boolean {
 /** Takes every text for readable at first, and tests them one by one only if that fails. */
 export async function queryReadable<Row>(connection: Pick<OutboxConnection, "query">, query: TextQuery): Promise<Row[]> {
   try {
-    return await connection.query<Row>(query.statement(() => "false"));
+    return await connection.query<Row>(
+      query.statement(() => "false"),
+      query.tables,
+    );
   } catch (error) {
     if (!isEncodingFailure(error)) throw error;
     const isUnreadable: IsUnreadable = (text) =>
       `hashtextextended(${text}, 0) = ANY ((SELECT current_setting(${UNREADABLE})::bigint[])::bigint[])`;
-    return connection.query<Row>(`${findUnreadable(query)}; ${query.statement(isUnreadable)}`);
+    return connection.query<Row>(`${findUnreadable(query)}; ${query.statement(isUnreadable)}`, query.tables);
   }
 }
 

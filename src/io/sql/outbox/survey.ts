@@ -64,7 +64,7 @@ function surveySql(isUnreadable: IsUnreadable): string {
 
 /** Rejects with `database_failed`. */
 export async function surveyOutbox(connection: Pick<OutboxConnection, "query">): Promise<OutboxSurvey> {
-  const [survey] = await queryReadable<OutboxSurvey>(connection, { statement: surveySql, texts: TEXTS_SQL });
+  const [survey] = await queryReadable<OutboxSurvey>(connection, { statement: surveySql, texts: TEXTS_SQL, tables: ["pico_outbox"] });
   assert(survey !== undefined, "a query without FROM returns a row");
   return survey;
 }

@@ -3,8 +3,41 @@ import { OUTBOX_ROW_BYTES_MAX } from "../../../lib/limits.ts";
 
 export const OUTBOX_TABLES = ["pico_outbox", "pico_outbox_state"] as const;
 
+export type OutboxTable = (typeof OUTBOX_TABLES)[number];
+
 /** What the node's role needs on both tables. */
 export const OUTBOX_PRIVILEGES = ["SELECT", "UPDATE", "DELETE"] as const;
+
+/** The suggested name of the policy that lets the node's role reach every row. */
+export const OUTBOX_POLICY = "pico_relay";
+
+/** The roles under which the data APIs of Supabase and Neon run the requests of end users. Those hosts may grant them every new table. */
+export const END_USER_ROLES: readonly string[] = ["anon", "anonymous", "authenticated"];
+
+/** `IF NOT EXISTS` would go by the name, which the index of a renamed table keeps. If the name is taken, Postgres chooses another. */
+function createIndex(name: string, condition: string): string {
+  return `  IF NOT EXISTS (
+    SELECT FROM pg_index
+    WHERE indrelid = 'pico_outbox'::regclass AND indisvalid AND pg_get_indexdef(indexrelid, 1, false) = 'id'
+      AND pg_get_expr(indpred, indrelid) = '(${condition})'
+  ) THEN
+    EXECUTE concat('CREATE INDEX ', CASE WHEN to_regclass('${name}') IS NULL THEN '${name}' END,
+      ' ON pico_outbox (id) WHERE ${condition}');
+  END IF;`;
+}
+
+/** A plain REVOKE fails if a role does not exist. */
+const REVOKE_END_USERS = `  EXECUTE (
+    SELECT concat_ws(', ', 'REVOKE ALL ON pico_outbox, pico_outbox_state', pg_get_serial_sequence('pico_outbox', 'id'))
+      || concat_ws(', ', ' FROM PUBLIC', string_agg(rolname, ', ')) || ' CASCADE'
+    FROM pg_roles WHERE rolname IN (${END_USER_ROLES.map((role) => `'${role}'`).join(", ")})
+  );`;
+
+/** Its semicolons are escaped, because some migration tools split a file at each one. */
+function doBlock(...statements: readonly string[]): string {
+  const body = statements.join("\n").replaceAll("'", "''").replaceAll(";", "\\x3b");
+  return `DO E'BEGIN\n${body}\nEND';`;
+}
 
 /**
  * `body` is text, because jsonb would rewrite it. `vacuum_truncate` is off, because truncating the file takes a lock that blocks the
@@ -20,8 +53,6 @@ export const OUTBOX_TABLES_SQL = `CREATE TABLE IF NOT EXISTS pico_outbox (
   error text,
   CHECK (octet_length(concat(stream, key, body, headers)) <= ${OUTBOX_ROW_BYTES_MAX})
 ) WITH (vacuum_truncate = off);
-CREATE INDEX IF NOT EXISTS pico_outbox_waiting ON pico_outbox (id) WHERE error IS NULL;
-CREATE INDEX IF NOT EXISTS pico_outbox_failed ON pico_outbox (id) WHERE error IS NOT NULL;
 
 CREATE TABLE IF NOT EXISTS pico_outbox_state (
   single boolean PRIMARY KEY DEFAULT true CHECK (single),
@@ -30,4 +61,11 @@ CREATE TABLE IF NOT EXISTS pico_outbox_state (
   open jsonb NOT NULL DEFAULT '{}'
 );
 INSERT INTO pico_outbox_state DEFAULT VALUES ON CONFLICT DO NOTHING;
+
+-- A role that can write to these tables can send messages, so take them from the roles of end users.
+-- The semicolons inside these blocks are escaped, so that no migration tool splits them.
+${doBlock(REVOKE_END_USERS)}
+
+-- The indexes of the waiting and the failed rows.
+${doBlock(createIndex("pico_outbox_waiting", "error IS NULL"), createIndex("pico_outbox_failed", "error IS NOT NULL"))}
 `;

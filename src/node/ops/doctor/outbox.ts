@@ -1,12 +1,14 @@
-/** Checks the application's database of `--outbox`: the connection, both tables and what is attached to them, the role's rights and the state's row. */
-import { countStateRows, inspectTable, type OutboxTable, readEncoding, type TableInspection } from "../../../io/sql/outbox/inspect.ts";
+/** Checks the application's database of `--outbox`: the connection, both tables and what is attached to them, the roles' rights and the state's row. */
+import { countStateRows, inspectTable, readEncoding, type TableInspection } from "../../../io/sql/outbox/inspect.ts";
 import { OutboxConnection } from "../../../io/sql/outbox/outbox-connection.ts";
-import { OUTBOX_PRIVILEGES } from "../../../io/sql/outbox/tables.ts";
+import { OUTBOX_PRIVILEGES, type OutboxTable } from "../../../io/sql/outbox/tables.ts";
+import { listWriters } from "../../../io/sql/outbox/writers.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
+import { rightProblems, writerFindings } from "./outbox-access.ts";
 
 const COLUMNS: Readonly<Record<OutboxTable, Readonly<Record<string, string>>>> = {
   pico_outbox: {
@@ -45,8 +47,9 @@ export async function* checkOutbox({ outbox }: Pick<Settings, "outbox">, clock: 
     for (const detail of warnings) yield { level: "warn", what: "outbox tables", detail };
     const granted = `${rows.role} has ${OUTBOX_PRIVILEGES.join(", ")} on both tables`;
     yield* toFindings("outbox rights", "fail", tables.flatMap(rightProblems), granted);
+    for (const { name } of tables) yield* writerFindings(name, await listWriters(connection, name));
     yield* toFindings("outbox indexes", "warn", indexProblems(rows), "pico_outbox has all three");
-    if (state.hasRowSecurity || state.missingPrivileges.includes("SELECT")) return;
+    if (rightProblems(state).length > 0) return;
     yield* toFindings("outbox state", "fail", stateProblems(await countStateRows(connection)), "pico_outbox_state has its row");
   } catch (error) {
     yield { level: "fail", what: "outbox", detail: messageOf(error) };
@@ -147,28 +150,18 @@ function encodingWarnings(encoding: string): readonly string[] {
   ];
 }
 
-function rightProblems({ name, role, missingPrivileges, hasRowSecurity }: TableInspection): readonly string[] {
-  const problems: string[] = [];
-  const missing = missingPrivileges.join(", ");
-  if (missing !== "") problems.push(`${role} lacks ${missing} on ${name}; run GRANT ${missing} ON ${name} TO ${role}`);
-  if (hasRowSecurity) {
-    const remedy = `give the role BYPASSRLS, or run ALTER TABLE ${name} DISABLE ROW LEVEL SECURITY`;
-    problems.push(`row-level security could hide rows of ${name} from ${role}; ${remedy}`);
-  }
-  return problems;
-}
-
+/** The remedies name no index, because a renamed table or an invalid index may have the usual name. */
 function indexProblems({ idIndexes }: TableInspection): readonly string[] {
   const problems: string[] = [];
   if (!idIndexes.includes(null)) {
     problems.push("pico_outbox has no primary key, so the relay reads the whole table; run ALTER TABLE pico_outbox ADD PRIMARY KEY (id)");
   }
   if (!idIndexes.includes(WAITING_CONDITION)) {
-    const remedy = "run CREATE INDEX CONCURRENTLY pico_outbox_waiting ON pico_outbox (id) WHERE error IS NULL";
+    const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NULL";
     problems.push(`pico_outbox has no index of its waiting rows, so each poll reads all failed ones; ${remedy}`);
   }
   if (!idIndexes.includes(FAILED_CONDITION)) {
-    const remedy = "run CREATE INDEX CONCURRENTLY pico_outbox_failed ON pico_outbox (id) WHERE error IS NOT NULL";
+    const remedy = "run CREATE INDEX CONCURRENTLY ON pico_outbox (id) WHERE error IS NOT NULL";
     problems.push(`pico_outbox has no index of its failed rows, so the status and the metrics read all waiting ones; ${remedy}`);
   }
   return problems;

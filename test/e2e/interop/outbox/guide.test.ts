@@ -117,6 +117,12 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     expect(await workOff()).toEqual([{ to: "ada@example.com", headers: {} }]);
   });
 
+  check("the node goes on relaying under row-level security", async () => {
+    await sql.unsafe(takeExample("sql", "CREATE POLICY"));
+    await sql`INSERT INTO pico_outbox (stream, body) VALUES ('/emails', '{"to": "niklaus@example.com"}')`;
+    expect((await workOff()).map(({ to }) => to)).toEqual(["niklaus@example.com"]);
+  });
+
   check("pg sends a job and a record", async () => {
     await sql.unsafe(takeExample("sql", "CREATE TABLE orders"));
     await runProgram(process.execPath, "with-pg.mts", takeExample("ts", 'from "pg"'));

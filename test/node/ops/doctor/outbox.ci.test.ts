@@ -24,7 +24,23 @@ describeOnPostgres("the doctor's checks of an outbox", (server) => {
       "REVOKE ALL ON pico_outbox_state FROM $role",
       "fail: \\w+ lacks SELECT, UPDATE, DELETE on pico_outbox_state",
     ],
-    ["row-level security", "ALTER TABLE pico_outbox_state ENABLE ROW LEVEL SECURITY", "fail: row-level security"],
+    ["row-level security", "ALTER TABLE pico_outbox_state ENABLE ROW LEVEL SECURITY", "fail: row-level security .* run CREATE POLICY"],
+    [
+      "a policy that lets the role only read",
+      "ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY pico_relay ON pico_outbox FOR SELECT USING (true)",
+      "fail: row-level security .* run CREATE POLICY",
+    ],
+    [
+      "a restrictive policy",
+      `ALTER TABLE pico_outbox ENABLE ROW LEVEL SECURITY; CREATE POLICY relay ON pico_outbox USING (true);
+        CREATE POLICY tenant ON pico_outbox AS RESTRICTIVE USING (key = 'a')`,
+      "fail: the restrictive policy tenant",
+    ],
+    [
+      "a missing index whose name is taken",
+      "DROP INDEX pico_outbox_waiting; CREATE TABLE old (id bigint); CREATE INDEX pico_outbox_waiting ON old (id)",
+      "warn: pico_outbox has no index of its waiting rows",
+    ],
     ["a body of jsonb", "ALTER TABLE pico_outbox ALTER body TYPE jsonb USING body::jsonb", "fail: pico_outbox.body has the type jsonb"],
     ["a missing state", "DELETE FROM pico_outbox_state", "fail: pico_outbox_state has no row"],
     ["a missing index of failed rows", "DROP INDEX pico_outbox_failed", "warn: pico_outbox has no index of its failed rows"],
@@ -114,6 +130,77 @@ describeOnPostgres("the doctor's checks of an outbox", (server) => {
   );
 
   test(
+    "the printed SQL creates the indexes after a rename, also if a tool splits it at each semicolon",
+    async () => {
+      await using application = await createApplication(server());
+      const { sql, role } = application;
+      const { output: migration } = await pico(["outbox", "sql"]);
+      const indexes = async () => (await sql`SELECT indexname FROM pg_indexes WHERE tablename = 'pico_outbox' ORDER BY 1`.values()).flat();
+      expect(await indexes()).toEqual(["pico_outbox_failed", "pico_outbox_pkey", "pico_outbox_waiting"]);
+      await sql`ALTER TABLE pico_outbox RENAME TO old_outbox`;
+      for (const statement of migration.split(";")) await sql.unsafe(statement);
+      await sql.unsafe(`GRANT ALL ON pico_outbox TO ${role}`);
+      expect(await problemsOf(application)).toEqual([]);
+      await sql.unsafe(`DROP TABLE old_outbox; ${migration}`);
+      expect(await indexes()).toHaveLength(3);
+    },
+    TEST_MS,
+  );
+
+  test(
+    "the printed SQL revokes what a host grants to end users, and the doctor finds each way in which they can write",
+    async () => {
+      await using application = await createApplication(server());
+      const { sql } = application;
+      const endUsers = "anon, anonymous, authenticated";
+      await sql.unsafe(`CREATE ROLE anon; CREATE ROLE anonymous; CREATE ROLE authenticated; CREATE ROLE senders;
+        ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC, ${endUsers}; ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO ${endUsers};
+        DROP TABLE pico_outbox, pico_outbox_state; ${(await pico(["outbox", "sql"])).output}
+        GRANT ALL ON pico_outbox, pico_outbox_state TO ${application.role}; GRANT INSERT ON pico_outbox TO senders`);
+      const granted = await sql.unsafe(`SELECT relname FROM pg_class, unnest('{${endUsers}}'::name[]) AS role
+        WHERE relname LIKE 'pico%' AND relkind <> 'i' AND has_table_privilege(role, oid, 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')`);
+      expect([...granted]).toEqual([]);
+
+      for (const [grant, expected] of [
+        ["GRANT INSERT ON pico_outbox TO PUBLIC", "every role can write to pico_outbox;"],
+        ["GRANT INSERT (stream) ON pico_outbox TO anon", "anon can write to pico_outbox,"],
+        ["GRANT UPDATE ON pico_outbox_state TO anonymous", "anonymous can write to pico_outbox_state,"],
+        ["CREATE ROLE members IN ROLE senders ROLE authenticated", "authenticated can write to pico_outbox,"],
+        ["GRANT pg_write_all_data TO anon", "anon can write to pico_outbox,"],
+      ] as const) {
+        await sql.unsafe(grant);
+        const [problem = ""] = await problemsOf(application);
+        expect(problem).toStartWith(`warn: ${expected}`);
+        await sql.unsafe(problem.replace(/.* run /, ""));
+        expect(await problemsOf(application)).toEqual([]);
+      }
+    },
+    TEST_MS,
+  );
+
+  test(
+    "every role that can write is listed, with its rights or the role that it has them from",
+    async () => {
+      await using application = await createApplication(server());
+      await application.sql.unsafe(`CREATE ROLE "Shop"; CREATE ROLE gateway NOINHERIT IN ROLE "Shop"; CREATE ROLE editor; CREATE ROLE reader;
+        GRANT INSERT ON pico_outbox TO "Shop"; GRANT UPDATE (body) ON pico_outbox TO editor; GRANT SELECT ON pico_outbox TO reader`);
+      const findings = await Array.fromAsync(checkOutbox(application, systemClock));
+      const [ofRows = "", ofState] = findings.filter(({ what }) => what === "outbox writers").map(({ detail }) => detail);
+      const expected = [
+        '"Shop" (INSERT)',
+        'gateway (through "Shop")',
+        "editor (UPDATE)",
+        `${application.role} (DELETE, UPDATE)`,
+        "superuser",
+      ];
+      for (const writer of expected) expect(ofRows).toContain(writer);
+      expect(ofRows).not.toContain("reader");
+      expect(ofState).toMatch(/^pico_outbox_state can be written by (?!.*Shop)/);
+    },
+    TEST_MS,
+  );
+
+  test(
     "a missing column and a missing table are both named",
     async () => {
       await using application = await createApplication(server());
@@ -133,7 +220,7 @@ describeOnPostgres("the doctor's checks of an outbox", (server) => {
       await using folder = await makeTemporaryFolder();
       const doctor = () => pico(["doctor", "--data-dir", folder.path, ...ANY_PORTS, ...application.flags]);
       const passed = await doctor();
-      expect(passed.output.match(/^\w+(?= +outbox)/gm)).toEqual(["ok", "ok", "ok", "ok", "ok"]);
+      expect(passed.output.match(/^\w+(?= +outbox)/gm)).toEqual(["ok", "ok", "ok", "ok", "ok", "ok", "ok"]);
 
       await application.sql.unsafe(`ALTER USER ${application.role} PASSWORD 'changed'`);
       const failed = await doctor();
