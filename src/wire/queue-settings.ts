@@ -38,6 +38,8 @@ export const MESSAGE_HEADERS = {
   /** The time before which the message is not delivered, in ms since 1970 and in decimal digits. It overrides the queue's `delayMs`. */
   deliverAt: "pico-deliver-at",
   messageId: "pico-message-id",
+  /** When the job was created, if it is appended later, in ms since 1970. It follows the id, whose window counts from it. */
+  createdAt: "pico-created-at",
 } as const;
 
 /** The record headers of a message that a schedule has sent. The time is that of the tick, in ms since 1970. */

@@ -87,6 +87,20 @@ describeOnPostgres("a node with an outbox", (server) => {
     expect(shown.join() + Bun.inspect(lines, { depth: 10 })).not.toContain(POSTGRES_PASSWORD.replace(/\W+$/, ""));
   });
 
+  test("drops a job for its id only if the rows were created within the window, although they arrive together", async () => {
+    await using application = await Application.create(server());
+    await using node = await MemoryNode.start(outboxOf(application.url));
+    const queue = new PicoClient({ url: node.pico }).queue<number>("emails");
+    await queue.create({ deduplicationMs: 60_000 });
+    await application.sql`
+      INSERT INTO pico_outbox (stream, body, headers, created_at)
+      SELECT '/emails', minutes, '{"pico-message-id": "a"}', now() - minutes * interval '1 minute' FROM unnest('{9, 8.5, 4, -60, -90}'::float8[]) minutes`;
+    await drained(application);
+    const delivered: number[] = [];
+    await queue.work((message) => delivered.push(message.json()), { untilEmpty: true });
+    expect(delivered.sort((left, right) => right - left)).toEqual([9, 4, -60]);
+  });
+
   test("reports a row that every scan finds and no round can load as its problem, until that ends", async () => {
     await using application = await Application.create(server());
     await application.sql.unsafe(`ALTER TABLE pico_outbox DROP CONSTRAINT pico_outbox_pkey;

@@ -53,13 +53,15 @@ export function toMessageRecord(value: unknown, options: SendOptions, nowMs: num
 
 /**
  * Leaves out what a move from a dead-letter queue adds to a job. A handler may pass its job's headers on, and the new jobs would then be
- * duplicates of each other, with the first reference of their parent. Malformed headers are kept, so that the caller reports them.
+ * duplicates of each other, with the first reference of their parent. The outbox's creation time is the parent's too. Malformed headers
+ * are kept, so that the caller reports them.
  */
 export function withoutMoveHeaders<Header extends PicoHeaderInput>(headers: readonly Header[]): Header[] {
   const isIdOfCopy = (header: Header) => header?.name === MESSAGE_HEADERS.messageId && isCopyId(textOf(header));
   const isMoved = headers.some(isIdOfCopy);
   return Array.from(headers).filter((header) => {
     if (header?.name === MOVE_HEADERS.firstRef || header?.name === MOVE_HEADERS.previousRef) return false;
+    if (header?.name === MESSAGE_HEADERS.createdAt) return false;
     if (header?.name === MESSAGE_HEADERS.deliverAt) return !isMoved || textOf(header) !== "0";
     return !isIdOfCopy(header);
   });

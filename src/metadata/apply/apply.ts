@@ -53,6 +53,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   enable_queues: () => done(),
   enable_version_10: () => done(),
   enable_version_11: () => done(),
+  enable_version_12: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

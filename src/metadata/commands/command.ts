@@ -162,6 +162,7 @@ export const COMMANDS = {
   /** Likewise for every feature of its version. */
   enable_version_10: { number: 160, feature: "version10", fields: {} },
   enable_version_11: { number: 192, feature: "version11", fields: {} },
+  enable_version_12: { number: 194, feature: "version12", fields: {} },
 
   // Streams.
   create_stream: {

@@ -69,6 +69,8 @@ const FEATURES = {
   decodingOptions: { version: 12, label: "the settings schemaContext and avroBytes" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
+  version12: { version: 12, label: "the features of command version 12" },
+  creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
 } as const satisfies Record<string, { version: number; label: string }>;
 
 export type Feature = keyof typeof FEATURES;

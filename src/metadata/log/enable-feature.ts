@@ -24,6 +24,7 @@ const COMMANDS: Partial<Record<Feature | number, Command>> = {
   9: { type: "enable_compression" },
   10: { type: "enable_version_10" },
   11: { type: "enable_version_11" },
+  12: { type: "enable_version_12" },
 };
 
 /** Each node's proposals in flight, so that a thousand requests during a database outage add one command to its queue. */

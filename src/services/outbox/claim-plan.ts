@@ -1,9 +1,10 @@
 /** Decides which rows go into new batches, and which fail. Pure. */
 import type { FailedRow, OpenBatch, OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
 import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
+import { supports } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Attempt, RowRecord } from "./batch-sender.ts";
-import { needsKeys, rowProblem, toRecord, UNREADABLE_PROBLEM } from "./row-rules.ts";
+import { hasId, needsKeys, rowProblem, toRecord, UNREADABLE_PROBLEM } from "./row-rules.ts";
 
 export interface ClaimPlan {
   readonly attempts: Attempt[];
@@ -24,6 +25,7 @@ export interface ClaimTerms {
 
 export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestBytesMax, problemOf }: ClaimTerms): ClaimPlan {
   const plan: ClaimPlan = { attempts: [], failed: [], postponed: new Set() };
+  const hasCreationTimes = supports(view, "creationTimes");
   for (const [stream, streamRows] of Map.groupBy(rows, (row) => row.stream)) {
     const problem = problemOf(stream, streamRows);
     const isKeyNeeded = needsKeys(view, stream);
@@ -31,7 +33,8 @@ export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestByte
     let headerCount = 0;
     let sizeBytes = 0;
     for (const row of streamRows) {
-      const record = row.isUnreadable ? UNREADABLE_PROBLEM : (problem ?? rowProblem(row, isKeyNeeded, requestBytesMax) ?? toRecord(row));
+      const error = row.isUnreadable ? UNREADABLE_PROBLEM : (problem ?? rowProblem(row, isKeyNeeded, requestBytesMax));
+      const record = error ?? toRecord(row, hasCreationTimes);
       if (typeof record === "string") {
         plan.failed.push({ id: row.id, checksum: row.checksum, error: record });
         continue;
@@ -41,7 +44,10 @@ export function planClaim(rows: readonly OutboxRow[], { view, epoch, requestByte
       if (headerCount > BATCH_HEADERS_MAX || sizeBytes > requestBytesMax) plan.postponed.add(row.id);
       else accepted.push({ row, record });
     }
-    if (accepted.length > 0) plan.attempts.push({ stream, batch: toBatch(view, stream, accepted, epoch), rows: accepted, isRepeat: false });
+    if (accepted.length === 0) continue;
+    const batch = toBatch(view, stream, accepted, epoch);
+    const isTimed = hasCreationTimes && accepted.some(({ record }) => hasId(record.headers));
+    plan.attempts.push({ stream, batch: isTimed ? { ...batch, hasCreationTimes } : batch, rows: accepted, isRepeat: false });
   }
   return plan;
 }

@@ -28,7 +28,8 @@ import { isPicoError } from "../../lib/errors.ts";
 import { MIB, OUTBOX_WAITING_STREAMS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { Metadata } from "../../metadata/log/metadata.ts";
+import { type FeatureSource, tryEnableFeature } from "../../metadata/log/enable-feature.ts";
+import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { type Attempt, BatchSender, type RowRecord } from "./batch-sender.ts";
 import { describeRefusal, partFor, streamsIn } from "./change-parts.ts";
@@ -49,6 +50,7 @@ const IDLE_PAUSE_FACTOR = 10;
 const IDLE_PAUSE_MS_MAX = 10_000;
 /** How long a round waits for the appends of its new batches. */
 export const APPEND_WAIT_MS = 1000;
+const ENABLE_WAIT_MS = 5000;
 export const RETRY_MS = 1000;
 /** Much longer than the wait for a lock, which holds up all streams. */
 export const LOCKED_RETRY_MS = 5000;
@@ -71,7 +73,7 @@ export interface OutboxRoundsDeps {
   readonly settings: OutboxSettings;
   /** `--max-request-size`. */
   readonly requestBytesMax: number;
-  readonly metadata: Pick<Metadata, "view">;
+  readonly metadata: FeatureSource;
   readonly cluster: Pick<ClusterStreams, "append" | "exists">;
   /** Called when an append ends, which gives the next round work. */
   readonly onOutcome: () => void;
@@ -101,6 +103,7 @@ export class OutboxRounds {
   #nextScanAtMs = 0;
   #nextReviewAtMs = 0;
   #nextFailureLogAtMs = 0;
+  #firstEnabling: Promise<unknown> | null = null;
 
   constructor(
     private readonly deps: OutboxRoundsDeps,
@@ -241,6 +244,7 @@ export class OutboxRounds {
     const isAsScanned = ({ id, stream }: OutboxRow) => stream === streamOfId.get(id) || this.#nameProblem(stream) !== null;
     const rows = loaded.rows.filter((row) => !row.hasError && isAsScanned(row));
     this.unloaded.noteLoad(streamOfId.keys(), rows);
+    await this.#enableCreationTimes(rows);
     const epoch = this.#nextEpoch;
     const problemOf = (stream: string, streamRows: readonly OutboxRow[]) => this.#streamProblem(stream, streamRows);
     const { attempts, failed, postponed } = planClaim(rows, { view: metadata.view, epoch, requestBytesMax, problemOf });
@@ -250,6 +254,15 @@ export class OutboxRounds {
     const isLeft = ({ id, stream }: ScannedRow) => (!streamOfId.has(id) || postponed.has(id)) && !refused.includes(stream);
     this.#scanned = this.#scanned.filter(isLeft);
     await Promise.all(attempts.filter(({ stream }) => !refused.includes(stream)).map((attempt) => this.#send(attempt)));
+  }
+
+  /** The relay must work without the cluster's database, so it waits for that only once. */
+  async #enableCreationTimes(rows: readonly OutboxRow[]): Promise<void> {
+    const mayHaveIds = rows.some(({ headers }) => headers?.includes(MESSAGE_HEADERS.messageId));
+    const enabling = mayHaveIds ? tryEnableFeature(this.deps.metadata, "creationTimes") : null;
+    if (enabling === null) return;
+    this.#firstEnabling ??= settlesWithin(this.deps.clock, enabling, ENABLE_WAIT_MS);
+    await this.#firstEnabling;
   }
 
   /** Resolves when the append has ended, or when it has taken so long that the other streams must go on without it. */
@@ -305,13 +318,15 @@ export class OutboxRounds {
   /** An edited row is no longer part of its batch. With another key, it could go to a partition that has stored the batch without it. */
   async #loadUnchanged(batches: readonly OpenBatch[]): Promise<Map<string, RowRecord>> {
     const versionOf = (id: string, checksum: number | undefined) => `${id} ${checksum}`;
-    const claimed = new Set(batches.flatMap(({ ids, checksums }) => ids.map((id, at) => versionOf(id, checksums[at]))));
+    const batchOfVersion = new Map(batches.flatMap((batch) => batch.ids.map((id, at) => [versionOf(id, batch.checksums[at]), batch])));
     const ids = batches.flatMap((batch) => batch.ids);
     const found = new Map<string, RowRecord>();
     for (let at = 0; at < ids.length; ) {
       const { rows, idCount } = await this.deps.database.load(ids.slice(at), ROUND_BYTES);
-      for (const row of rows.filter(({ id, checksum }) => claimed.has(versionOf(id, checksum)))) {
-        const record = toRecord(row);
+      for (const row of rows) {
+        const batch = batchOfVersion.get(versionOf(row.id, row.checksum));
+        if (batch === undefined) continue;
+        const record = toRecord(row, batch.hasCreationTimes === true);
         if (typeof record !== "string") found.set(row.id, { row, record });
       }
       at += idCount;

@@ -11,10 +11,12 @@ import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { pathOfKafkaName } from "../../wire/kafka-name.ts";
+import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { checkStreamName, reservedSegmentOf } from "../../wire/stream-name.ts";
 import { streamsOf } from "../cluster/units.ts";
 import { sourceOfQueue } from "../queues/directory.ts";
+import { textHeader } from "../queues/message-format.ts";
 import { queueStreamName } from "../queues/queue-service.ts";
 
 export const UNREADABLE_PROBLEM = "the row has bytes that cannot be converted from the database's encoding to UTF-8; correct its texts";
@@ -75,10 +77,23 @@ export function rowProblem({ key, sizeBytes }: OutboxRow, isKeyNeeded: boolean, 
   return isKeyNeeded && key === null ? MISSING_KEY_PROBLEM : null;
 }
 
-/** Returns the row's record, or what is wrong with its headers. */
-export function toRecord(row: OutboxRow): NewRecord | string {
+/** Returns the row's record, or what is wrong with its headers. Every attempt of a batch must pass the same `hasCreationTimes`. */
+export function toRecord(row: OutboxRow, hasCreationTimes: boolean): NewRecord | string {
   const headers = toHeaders(row.headers);
-  return typeof headers === "string" ? headers : { key: toBytes(row.key), headers, body: toBytes(row.body) };
+  if (typeof headers === "string") return headers;
+  return { key: toBytes(row.key), headers: hasCreationTimes ? withCreationTime(headers, row) : headers, body: toBytes(row.body) };
+}
+
+/** Rows that have waited arrive together, however far apart they were created. The queue deals with a time in the future. */
+function withCreationTime(headers: RecordHeader[], { createdAtMs }: OutboxRow): RecordHeader[] {
+  if (!hasId(headers)) return headers;
+  const own = headers.filter(({ name }) => name !== MESSAGE_HEADERS.createdAt);
+  if (createdAtMs === null || own.length === RECORD_HEADERS_MAX) return own;
+  return [...own, textHeader(MESSAGE_HEADERS.createdAt, createdAtMs)];
+}
+
+export function hasId(headers: readonly RecordHeader[]): boolean {
+  return headers.some(({ name }) => name === MESSAGE_HEADERS.messageId);
 }
 
 function toHeaders(json: string | null): RecordHeader[] | string {

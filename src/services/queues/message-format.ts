@@ -53,6 +53,17 @@ export function messageIdOf(record: NewRecord): Uint8Array | null {
   return id?.length === 0 ? null : id;
 }
 
+/**
+ * Returns the time of the header `createdAt`, but no later than the append, or null if there is no valid one. A header that precedes the
+ * id belongs to an earlier id, in headers that a worker has passed on.
+ */
+export function createdAtOf(record: StoredRecord): number | null {
+  const text = headerText(record, MESSAGE_HEADERS.createdAt);
+  if (text === null || !/^-?\d{1,16}$/.test(text)) return null;
+  const last = record.headers.findLast(({ name }) => name === MESSAGE_HEADERS.createdAt || name === MESSAGE_HEADERS.messageId);
+  return last?.name === MESSAGE_HEADERS.createdAt ? Math.min(Number(text), record.timestampMs) : null;
+}
+
 /** An empty name counts as none. So does that of a dead letter, which an older release has left on it. */
 export function uniqueNameOf(record: NewRecord): Uint8Array | null {
   const name = headerValue(record, JOB_HEADERS.unique);

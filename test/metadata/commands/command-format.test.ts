@@ -203,6 +203,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_queues" }, "84"],
   [{ type: "enable_version_10" }, "a0"],
   [{ type: "enable_version_11" }, "c0"],
+  [{ type: "enable_version_12" }, "c2"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
   [
@@ -289,7 +290,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [10, 120, 121, 122, 123, 127, 132, 140, 150, 151, 152, 153, 154, 155, 156],
     [160, 170, 171, 172, 173, 174, 175, 176, 177],
     [192],
-    [193, 200, 201, 202],
+    [193, 194, 200, 201, 202],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

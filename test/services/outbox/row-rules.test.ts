@@ -22,7 +22,7 @@ describe("a row's stream", () => {
 
 describe("a row's record", () => {
   test("has its key, headers and body in UTF-8", () => {
-    expect(toRecord(rowWith({ key: "é", headers: '{"trace": "7f"}', body: "text" }))).toEqual({
+    expect(toRecord(rowWith({ key: "é", headers: '{"trace": "7f"}', body: "text" }), true)).toEqual({
       key: bytesOf("é"),
       headers: [{ name: "trace", value: bytesOf("7f") }],
       body: bytesOf("text"),
@@ -30,7 +30,7 @@ describe("a row's record", () => {
   });
 
   test("has no headers if they are JSON's null", () => {
-    expect(toRecord(rowWith({ headers: "null" }))).toEqual({ key: null, headers: [], body: null });
+    expect(toRecord(rowWith({ headers: "null" }), true)).toEqual({ key: null, headers: [], body: null });
   });
 
   const tooMany = Object.fromEntries(Array.from({ length: RECORD_HEADERS_MAX + 1 }, (_, index) => [`h${index}`, ""]));
@@ -40,6 +40,6 @@ describe("a row's record", () => {
     ["have a number", '{"attempt": 1}', 'header "attempt" is not a text'],
     ["are too many", JSON.stringify(tooMany), `the limit is ${RECORD_HEADERS_MAX}`],
   ])("is rejected if its headers %s", (_, headers, problem) => {
-    expect(toRecord(rowWith({ headers }))).toContain(problem);
+    expect(toRecord(rowWith({ headers }), true)).toContain(problem);
   });
 });

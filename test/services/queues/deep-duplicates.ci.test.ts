@@ -61,3 +61,23 @@ test.each(["cancel", "purge"])("a %s of a dead letter does not let its duplicate
   await queue.post({ id: "a", body: "corrected" });
   expect(await drain(queue)).toEqual(["corrected"]);
 });
+
+test("a cancel drops the duplicates by the times of their creation, and none that follows another holder of the id", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster, { deduplicationMs: 10_000 });
+  const post = (body, createdAtMs) => {
+    const headers = [
+      { name: "pico-message-id", value: "a" },
+      { name: "pico-created-at", value: String(createdAtMs) },
+    ];
+    return queue.post({ headers, body });
+  };
+  const first = await post("first", 0);
+  await addBacklog(queue);
+  await cluster.clock.advance(11_000);
+  await post("duplicate", 9000);
+  await post("after the window", 20_000);
+  await post("out of order", 1000);
+  await queue.cancel(first);
+  expect(await drain(queue)).toEqual(["after the window", "out of order"]);
+});

@@ -10,7 +10,7 @@ const at = (offset) => ({ segmentId: 2, offset, timestampMs: 1000 + offset });
 function withDuplicates(count) {
   const state = new QueueState(lookupsOfSegment());
   state.apply({ config: { settings: {} } });
-  state.ids.admit(ID, at(0).timestampMs, 1000);
+  state.ids.admit(ID, { timestampMs: at(0).timestampMs, createdAtMs: null }, 1000);
   state.originals.noteOriginal(ID, at(0));
   for (let offset = 1; offset <= count; offset++) state.originals.noteDuplicate(ID, at(offset));
   return state;

@@ -50,7 +50,7 @@ test("version 3 is written as its golden text", () => {
   lease(state, 10, 800);
   lease(state, 11, 800);
   lease(state, 12, 800, { hasOutput: true });
-  state.ids.admit(NAME, 800, 1000, ORIGINAL);
+  state.ids.admit(NAME, { timestampMs: 800, createdAtMs: null }, 1000, ORIGINAL);
   state.uniques.admit(NAME, { ...ORIGINAL, streamId: STREAM, hasOutput: false });
   state.uniques.noteLease(NAME, STREAM, 10, 1000);
   const origin = { segmentId: SEGMENT, offset: 13, timestampMs: 801 };
@@ -73,6 +73,17 @@ test("the golden text of version 3 is read, and a snapshot keeps all of it", () 
     expect(state.schedules.lastRuns.get("nightly").origin.offset).toBe(40);
     expect(state.uniques.admit(NAME, { timestampMs: -1 })).toMatchObject(ORIGINAL);
   }
+});
+
+test("an id with a creation time is written as the golden text of version 4, and a snapshot keeps it", () => {
+  const golden = '{"version":4,"ids":[["S/USLzRFVMU73i67",800,2,10,500]]}';
+  const times = { timestampMs: 800, createdAtMs: 500 };
+  const state = load([configOf(1000)]);
+  state.ids.admit(NAME, times, 1000, ORIGINAL);
+  const record = state.takeChange(2001);
+  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), record)).toString()).toBe(golden);
+  const { ids } = load(load([configOf(1000), JSON.parse(golden)]).snapshot(() => 2001));
+  expect([ids.timesOf("S/USLzRFVMU73i67"), ids.jobOf(NAME)]).toEqual([times, ORIGINAL]);
 });
 
 test("each new member alone makes a record version 3", () => {

@@ -33,6 +33,7 @@ export class SimOutboxTables {
       body,
       headers: null,
       sizeBytes: body.length,
+      createdAtMs: null,
       hasError: false,
       isUnreadable: false,
       isOld: false,

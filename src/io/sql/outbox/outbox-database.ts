@@ -33,6 +33,8 @@ export interface OutboxRow extends RowVersion {
   /** JSON text. */
   readonly headers: string | null;
   readonly sizeBytes: number;
+  /** In ms since 1970. Null if `created_at` is NULL or infinite. */
+  readonly createdAtMs: number | null;
   readonly hasError: boolean;
   /** Whether it has bytes that cannot be converted to UTF-8. Its `stream` is then empty, and its other texts are null. */
   readonly isUnreadable: boolean;
@@ -54,6 +56,8 @@ export interface OpenBatch {
   /** One for each id. */
   readonly checksums: readonly number[];
   readonly sizeBytes: number;
+  /** Set if its records with an id have the time of their creation. It needs the feature `creationTimes`. */
+  readonly hasCreationTimes?: true;
 }
 
 export interface OutboxState {

@@ -17,6 +17,7 @@ const IS_OLD = `created_at < now() - interval '${OUTBOX_MISSING_STREAM_MS} milli
  * because its text depends on the session's settings.
  */
 const CHECKSUM = "hashtext(ROW(stream, key, body, headers, extract(epoch FROM created_at))::text)";
+const CREATED_AT_MS = "CASE WHEN isfinite(created_at) THEN floor(extract(epoch FROM created_at) * 1000)::float8 END";
 const ALL_TEXT = "concat_ws(' ', stream, key, body, headers)";
 const IS_WRITTEN_HERE = "xmin = pg_current_xact_id_if_assigned()::xid";
 const KEPT_ROW = "a trigger or rule has kept row ";
@@ -104,19 +105,19 @@ export class PostgresOutbox implements OutboxDatabase {
    */
   async load(ids: readonly string[], bytesMax: number): Promise<LoadedRows> {
     const taken = `
-      WITH RECURSIVE taken (n, total, id, stream, key, body, headers, size, checksum, has_error, is_old) AS (
-        SELECT 0, 0, NULL::bigint, NULL::text, NULL::text, NULL::text, NULL::text, 0, 0, false, false
+      WITH RECURSIVE taken (n, total, id, stream, key, body, headers, size, checksum, has_error, is_old, created_at_ms) AS (
+        SELECT 0, 0, NULL::bigint, NULL::text, NULL::text, NULL::text, NULL::text, 0, 0, false, false, NULL::float8
         UNION ALL
         SELECT n + 1, total + coalesce(next.size, 0), next.* FROM taken LEFT JOIN LATERAL (
           SELECT id, stream, key, body, headers::text, octet_length(concat(stream, key, body, headers)) AS size,
-            ${CHECKSUM}, error IS NOT NULL, ${IS_OLD}
+            ${CHECKSUM}, error IS NOT NULL, ${IS_OLD}, ${CREATED_AT_MS}
           FROM pico_outbox WHERE id = (${idsLiteral(ids)})[taken.n + 1] LIMIT 1
         ) next ON true
         WHERE n < ${ids.length} AND total < ${bytesMax}
       )`;
     const statement = (isUnreadable: IsUnreadable) => `${taken}
       SELECT id::text, coalesce(texts.stream, '') AS stream, texts.key, texts.body, texts.headers, size AS "sizeBytes", checksum,
-        has_error AS "hasError", is_old AS "isOld", texts.stream IS NULL AS "isUnreadable"
+        has_error AS "hasError", is_old AS "isOld", created_at_ms AS "createdAtMs", texts.stream IS NULL AS "isUnreadable"
       FROM taken LEFT JOIN LATERAL (SELECT ${STREAM} AS stream, key, body, headers WHERE NOT ${isUnreadable(ALL_TEXT)}) texts ON true
       WHERE n > 0 ORDER BY n`;
     const texts = `${taken} SELECT ${ALL_TEXT} FROM taken`;

@@ -1,6 +1,6 @@
 /** Lets a queue use the later versions of its records, as soon as every live node can read them. */
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
-import { supports } from "../../../metadata/commands/features.ts";
+import { type Feature, supports } from "../../../metadata/commands/features.ts";
 import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { QueueState } from "../state/state.ts";
@@ -8,7 +8,7 @@ import type { QueueState } from "../state/state.ts";
 const ENABLE_WAIT_MS = 1000;
 
 export class RecordVersions {
-  #firstAttempt: Promise<unknown> | null = null;
+  readonly #firstAttempts = new Map<Feature, Promise<unknown>>();
 
   constructor(
     private readonly metadata: Metadata,
@@ -22,17 +22,24 @@ export class RecordVersions {
     const { state, metadata } = this;
     state.canStoreVersion2 ||= supports(metadata.view, "secondQueueRecord");
     state.canStoreVersion3 ||= supports(metadata.view, "thirdQueueRecord");
+    state.canStoreVersion4 ||= supports(metadata.view, "creationTimes");
   }
 
-  /** Returns null if there is nothing to wait for. The queue must work without the database, so it waits only once, and briefly. */
+  /** Returns null if there is nothing to wait for. */
   enable(): Promise<void> | null {
-    const { state, metadata, clock } = this;
+    const { state } = this;
     this.followView();
-    if (state.canStoreVersion3) return null;
-    const third = tryEnableFeature(metadata, "thirdQueueRecord");
-    const enabling = third ?? (state.isWaitingForVersion2 ? tryEnableFeature(metadata, "secondQueueRecord") : null);
+    if (state.canStoreVersion4) return null;
+    const enabling = this.#tryEnable("creationTimes") ?? this.#tryEnable("thirdQueueRecord");
+    return enabling ?? (state.isWaitingForVersion2 ? this.#tryEnable("secondQueueRecord") : null);
+  }
+
+  /** The queue must work without the database, so it waits only once for each feature, and briefly. */
+  #tryEnable(feature: Feature): Promise<void> | null {
+    const enabling = tryEnableFeature(this.metadata, feature);
     if (enabling === null) return null;
-    this.#firstAttempt ??= settlesWithin(clock, enabling, ENABLE_WAIT_MS);
-    return this.#firstAttempt.then(() => this.followView());
+    const firstAttempt = this.#firstAttempts.get(feature) ?? settlesWithin(this.clock, enabling, ENABLE_WAIT_MS);
+    this.#firstAttempts.set(feature, firstAttempt);
+    return firstAttempt.then(() => this.followView());
   }
 }

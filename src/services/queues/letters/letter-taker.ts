@@ -13,6 +13,7 @@ import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
+import { LATE_MS } from "../state/message-ids.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import type { LetterReader, Letters, Tails } from "./letter-reader.ts";
@@ -173,7 +174,7 @@ export class LetterTaker {
   /** Reads only the letters whose end can matter: those that are young enough to still have their id, or to have an output stream. */
   async #jobsWithIdsOrOutput(tails: Tails): Promise<EndingJob[]> {
     const { state, nowMs } = this.context;
-    let sinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs;
+    let sinceMs = state.ids.size === 0 ? Number.POSITIVE_INFINITY : nowMs() - state.config.settings.deduplicationMs - LATE_MS;
     for (const { timestampMs } of state.lookups.followedJobs()) sinceMs = Math.min(sinceMs, timestampMs);
     const jobs: EndingJob[] = [];
     if (sinceMs === Number.POSITIVE_INFINITY) return jobs;

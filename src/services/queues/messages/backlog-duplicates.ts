@@ -13,11 +13,11 @@ import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { attemptsMaxOf, checkRetention, dueTimeOf, wantsOutput } from "../message-format.ts";
 import { MARKS_MAX } from "../state/marks.ts";
-import { digestOf } from "../state/message-ids.ts";
+import { digestOf, isWithinWindow, type JobTimes, lateMsOf } from "../state/message-ids.ts";
 import { BacklogIndex } from "./backlog-index.ts";
 import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
-import { deduplicationKeysOf } from "./duplicates.ts";
+import { deduplicationKeysOf, timesOf } from "./duplicates.ts";
 
 /** Each duplicate needs a mark, and users' own changes of single jobs must still find room. */
 const DUPLICATES_MAX = MARKS_MAX / 2;
@@ -26,6 +26,7 @@ const PAGE_BYTES_MAX = 4 * MIB;
 /** A job with the digests of its id and of its unique name. */
 interface KeyedJob {
   readonly origin: JobOrigin;
+  readonly times: JobTimes;
   readonly hasOutput: boolean;
   readonly id: string | null;
   readonly name: string | null;
@@ -40,12 +41,11 @@ export class BacklogDuplicates {
 
   /** For dead letters, which have no unique names. */
   async dropOfLetters(jobs: readonly EndingJob[]): Promise<void> {
-    const { ids } = this.context.state;
     const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
       const id = own?.digest ?? null;
-      return id !== null && isComplete(origin) && ids.isHeldBy(id, origin)
-        ? [{ origin, hasOutput: hasOutput === true, id, name: null }]
-        : [];
+      if (id === null || !isComplete(origin)) return [];
+      const times = this.#timesIfHeld(id, origin);
+      return times === null ? [] : [{ origin, times, hasOutput: hasOutput === true, id, name: null }];
     });
     for (const [segmentId, ofSegment] of Map.groupBy(holders, ({ origin }) => origin.segmentId)) {
       const streamId = this.#streamIdOf(segmentId);
@@ -55,7 +55,7 @@ export class BacklogDuplicates {
 
   /** For a job in any state. `record` is as it was sent. */
   async dropOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
-    const { ids, uniques } = this.context.state;
+    const { uniques } = this.context.state;
     const streamId = this.#streamIdOf(origin.segmentId);
     if (streamId === undefined) return;
     const job = this.#describe(streamId, origin, record);
@@ -65,9 +65,16 @@ export class BacklogDuplicates {
       if (this.#willHold(streamId, job, record, namesakes)) this.#drop(streamId, [job], namesakes);
       return;
     }
-    const id = job.id !== null && ids.isHeldBy(job.id, origin) ? job.id : null;
+    const heldTimes = job.id === null ? null : this.#timesIfHeld(job.id, origin);
+    const id = heldTimes === null ? null : job.id;
     const name = job.name !== null && uniques.isWaitingAs(job.name, streamId, origin.offset) ? job.name : null;
-    this.#drop(streamId, [{ ...job, id, name }], namesakes);
+    this.#drop(streamId, [{ ...job, times: heldTimes ?? job.times, id, name }], namesakes);
+  }
+
+  /** Returns null unless this job has the id. Its creation time is stored with the id, because a dead letter no longer has it. */
+  #timesIfHeld(id: string, origin: JobOrigin): JobTimes | null {
+    const { ids } = this.context.state;
+    return ids.isHeldBy(id, origin) ? ids.timesOf(id) : null;
   }
 
   /** Whether a job that the queue has not taken is certain to be neither invalid nor itself a duplicate. */
@@ -76,7 +83,7 @@ export class BacklogDuplicates {
     const due = dueTimeOf(record, delaysOf(state, streamId)(record.offset));
     if (typeof checkRetention(record, due, state.lookups.retentionMsOf(streamId), nowMs()) === "string") return false;
     if (typeof attemptsMaxOf(record) === "string") return false;
-    if (job.id !== null && this.#isWithinWindow(job.origin, state.ids.sentAtMs(job.id))) return false;
+    if (job.id !== null && this.#isWithinWindow(job, state.ids.timesOf(job.id))) return false;
     if (job.name !== null && state.uniques.holderAt(job.name, job.origin.timestampMs) !== null) return false;
     return !namesakes.some((other) => other.origin.offset < job.origin.offset && this.#repeats(job, other));
   }
@@ -85,11 +92,15 @@ export class BacklogDuplicates {
     const { state, nowMs } = this.context;
     const byId = Map.groupBy(holders, ({ id }) => id);
     const named = holders.filter(({ name }) => name !== null);
-    for (const namesake of namesakes) {
-      const { origin, hasOutput } = namesake;
-      const candidates = [...(namesake.id === null ? [] : (byId.get(namesake.id) ?? [])), ...named];
-      const holder = candidates.find((each) => each.origin.offset < origin.offset && this.#repeats(namesake, each));
-      if (holder === undefined || !this.#isUnread(streamId, origin.offset)) continue;
+    for (const namesake of namesakes.filter(({ origin }) => this.#isUnread(streamId, origin.offset))) {
+      const { origin, hasOutput, id, name } = namesake;
+      const precedes = (each: KeyedJob): boolean => each.origin.offset < origin.offset;
+      const ofId = id === null ? [] : (byId.get(id) ?? []);
+      const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
+      // The namesake will take the id over. Creation times are not in order, so a later one could still be within the holder's window.
+      if (holderOfId === undefined && ofId.some(precedes)) byId.delete(id);
+      const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
+      if (holder === undefined) continue;
       if ((state.marks.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
       state.marks.put([streamId, origin.offset, "skip"]);
       if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
@@ -100,11 +111,11 @@ export class BacklogDuplicates {
 
   #repeats(later: KeyedJob, earlier: KeyedJob): boolean {
     if (later.name !== null && later.name === earlier.name) return true;
-    return later.id !== null && later.id === earlier.id && this.#isWithinWindow(later.origin, earlier.origin.timestampMs);
+    return later.id !== null && later.id === earlier.id && this.#isWithinWindow(later, earlier.times);
   }
 
-  #isWithinWindow({ timestampMs }: JobOrigin, otherMs: number | undefined): boolean {
-    return otherMs !== undefined && Math.abs(timestampMs - otherMs) < this.context.state.config.settings.deduplicationMs;
+  #isWithinWindow({ times }: KeyedJob, holder: JobTimes | null): boolean {
+    return holder !== null && isWithinWindow(times, holder, this.context.state.config.settings.deduplicationMs);
   }
 
   #isUnread(streamId: number, offset: number): boolean {
@@ -119,7 +130,7 @@ export class BacklogDuplicates {
     if (tail instanceof PicoError) throw tail;
     if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
     const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
-    const latestMs = holders.reduce((latest, { origin }) => Math.max(latest, origin.timestampMs), 0);
+    const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateMsOf(times)), 0);
     const untilMs = holders.some(({ name }) => name !== null) ? Number.POSITIVE_INFINITY : latestMs + state.config.settings.deduplicationMs;
     const offsets = (await this.index.find(streamId, tail, digests, untilMs)).filter((offset) => this.#isUnread(streamId, offset));
     const segmentId = state.segmentIdOf(streamId) ?? 0;
@@ -141,7 +152,13 @@ export class BacklogDuplicates {
       isCompacted(this.context.view.streamById(streamId)?.settings ?? {}),
       record,
     );
-    return { origin, hasOutput: wantsOutput(record), id: id === null ? null : digestOf(id), name: name === null ? null : digestOf(name) };
+    return {
+      origin,
+      times: timesOf(this.context.state, record),
+      hasOutput: wantsOutput(record),
+      id: id === null ? null : digestOf(id),
+      name: name === null ? null : digestOf(name),
+    };
   }
 
   #streamIdOf(segmentId: number): number | undefined {

@@ -2,8 +2,8 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { endJobs } from "../endings/endings.ts";
-import { messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
-import { digestOf } from "../state/message-ids.ts";
+import { createdAtOf, messageIdOf, uniqueNameOf, wantsOutput } from "../message-format.ts";
+import { digestOf, type JobTimes } from "../state/message-ids.ts";
 import type { QueueState } from "../state/state.ts";
 
 export interface SourceStream {
@@ -25,6 +25,11 @@ export function deduplicationKeysOf(state: QueueState, isCompacted: boolean, rec
   };
 }
 
+/** Returns the times that decide whether the record's id is within a window. */
+export function timesOf(state: QueueState, record: StoredRecord): JobTimes {
+  return { timestampMs: record.timestampMs, createdAtMs: state.canStoreVersion4 ? createdAtOf(record) : null };
+}
+
 /** Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record. */
 export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: SourceStream, record: StoredRecord, nowMs: number): boolean {
   const { ids, originals, uniques, canStoreVersion3 } = state;
@@ -42,12 +47,13 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
   };
 
   if (id !== null) {
-    const isNew = ids.admit(id, record.timestampMs, deduplicationMs, canStoreVersion3 ? origin : undefined);
+    const isNew = ids.admit(id, timesOf(state, record), deduplicationMs, canStoreVersion3 ? origin : undefined);
     if (hasOutput && isNew) originals.noteOriginal(id, origin);
     if (hasOutput && !isNew) originals.noteDuplicate(id, origin);
     if (!isNew) return drop(ids.jobOf(id), null);
   }
 
+  // A name goes by the append, whenever the job was created, so that a run always starts after the last commit to an outbox.
   // Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
   const sentAtMs = record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
   const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentAtMs);

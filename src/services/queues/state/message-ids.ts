@@ -6,6 +6,15 @@ import type { StoredId } from "./record-format.ts";
 const DIGEST_BYTES = 12;
 /** The removals in one record. */
 const REMOVALS_MAX = 10_000;
+/** The id of a job with a creation time is remembered this much longer, because its duplicates may be held up in an outbox. */
+export const LATE_MS = 10 * 60_000;
+
+export interface JobTimes {
+  /** When its record was appended. */
+  readonly timestampMs: number;
+  /** Null unless its record says when it was created. */
+  readonly createdAtMs: number | null;
+}
 
 /** Where a job was sent. The segment is null if its stream is gone, and the time is null if the queue does not know it. */
 export interface PartialOrigin {
@@ -16,6 +25,34 @@ export interface PartialOrigin {
 
 export function digestOf(id: Uint8Array): string {
   return Bun.CryptoHasher.hash("sha256", id).toString("base64", 0, DIGEST_BYTES);
+}
+
+/**
+ * Whether a job is a duplicate of the one that holds its id. The appends are compared too, so that the result does not depend on whether
+ * the id has been forgotten yet.
+ */
+export function isWithinWindow(job: JobTimes, holder: JobTimes, windowMs: number): boolean {
+  if (Math.abs(job.timestampMs - holder.timestampMs) >= windowMs + lateMsOf(holder)) return false;
+  return Math.abs(windowStartOf(job) - windowStartOf(holder)) < windowMs;
+}
+
+/** Returns for how long after its window's length a duplicate of this job may still be appended. */
+export function lateMsOf({ createdAtMs }: JobTimes): number {
+  return createdAtMs === null ? 0 : LATE_MS;
+}
+
+function windowStartOf({ timestampMs, createdAtMs }: JobTimes): number {
+  return createdAtMs ?? timestampMs;
+}
+
+function timesOfRow([, timestampMs, , , createdAtMs]: StoredId): JobTimes {
+  return { timestampMs, createdAtMs: createdAtMs ?? null };
+}
+
+function toRow(digest: string, { timestampMs, createdAtMs }: JobTimes, position?: Pick<JobOrigin, "segmentId" | "offset">): StoredId {
+  if (position === undefined) return [digest, timestampMs];
+  const { segmentId, offset } = position;
+  return createdAtMs === null ? [digest, timestampMs, segmentId, offset] : [digest, timestampMs, segmentId, offset, createdAtMs];
 }
 
 export class MessageIds {
@@ -41,10 +78,11 @@ export class MessageIds {
     return this.#removed.length > 0;
   }
 
-  sentAtMs(digest: string): number | undefined {
+  /** Returns the times of the job that has this id, or null if there is none. */
+  timesOf(digest: string): JobTimes | null {
     this.#scanForEndedJobs();
-    const [, timestampMs] = this.#rows.get(digest) ?? [];
-    return timestampMs;
+    const row = this.#rows.get(digest);
+    return row === undefined ? null : timesOfRow(row);
   }
 
   /** Returns the job that has this id. Returns null if there is none, or if its position was not stored. */
@@ -60,11 +98,11 @@ export class MessageIds {
   }
 
   /** Returns false for a duplicate. Otherwise it remembers the id, with the position of its job if that is given. */
-  admit(id: Uint8Array, timestampMs: number, windowMs: number, position?: Pick<JobOrigin, "segmentId" | "offset">): boolean {
+  admit(id: Uint8Array, times: JobTimes, windowMs: number, position?: Pick<JobOrigin, "segmentId" | "offset">): boolean {
     const digest = digestOf(id);
-    const earlierMs = this.sentAtMs(digest);
-    if (earlierMs !== undefined && Math.abs(timestampMs - earlierMs) < windowMs) return false;
-    const row: StoredId = position === undefined ? [digest, timestampMs] : [digest, timestampMs, position.segmentId, position.offset];
+    const holder = this.timesOf(digest);
+    if (holder !== null && isWithinWindow(times, holder, windowMs)) return false;
+    const row = toRow(digest, times, position);
     this.put(row);
     this.#added.push(row);
     return true;
@@ -110,8 +148,9 @@ export class MessageIds {
   expireBefore(timestampMs: number): void {
     // An iterator that is not advanced keeps the map's earlier tables in memory.
     this.#oldest = null;
-    for (const [digest, sentAtMs] of this.#rows.values()) {
-      if (sentAtMs >= timestampMs) return;
+    for (const [digest, row] of this.#rows) {
+      const times = timesOfRow(row);
+      if (times.timestampMs + lateMsOf(times) >= timestampMs) return;
       this.#rows.delete(digest);
       this.#expired.push(digest);
     }
@@ -119,7 +158,7 @@ export class MessageIds {
 
   /** Call it before the window grows. It stores that the expired ids are gone, because a load would otherwise bring them back. */
   expirePermanentlyBefore(timestampMs: number): void {
-    this.free((_, [, sentAtMs]) => sentAtMs < timestampMs);
+    this.free((_, row) => windowStartOf(timesOfRow(row)) < timestampMs);
     for (const digest of this.#expired.splice(0)) this.#removed.push(digest);
   }
 

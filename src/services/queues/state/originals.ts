@@ -57,7 +57,7 @@ export class Originals {
 
   /** A position begins with a hyphen, which no digest has. It outlives the id, because the original may still be waiting. */
   #isCurrent([key, , , timestampMs]: StoredOriginal): boolean {
-    return key.startsWith("-") || this.ids.sentAtMs(key) === timestampMs;
+    return key.startsWith("-") || this.ids.timesOf(key)?.timestampMs === timestampMs;
   }
 
   #add(row: StoredOriginal): void {

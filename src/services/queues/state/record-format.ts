@@ -9,10 +9,14 @@ import { hasLimits, hasOwnHistoryMax, type QueueSettings } from "../../../wire/q
 import type { LastRun } from "../queue-service.ts";
 import type { Timing } from "../schedule-timing.ts";
 
-export const QUEUE_RECORD_VERSION = 3;
+export const QUEUE_RECORD_VERSION = 4;
 
-/** Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, and 3 `thirdQueueRecord`. */
+/**
+ * Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, 3 `thirdQueueRecord`, and 4
+ * `creationTimes`.
+ */
 export function versionOfRecord(record: QueueRecord): number {
+  if (record.ids?.some(hasCreationTime)) return 4;
   if (needsVersion3(record)) return 3;
   return needsVersion2(record) ? 2 : 1;
 }
@@ -47,6 +51,10 @@ function hasSentTime([, , , , , , , , , , , sentAtMs]: StoredEntries): boolean {
 
 function hasPosition([, , segmentId]: StoredId): boolean {
   return segmentId !== undefined;
+}
+
+function hasCreationTime([, , , , createdAtMs]: StoredId): boolean {
+  return createdAtMs !== undefined;
 }
 
 /** The queue's delay when the stream's messages below `end` were sent. */
@@ -157,8 +165,8 @@ export type StoredRange = [streamId: number, offset: number, count: number];
 /** A mask of 0 removes the block. */
 export type StoredBlock = readonly [streamId: number, base: number, mask: number, dueAtMs: number];
 
-/** An id with the timestamp 0 matches no message, so that removes it. The position of its job is since version 3. */
-export type StoredId = readonly [digest: string, timestampMs: number, segmentId?: number, offset?: number];
+/** An id with the timestamp 0 matches no message, so that removes it. The position of its job is since version 3, and `createdAtMs` since 4. */
+export type StoredId = readonly [digest: string, timestampMs: number, segmentId?: number, offset?: number, createdAtMs?: number];
 
 /**
  * The latest job that has held a unique name. `leasedAtMs` is the time of its first delivery, or 0 if it has had none. A row with only

@@ -69,6 +69,8 @@ export class QueueState {
   canStoreVersion2 = false;
   /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */
   canStoreVersion3 = false;
+  /** Likewise. Until then, an id's window counts from the append of its record. */
+  canStoreVersion4 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
   readonly #segmentIds = new Map<number, number>();

@@ -163,7 +163,8 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
 
   check("psycopg sends a job with an option", async () => {
     await runProgram(python, "with_psycopg.py", takeExample("python", "psycopg"));
-    expect(await workOff()).toEqual([{ to: "barbara@example.com", headers: { "pico-message-id": "order-4" } }]);
+    const headers = { "pico-message-id": "order-4", "pico-created-at": expect.stringMatching(/^\d+$/) };
+    expect(await workOff()).toEqual([{ to: "barbara@example.com", headers }]);
   });
 
   check("a failed row is listed, and sent again once it is fixed", async () => {

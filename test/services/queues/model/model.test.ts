@@ -1,7 +1,7 @@
 /** Sequences that once broke a rule, and a few random ones. `run.ts` has the whole table of places and endings, and many more seeds. */
 import { expect, test } from "bun:test";
 import { formatFailure, runSeed, runSteps } from "./search.ts";
-import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
+import { HOUR_MS, LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 
 const OWN = { source: "own" };
 const RECEIVE = { do: "receive" };
@@ -114,6 +114,29 @@ const SEQUENCES = {
       { do: "idle" },
       { do: "set", settings: { deduplicationMs: VERY_LONG_MS } },
       CRASH,
+    ],
+  ],
+  "an id's window counts from the creation of its job, also after a restart": [
+    OWN,
+    [
+      send("a", { id: "x", ageMs: 5 * HOUR_MS, output: true }),
+      RECEIVE,
+      CRASH,
+      send("b", { id: "x", ageMs: 4 * HOUR_MS, output: true }),
+      send("c", { id: "x", ageMs: 2 * HOUR_MS }),
+      send("d", { id: "x" }),
+      send("e", { id: "x", ageMs: -2 * HOUR_MS }),
+    ],
+  ],
+  "a job that was created long ago holds its unique name, and frees its id when it is cancelled": [
+    OWN,
+    [
+      send("a", { id: "x", unique: "u", ageMs: 5 * HOUR_MS }),
+      send("b", { id: "y", unique: "u", ageMs: 0 }),
+      ...on("a", "cancel"),
+      send("c", { id: "x", unique: "u", ageMs: 5 * HOUR_MS }),
+      RECEIVE,
+      send("d", { id: "y", unique: "u", ageMs: 5 * HOUR_MS }),
     ],
   ],
   "a queue that leaves memory during a write, and is loaded again at once, responds to its next request": [

@@ -1,5 +1,5 @@
 /** Chooses the next step of a random sequence. It looks at the model, so that most steps meet a job in a state where they matter. */
-import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
+import { HOUR_MS, LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 
 /** A job's output expires after a day, which the model leaves out. */
 const WAITS_MAX = 12;
@@ -138,6 +138,7 @@ export class RandomSteps {
       name,
       key: needsKey ? "a" : this.#sometimes(2, "a", "d"),
       id,
+      ageMs: id === undefined ? undefined : this.#sometimes(2, -2 * HOUR_MS, 0, HOUR_MS, 2 * HOUR_MS, 5 * HOUR_MS),
       unique,
       header,
       delayMs: header === undefined ? this.#sometimes(5, SHORT_MS, LONG_MS, VERY_LONG_MS) : undefined,

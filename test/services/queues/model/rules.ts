@@ -5,6 +5,8 @@
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 
 const DELAY_MS_MAX = 30 * 86_400_000;
+/** How much longer the id of a job with `pico-created-at` is remembered. */
+const LATE_MS = 600_000;
 
 /** How each kind of end shows. `outcome` is null if a lookup reports none. */
 export const ENDS = {
@@ -48,6 +50,8 @@ export class QueueModel {
       record,
       key: record.key ?? null,
       id: headers["pico-message-id"] ?? null,
+      /** Its id's window counts from this time. */
+      createdAtMs: Math.min(timestamp, Number(headers["pico-created-at"] ?? timestamp)),
       unique: headers["pico-unique"] ?? null,
       hasOutput: headers["pico-output"] === "true",
       /** In a queue that reads dead letters, their own limit does not apply. */
@@ -66,7 +70,7 @@ export class QueueModel {
     };
     this.jobs.push(job);
     const holder = this.ids.get(job.id);
-    const isIdTaken = holder !== undefined && timestamp - holder.origin.timestamp < this.settings.deduplicationMs;
+    const isIdTaken = holder !== undefined && this.#isWithinWindow(job, holder);
     const waiting = this.jobs.find((other) => other !== job && other.unique !== null && other.unique === job.unique);
     if (!isIdTaken) this.ids.delete(job.id);
     if (isIdTaken || waiting !== undefined) {
@@ -82,10 +86,18 @@ export class QueueModel {
     }
   }
 
+  #isWithinWindow(job, holder) {
+    const { deduplicationMs } = this.settings;
+    const rememberedMs = deduplicationMs + ("pico-created-at" in holder.origin.headers ? LATE_MS : 0);
+    return (
+      Math.abs(job.createdAtMs - holder.createdAtMs) < deduplicationMs && job.origin.timestamp - holder.origin.timestamp < rememberedMs
+    );
+  }
+
   /** A longer window does not bring back the ids that have expired. */
   configure(settings) {
-    for (const [id, { origin }] of this.ids) {
-      if ("deduplicationMs" in settings && this.world.nowMs - origin.timestamp >= this.settings.deduplicationMs) this.ids.delete(id);
+    for (const [id, { createdAtMs }] of this.ids) {
+      if ("deduplicationMs" in settings && this.world.nowMs - createdAtMs >= this.settings.deduplicationMs) this.ids.delete(id);
     }
     this.settings = { ...this.settings, ...settings };
   }

@@ -15,10 +15,15 @@ const UPKEEP_MS = 11_000;
 const LEASE_GRACE_MS = 4000;
 
 export const STEPS = {
-  async send(session, { api, queue }, { name, via, header, ...options }) {
+  async send(session, { api, queue }, { name, via, header, ageMs, ...options }) {
     const { node, world } = session;
     const headers = header === undefined ? [] : [{ name: header[0], value: header[1] }];
-    const { key, delayMs, id, unique, attemptsMax, output } = options;
+    const { key, delayMs, unique, attemptsMax, output } = options;
+    const id = ageMs === undefined ? options.id : undefined;
+    // The outbox sends a row of this age in the same way.
+    if (ageMs !== undefined) {
+      headers.push({ name: "pico-message-id", value: options.id }, { name: "pico-created-at", value: String(world.nowMs - ageMs) });
+    }
     const post = () => api.call("POST", "/messages", { body: name, headers, key, delayMs, id, unique, attemptsMax, output });
     world.expectRecord(queue.settings.source, name);
     const request = via === "sqs" ? () => api.sqs("SendMessage", { MessageBody: name }) : post;
