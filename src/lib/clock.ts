@@ -88,7 +88,7 @@ export const systemClock: Clock = {
 const systemTicks = new SharedTicks(systemClock);
 
 /** Resolves after `delayMs`, or as soon as `signal` aborts; never rejects. */
-export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal, kind?: "poll"): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
     const finish = () => {
@@ -96,7 +96,7 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
       signal?.removeEventListener("abort", finish);
       resolve();
     };
-    const timer = clock.schedule(delayMs, finish);
+    const timer = clock.schedule(delayMs, finish, kind);
     signal?.addEventListener("abort", finish, { once: true });
   });
 }

@@ -47,6 +47,7 @@ import { MetricsCollector } from "./admin/metrics/collector.ts";
 import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
 import { createAdminService } from "./admin/service/admin-service.ts";
 import { awaitDatabase } from "./backends/await-database.ts";
+import type { LocalFiles } from "./backends/moved-files.ts";
 import { type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
@@ -210,8 +211,11 @@ class Node implements RunningNode {
       () => this.#startCore(deps),
       () => this.#discardCore(),
     );
+    const { localFiles } = deps;
+    if (settings.metadata.kind === "sqlite-file") await localFiles.addDatabase(settings.metadata.path);
     this.#assertNotStopping();
     this.#startGate.open();
+    void this.#stopIfFilesMove(localFiles);
     memory.start();
     this.#stopping.signal.addEventListener("abort", () => memory.stop(), { once: true });
     void watchWalCost(this.#settings, systemClock, this.#log, () => engine.stats.wal, this.#stopping.signal);
@@ -431,10 +435,24 @@ class Node implements RunningNode {
     return this.#settings[kind]?.advertisedUrl ?? this.#bound[kind];
   }
 
-  async stop(reason: string): Promise<void> {
+  async #stopIfFilesMove(files: LocalFiles): Promise<void> {
+    const moved = await files.whenMoved(systemClock, this.#stopping.signal);
+    if (moved === null) return;
+    const { error, canUpload } = moved;
+    if (!canUpload) return this.#stopAfterFailure(error);
+    this.#log.error("the WAL's files are gone; uploading their records from memory, and then stopping", { error });
+    await this.#stop("the WAL's files are gone", 0).catch((failure: unknown) => this.#log.error("the upload failed", { error: failure }));
+    this.#resolveStopped({ error });
+  }
+
+  stop(reason: string): Promise<void> {
+    return this.#stop(reason, this.#settings.shutdownDrainSeconds);
+  }
+
+  async #stop(reason: string, shutdownDrainSeconds: number): Promise<void> {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    const { shutdownDrainSeconds, stopTimeoutSeconds } = this.#settings;
+    const { stopTimeoutSeconds } = this.#settings;
     this.#log.info("stopping the node", { reason });
     this.#isServing = false;
     await sleep(systemClock, shutdownDrainSeconds * 1000);

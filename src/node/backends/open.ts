@@ -29,6 +29,7 @@ import { defaultFilesRoot, LazyFileStore } from "./file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
 import { assertMayWrite, checkIgnoredDatabase } from "./local-files-check.ts";
 import { assertDatabaseNotMissing } from "./missing-database.ts";
+import { LocalFiles } from "./moved-files.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
 import type { RetryDeps } from "./startup-retry.ts";
@@ -45,6 +46,8 @@ export interface Backends {
 export interface OpenedBackends extends Backends {
   readonly fileStore: LazyFileStore;
   readonly space: DiskSpace;
+  /** It has the WAL and the objects. The database joins once it is open. */
+  readonly localFiles: LocalFiles;
   /** Counts the calls to buckets and to the data object directory. A local WAL is not an object store and is not counted. */
   readonly storeStats: StoreStats;
   close(): Promise<void>;
@@ -80,7 +83,10 @@ export async function openBackends(
     }
     const fileStore = new LazyFileStore(settings.files ?? defaultFilesRoot(settings), log);
     opened.push(fileStore);
-    const stores = { ...(await openStores(settings, log, stopping, opened, space)), fileStore, space };
+    const localFiles = new LocalFiles();
+    opened.push(localFiles);
+    const stores = { ...(await openStores(settings, log, stopping, opened, { space, localFiles })), fileStore, space, localFiles };
+    if (settings.storage.kind === "file") await localFiles.stores.addDirectory(settings.storage.directory);
     const { clusterId, isMirrored, metadata, wal } = settings;
     const existing = { ...stores, clusterId, isMirrored };
     const deps = { clock: systemClock, random: systemRandom, log, stopping };
@@ -111,6 +117,8 @@ export async function openBackends(
 
 type StoreSettings = Pick<Settings, "clusterId" | "storage" | "wal">;
 type Stores = Pick<OpenedBackends, "store" | "wal" | "storeStats">;
+/** What watches the local disks of a running node. */
+type Disks = Partial<Pick<OpenedBackends, "space" | "localFiles">>;
 
 /** Opens only the object store and the WAL, and locks a local WAL. Throws the same errors as `openBackends`. */
 export async function openStoresOnly(
@@ -136,7 +144,7 @@ async function openStores(
   log: Logger,
   stopping: AbortSignal,
   opened: { close(): Promise<void> }[],
-  space?: DiskSpace,
+  disks: Disks = {},
 ): Promise<Stores> {
   const counts = new StoreMetrics(systemClock);
   const openBucket = async (config: S3Config): Promise<ObjectStore> => {
@@ -150,21 +158,25 @@ async function openStores(
     const store = await openBucket(storage.config);
     return { store, wal: new ObjectWal(store, settings.clusterId, walSettings.parameters.inFlightMax), storeStats: counts.stats };
   }
-  const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping }, space);
+  const wal = await openWal(settings, openBucket, { clock: systemClock, random: systemRandom, log, stopping }, disks);
   opened.push(wal);
   const store =
-    storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage, space), counts, log);
+    storage.kind === "s3" ? await openBucket(storage.config) : new MeteredObjectStore(await openStore(storage, disks.space), counts, log);
   opened.push(store);
   return { store, wal, storeStats: counts.stats };
 }
 
 type OpenBucket = (config: S3Config) => Promise<ObjectStore>;
 
-async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps, space?: DiskSpace): Promise<WalStore> {
+async function openWal({ wal, clusterId }: StoreSettings, openBucket: OpenBucket, deps: RetryDeps, disks: Disks): Promise<WalStore> {
   if (wal.kind === "postgres") return openPostgresWal(wal, clusterId, deps);
   if (wal.kind === "s3") return new ObjectWal(await openBucket(wal.config), clusterId, wal.parameters.inFlightMax);
   if (wal.kind === "memory") return new ObjectWal(new MemoryObjectStore(systemClock), clusterId, wal.parameters.inFlightMax);
-  return LocalDiskWal.open({ directory: new FsWalDirectory(wal.directory), random: systemRandom, space });
+  return LocalDiskWal.open({
+    directory: new FsWalDirectory(wal.directory, disks.localFiles?.wal),
+    random: systemRandom,
+    space: disks.space,
+  });
 }
 
 function prepareWal(wal: WalStore, deps: RetryDeps): Promise<void> {

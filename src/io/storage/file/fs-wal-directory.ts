@@ -6,6 +6,7 @@
  * Names that start with `~` are reserved for the lock and for incomplete files. A file gets its final name only after it is
  * zero-filled and synced, so a crash never leaves a file of the wrong size.
  */
+
 import fs from "node:fs";
 import fsPromises, { type FileHandle } from "node:fs/promises";
 import { join, resolve } from "node:path";
@@ -15,6 +16,7 @@ import { KIB, MIB } from "../../../lib/limits.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError, withFileErrors } from "./errors.ts";
+import type { PathWatch } from "./path-watch.ts";
 import { findLockHolder, type LockHolder, ProcessLock } from "./process-lock.ts";
 import type { WalDirectory, WalFile } from "./wal-directory.ts";
 
@@ -31,7 +33,11 @@ export class FsWalDirectory implements WalDirectory {
   readonly path: string;
   #lock: ProcessLock | null = null;
 
-  constructor(path: string) {
+  /** `watch` gets each file for as long as it is open. */
+  constructor(
+    path: string,
+    private readonly watch?: PathWatch,
+  ) {
     this.path = resolve(path);
   }
 
@@ -75,7 +81,7 @@ export class FsWalDirectory implements WalDirectory {
         await fsPromises.link(incomplete, path);
         await fsPromises.unlink(incomplete);
         await syncDirectory(this.path);
-        return new FsWalFile(name, path, sizeBytes, handle);
+        return await this.#watched(name, path, sizeBytes, handle);
       } catch (error) {
         await handle.close();
         // Free the space. If this fails, the next `lock` removes the file.
@@ -91,7 +97,7 @@ export class FsWalDirectory implements WalDirectory {
     return withFileErrors("open", path, async () => {
       const handle = await fsPromises.open(path, mode);
       try {
-        return new FsWalFile(name, path, (await handle.stat()).size, handle);
+        return await this.#watched(name, path, (await handle.stat()).size, handle);
       } catch (error) {
         await handle.close();
         throw error;
@@ -114,6 +120,7 @@ export class FsWalDirectory implements WalDirectory {
 
   async remove(name: string): Promise<void> {
     const path = this.#pathOf("remove", name);
+    this.watch?.remove(path);
     await withFileErrors("remove", path, async () => {
       try {
         await fsPromises.unlink(path);
@@ -123,6 +130,11 @@ export class FsWalDirectory implements WalDirectory {
       // Sync even if the file was missing, because an earlier unlink may not be on disk yet.
       await syncDirectory(this.path);
     });
+  }
+
+  async #watched(name: string, path: string, sizeBytes: number, handle: FileHandle): Promise<WalFile> {
+    await this.watch?.addOpenFile(path);
+    return new FsWalFile(name, path, sizeBytes, handle, () => this.watch?.remove(path));
   }
 
   /** Checks free space before writing, because filling the disk would affect all of its users. */
@@ -156,6 +168,7 @@ class FsWalFile implements WalFile {
   readonly sizeBytes: number;
   readonly #path: string;
   readonly #handle: FileHandle;
+  readonly #onClose: () => void;
   /** The handle stays open until these reads and the last sync finish, or its descriptor could be reused for another file. */
   readonly #reads = new Set<Promise<unknown>>();
   /** The most recently requested sync, until it has finished. */
@@ -163,11 +176,12 @@ class FsWalFile implements WalFile {
   #syncFailure: unknown = null;
   #isClosed = false;
 
-  constructor(name: string, path: string, sizeBytes: number, handle: FileHandle) {
+  constructor(name: string, path: string, sizeBytes: number, handle: FileHandle, onClose: () => void) {
     this.name = name;
     this.#path = path;
     this.sizeBytes = sizeBytes;
     this.#handle = handle;
+    this.#onClose = onClose;
   }
 
   write(parts: readonly Uint8Array[], position: number): void {
@@ -218,6 +232,7 @@ class FsWalFile implements WalFile {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#onClose();
     await Promise.allSettled([...this.#reads, this.#lastSync]);
     await withFileErrors("close", this.#path, () => this.#handle.close());
   }

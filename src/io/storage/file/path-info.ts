@@ -32,6 +32,11 @@ export async function isSameFile(left: string, right: string): Promise<boolean> 
   return first !== null && first === second;
 }
 
+/** Returns the path without symbolic links. Throws `storage_failed`. */
+export function resolveLinks(path: string): Promise<string> {
+  return withFileErrors("open", path, () => fs.realpath(path));
+}
+
 /** Removes a file, or a directory with all that it holds. Throws `storage_failed`. */
 export function removePath(path: string): Promise<void> {
   return withFileErrors("remove", path, () => fs.rm(path, { recursive: true, force: true }));
