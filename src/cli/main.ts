@@ -1,4 +1,5 @@
 /** The executable's entry point: connects the CLI to the real process. */
+import { readMemoryLimit } from "../io/memory-limit.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
 import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
@@ -48,6 +49,7 @@ void runProgram(process.argv.slice(2), {
   onReloadSignal: (listener) => process.on("SIGHUP", listener),
   exitImmediately: (code) => process.exit(code),
   startNode: startServer,
+  readMemoryLimit,
 }).then(async (exitCode) => {
   await logBuffer?.whenWritten();
   process.exit(exitCode);

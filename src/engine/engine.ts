@@ -14,6 +14,7 @@
  * - The WAL is trimmed up to the applied commit, never further.
  * - The upload backlog is bounded. Appends are rejected while it or a disk is full, or the WAL is stalled.
  */
+
 import type { DiskSpace } from "../io/disk/disk-space.ts";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -21,6 +22,7 @@ import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
 import type { RegistrationName } from "../lib/identity/registration.ts";
 import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../lib/memory-budgets.ts";
 import type { GarbageMeter, TrafficMeter } from "../lib/memory-governor.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
@@ -36,7 +38,7 @@ import { LogCache } from "./log-cache/log-cache.ts";
 import type { EntryCompletion } from "./log-cache/pending-appends.ts";
 import type { StreamLog } from "./log-cache/stream-log.ts";
 import { BlockCache } from "./read/block-cache.ts";
-import { SCAN_CACHE_BYTES, SCAN_SLICE_BYTES, SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
+import { SCAN_SLICE_BYTES, SIZE_SEARCH_CACHE_BYTES } from "./read/limits.ts";
 import type { ObjectReader } from "./read/object-reader.ts";
 import type { PageBuilder } from "./read/page-builder.ts";
 import { PageCache } from "./read/page-cache.ts";
@@ -81,6 +83,8 @@ export interface EngineSettings {
   /** Age of the oldest entry that triggers an upload; 0 disables the trigger. */
   readonly uploadIntervalMs: number;
   readonly logCacheBytes: number;
+  /** The sizes of all other caches and buffers. @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export interface EngineDeps {
@@ -121,7 +125,7 @@ const NO_WAL: WalStats = { segmentCount: 0, segmentBytes: 0, inFlightCount: 0, u
 
 export class Engine {
   readonly cache: LogCache;
-  readonly pageCache = new PageCache();
+  readonly pageCache: PageCache;
   readonly space: DiskSpace;
   readonly trimmer: WalTrimmer;
   readonly sizes: StreamSizes;
@@ -142,10 +146,12 @@ export class Engine {
   constructor(deps: EngineDeps) {
     this.#deps = deps;
     this.space = deps.space;
+    const { budgets = AMPLE_BUDGETS } = deps.settings;
     this.cache = new LogCache(deps.settings.logCacheBytes);
+    this.pageCache = new PageCache(budgets.pageCacheBytes);
     this.#reader = this.#readerOf(deps.readers);
     // Most of these blocks are evicted young, so they need none of the governor's blocking collections.
-    const scanCache = new BlockCache(Math.min(SCAN_CACHE_BYTES, deps.readers.cache.bytesMax));
+    const scanCache = new BlockCache(Math.min(budgets.scanCacheBytes, deps.readers.cache.bytesMax));
     this.#scanReader = this.#readerOf(deps.readers.withCache(scanCache, SCAN_SLICE_BYTES));
     const { clock, log, metadata, wal, deleteGuard, isCleaner, settings } = deps;
     const sizeReaders = deps.readers.withCache(new BlockCache(SIZE_SEARCH_CACHE_BYTES));
@@ -415,8 +421,9 @@ export class Engine {
   }
 
   #readerOf(objects: EngineDeps["readers"]): StreamReader {
-    const { metadata, clock } = this.#deps;
-    return new StreamReader(this.cache, metadata, objects, () => new Promise((resolve) => clock.soon(resolve)));
+    const { metadata, clock, settings } = this.#deps;
+    const nextTurn = (): Promise<void> => new Promise((resolve) => clock.soon(resolve));
+    return new StreamReader(this.cache, metadata, objects, nextTurn, settings.budgets?.unwrapCacheBytes);
   }
 
   /**

@@ -21,8 +21,6 @@ export const REQUEST_BYTES_DEFAULT = 32 * MIB;
 export const REQUEST_BYTES_MAX = 64 * MIB;
 /** Kafka's default for `max.message.bytes`. */
 export const KAFKA_BATCH_BYTES_DEFAULT = MIB + 12;
-/** Total size of all request bodies in flight. A body counts from its first byte until the response is sent. */
-export const REQUEST_BODIES_BYTES_MAX = 256 * MIB;
 /** Producer id, in bytes of UTF-8. */
 export const PRODUCER_ID_BYTES_MAX = 1024;
 /** `Stream-Seq`, in bytes of UTF-8. */

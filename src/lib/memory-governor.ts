@@ -3,10 +3,11 @@
  * caches count as heap. Left alone, a busy node would grow to several times what it uses, and an idle one would never shrink.
  *
  * A collection is due when enough data has passed through the node or is known to be garbage, when a large heap has grown, or when the
- * caches have shrunk.
+ * caches have shrunk. `memory-guard.ts` adds those that a process needs to stay within a limit.
  *
  * Known limit: the runtime offers only a blocking full collection. It takes 100 to 300 ms per million streams.
  */
+import type { MemoryGuard } from "./memory-guard.ts";
 import { fullGC, gcAndSweep } from "bun:jsc";
 import type { Clock, Timer } from "./clock.ts";
 import { MIB } from "./limits.ts";
@@ -66,6 +67,8 @@ export class MemoryGovernor {
     private readonly heap: Heap,
     /** Estimates the memory of caches that shrink when they are idle. */
     private readonly cachedBytes: () => number,
+    /** Hears of all traffic and garbage. */
+    private readonly guard?: Pick<MemoryGuard, "noteTraffic">,
   ) {}
 
   /** Starts the regular check of the heap and the caches. */
@@ -79,6 +82,7 @@ export class MemoryGovernor {
 
   /** Counts data that has passed through buffers of its own, which `freeBuffer` cannot reach. */
   noteTraffic(bytes: number): void {
+    this.guard?.noteTraffic(bytes);
     this.#trafficBytesLeft -= bytes;
     if (this.#trafficBytesLeft <= 0) this.#collect(false);
   }

@@ -13,15 +13,13 @@
 import type { Server } from "bun";
 import { PicoError, unavailable } from "./errors.ts";
 import { FairShares, type Holder } from "./fair-shares.ts";
-import { MIB, PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "./limits.ts";
-
-/** The approximate total of all shares. A share shrinks as requests are added, but never below the default page size. */
-export const PAGES_BYTES_MAX = 256 * MIB;
-/** The total for a listener's responses that exceed their share, such as large records and long lists. One always fits. */
-export const LARGE_RESPONSES_BYTES_MAX = 256 * MIB;
+import { PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "./limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "./memory-budgets.ts";
 
 /** Releases a reservation; idempotent. Null if nothing was reserved because the response fits its share. */
 export type Release = (() => void) | null;
+
+export type ResponseSizes = Pick<MemoryBudgets, "pagesBytes" | "largeResponsesBytes">;
 
 /** What all views of one budget share. */
 interface Reservations {
@@ -33,31 +31,31 @@ interface Reservations {
 
 export class ResponseBudget {
   readonly #server: Pick<Server<unknown>, "pendingRequests">;
-  readonly #bytesMax: number;
+  readonly #sizes: ResponseSizes;
   readonly #reserved: Reservations;
   #holder: Holder | null = null;
 
   constructor(
     server: Pick<Server<unknown>, "pendingRequests">,
-    bytesMax = LARGE_RESPONSES_BYTES_MAX,
+    sizes: ResponseSizes = AMPLE_BUDGETS,
     reserved: Reservations = { bytes: 0, shares: new FairShares(), polled: new Set() },
   ) {
     this.#reserved = reserved;
     this.#server = server;
-    this.#bytesMax = bytesMax;
+    this.#sizes = sizes;
   }
 
   /** Returns a view of this budget whose reservations also count against the holder's fair share. */
   heldBy(holder: Holder | null): ResponseBudget {
     if (holder === this.#holder) return this;
-    const view = new ResponseBudget(this.#server, this.#bytesMax, this.#reserved);
+    const view = new ResponseBudget(this.#server, this.#sizes, this.#reserved);
     view.#holder = holder;
     return view;
   }
 
   /** The bytes that one request may hold without a reservation. Shrinks as more requests are in flight. */
   get shareBytes(): number {
-    const share = Math.floor(PAGES_BYTES_MAX / Math.max(this.#server.pendingRequests, 1));
+    const share = Math.floor(this.#sizes.pagesBytes / Math.max(this.#server.pendingRequests, 1));
     return Math.min(Math.max(share, PAGE_BYTES_DEFAULT), PAGE_BYTES_MAX);
   }
 
@@ -66,13 +64,14 @@ export class ResponseBudget {
     if (this.#fitsShare(bytes)) return;
     this.#releaseSent();
     const { bytes: reservedBytes, shares } = this.#reserved;
-    if (reservedBytes === 0 || reservedBytes + bytes <= this.#bytesMax) {
-      if (shares.allows(this.#holder, bytes, this.#bytesMax - reservedBytes)) return;
+    const bytesMax = this.#sizes.largeResponsesBytes;
+    if (reservedBytes === 0 || reservedBytes + bytes <= bytesMax) {
+      if (shares.allows(this.#holder, bytes, bytesMax - reservedBytes)) return;
       throw unavailable("the token's large responses that are waiting for slow clients have used up its share of this node's memory");
     }
     throw new PicoError(
       "unavailable",
-      `${reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${this.#bytesMax}; try again`,
+      `${reservedBytes} bytes of large responses are waiting for slow clients, and ${bytes} more would exceed the limit of ${bytesMax}; try again`,
       { retryAfterSeconds: 1 },
     );
   }

@@ -1,7 +1,7 @@
 /** Selects the settings that a node's core needs. */
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { isFilesRootGiven } from "./backends/file-store.ts";
-import { isWalInMetadata, type Settings } from "./config/settings.ts";
+import { backlogBytesOf, budgetsOf, isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
 
 /** An upload starts after this many WAL segments, which bounds the reads of a takeover. Rows are much quicker to read than objects. */
@@ -21,7 +21,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     isWalInMetadata: isWalInMetadata(settings),
     // A raised timeout means a slow database, in which a heartbeat may be too old to trust by the time it is accepted.
     hasFastFailover: isWalInMetadata(settings) && settings.failoverTimeoutMs <= FAILOVER_TIMEOUT_MS_DEFAULT,
-    backlogBytesMax: parameters.backlogBytesMax,
+    backlogBytesMax: backlogBytesOf(settings),
     segmentBytes: parameters.batchBytesMax,
     lingerMs: parameters.lingerMs,
     walWritesPerSecond: settings.walWritesPerSecond,
@@ -30,6 +30,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     uploadIntervalMs: settings.uploadIntervalMs ?? 0,
     logCacheBytes: settings.logCacheBytes,
     blockCacheBytes: settings.blockCacheBytes,
+    budgets: budgetsOf(settings),
     routing: settings.routing,
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,

@@ -14,7 +14,7 @@ import { partitionEnlister } from "../api/kafka/transactions/producers.ts";
 import type { ListenerTls } from "../io/tls/sources.ts";
 import { systemClock } from "../lib/clock.ts";
 import { systemRandom } from "../lib/random.ts";
-import { formatListenAddress, type KafkaListenerSettings, type Settings } from "./config/settings.ts";
+import { budgetsOf, formatListenAddress, type KafkaListenerSettings, type Settings } from "./config/settings.ts";
 import type { NodeCore } from "./core/node-core.ts";
 
 export interface KafkaDeps
@@ -92,6 +92,7 @@ function createContext(
       rebalanceDelayMs,
       sessionTimeoutMs,
       requestBytesMax: settings.requestBytesMax,
+      budgets: budgetsOf(settings),
     },
     metadata,
     engine: core.engine,

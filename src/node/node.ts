@@ -34,6 +34,7 @@ import { WorkQueue } from "../lib/async/work-queue.ts";
 import { sleep, systemClock } from "../lib/clock.ts";
 import { PicoError } from "../lib/errors.ts";
 import { type GarbageMeter, MemoryGovernor, systemHeap } from "../lib/memory-governor.ts";
+import { MemoryGuard, systemMemory } from "../lib/memory-guard.ts";
 import { systemRandom } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import type { Addresses } from "../metadata/commands/command.ts";
@@ -52,10 +53,12 @@ import { type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+import { memoryWarning } from "./config/memory.ts";
 import { automaticRangeWarning } from "./config/node-id.ts";
 import {
   adminUrlsOf,
   authWarning,
+  budgetsOf,
   formatListenAddress,
   isLoopback,
   type ListenAddress,
@@ -135,6 +138,7 @@ class Node implements RunningNode {
   /** The stream API on the admin listener, or null if that listener is disabled. */
   #picoMount: PicoMount | null = null;
   readonly #listeners: Pick<HttpListener, "stop">[] = [];
+  #memoryGuard: Disposable | null = null;
   #tls: TlsSources | null = null;
   #backends: OpenedBackends | null = null;
   #core: NodeCore | null = null;
@@ -154,6 +158,7 @@ class Node implements RunningNode {
       core: () => this.#core,
       certificateExpiresAtMs: () => this.#tls?.certificate?.current.expiresAtMs ?? null,
       limitedCounts: () => this.#access?.authenticator.accounts.limitedCounts ?? null,
+      memoryLimitBytes: settings.memoryLimit?.bytes,
       storeStats: () => this.#backends?.storeStats ?? null,
       isReady: () => this.#isServing && this.#core?.isReady === true,
     });
@@ -182,9 +187,17 @@ class Node implements RunningNode {
 
   async start(): Promise<void> {
     const settings = this.#settings;
-    for (const warning of [unreachableAddressWarning(settings), automaticRangeWarning(settings), authWarning(settings)]) {
+    for (const warning of [
+      unreachableAddressWarning(settings),
+      automaticRangeWarning(settings),
+      authWarning(settings),
+      memoryWarning(settings),
+    ]) {
       if (warning !== null) this.#log.warn(warning);
     }
+    // It covers the recovery at the start, and the last upload at the end.
+    const guard = new MemoryGuard(systemClock, systemMemory, budgetsOf(settings));
+    this.#memoryGuard = guard;
     if (settings.tls !== undefined) await this.#openTls(settings.tls);
     this.#startGate.close();
     this.#startAdmin();
@@ -194,7 +207,7 @@ class Node implements RunningNode {
     });
     this.#assertNotStopping();
     if (settings.admin !== null) this.#metrics.walTable.start(this.#backends.wal);
-    const memory = new MemoryGovernor(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0);
+    const memory = new MemoryGovernor(systemClock, systemHeap, () => this.#core?.streams.cachedBytes ?? 0, guard);
     const runtime = {
       clock: systemClock,
       random: systemRandom,
@@ -239,7 +252,7 @@ class Node implements RunningNode {
   #listenOptions({ host, port }: ListenAddress): ListenOptions {
     const certificates = this.#tls?.certificate ?? null;
     const tls = certificates === null ? null : { certificates, onLost: (error: unknown) => this.#stopAfterFailure(error) };
-    return { hostname: host, port, tls };
+    return { hostname: host, port, tls, budgets: budgetsOf(this.#settings) };
   }
 
   async #startCore(deps: NodeDeps): Promise<NodeCore> {
@@ -339,7 +352,9 @@ class Node implements RunningNode {
   #startListeners(core: NodeCore, secret: ClusterSecret, memory: GarbageMeter | undefined): Addresses {
     const { pico, durableStreams, streamOrigins, longPollSeconds, sseSeconds, pageBytesDefault, requestBytesMax } = this.#settings;
     const bound = this.#bound;
-    const bodies = new RequestBodies(requestBytesMax, { memory });
+    // A raised `--max-request-size` wins over the budget, and still leaves room for other requests.
+    const bytesInFlightMax = Math.max(budgetsOf(this.#settings).requestBodiesBytes, requestBytesMax * 1.5);
+    const bodies = new RequestBodies(requestBytesMax, { bytesInFlightMax, memory });
     const forwardHeaders = new ForwardHeaders(() => secret.value);
     const forwarder = this.#createForwarder(core, bodies, forwardHeaders);
     const context: ProtocolContext = {
@@ -509,6 +524,7 @@ class Node implements RunningNode {
     this.#isStopping = true;
     this.#stopping.abort();
     this.#metrics.stop();
+    this.#memoryGuard?.[Symbol.dispose]();
     if (this.#core !== null && this.#core.phase !== "stopped") this.#core.abandon();
     this.#startGate.open();
     await Promise.all([...this.#listeners, ...(this.#admin === null ? [] : [this.#admin])].map((listener) => listener.stop(0)));

@@ -7,7 +7,6 @@ import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../src/engine/read/object-reader.ts";
-import { RECOVERY_BATCH_BYTES } from "../../src/engine/recovery/batch-replay.ts";
 import { SelfRecovery, type SelfRecoveryDeps } from "../../src/engine/recovery/self-recovery.ts";
 import { Uploader } from "../../src/engine/upload/uploader.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -18,6 +17,7 @@ import type { ObjectStore } from "../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../src/lib/memory-budgets.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
 import { OPEN_GATE, type OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
@@ -35,7 +35,7 @@ export interface TestNodeOptions {
   readonly settings?: Partial<EngineSettings>;
   readonly log?: Logger;
   readonly gate?: OwnershipGate;
-  /** @default RECOVERY_BATCH_BYTES */
+  /** @default AMPLE_BUDGETS.recoveryBatchBytes */
   readonly recoveryBatchBytes?: number;
   /** Wraps the WAL store. */
   readonly wal?: (wal: WalStore) => WalStore;
@@ -126,7 +126,7 @@ export class TestNode {
     const { clock, metadata, wal, uploader } = this;
     const { cache, trimmer } = this.engine;
     const stores = { metadata, wal, cache, uploader, trimmer, reportedNumber: async () => 0 };
-    const { settings, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = this.options;
+    const { settings, recoveryBatchBytes: batchBytes = AMPLE_BUDGETS.recoveryBatchBytes } = this.options;
     const limits = { backlogBytesMax: settings?.backlogBytesMax ?? BACKLOG_BYTES_DEFAULT, batchBytes };
     return new SelfRecovery({ clock, random: systemRandom, log: collectedLog, ...stores, ...limits, signal, report }, victim);
   }

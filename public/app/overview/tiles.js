@@ -95,11 +95,19 @@ export const STATS = [
   ["Node", ({ cluster }) => cluster && { value: String(cluster.nodeId), note: "node id" }],
   ["Maintenance", ({ cluster }) => cluster && { value: leaseRole(cluster.leaseHolder), note: "this node's lease role" }],
   ["Event loop delay", ({ activity }) => activity && loopDelay(activity.samples)],
-  ["Memory", ({ activity }) => activity && { value: formatBytes(activity.memory.residentBytes), note: "resident" }],
+  ["Memory", ({ activity }) => activity && memoryTile(activity.memory)],
   ["Record cache", ({ activity }) => activity && cacheTile(activity.caches.log)],
   ["Kafka", ({ nodes, activity }) => nodes && activity && kafkaTile(nodes, activity.kafka)],
   ["Kafka traffic", ({ activity }) => activity && kafkaTrafficTile(activity.kafka)],
 ];
+
+/** A node of an older version reports no limit. */
+function memoryTile({ residentBytes, limitBytes = null }) {
+  return {
+    value: formatBytes(residentBytes),
+    note: limitBytes === null ? "resident" : `resident, of ${formatBytes(limitBytes)} available`,
+  };
+}
 
 function kafkaTile(nodes, { connections }) {
   const address = nodes.find(({ local }) => local)?.kafkaAddress ?? null;

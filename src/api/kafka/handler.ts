@@ -4,6 +4,7 @@ import type { Engine } from "../../engine/engine.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { WorkQueue } from "../../lib/async/work-queue.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import type { ResponseBudget } from "../../lib/response-budget.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -40,6 +41,7 @@ export interface KafkaSettings {
   readonly sessionTimeoutMs: number;
   /** The largest batch, and the largest request other than Produce. */
   readonly requestBytesMax: number;
+  readonly budgets: MemoryBudgets;
 }
 
 export interface FetchStats {

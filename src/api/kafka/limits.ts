@@ -1,5 +1,7 @@
 /** The limits of the Kafka listener that clients can observe. `docs/reference/kafka.md` lists them. */
-import { KIB, MIB, REQUEST_BYTES_DEFAULT } from "../../lib/limits.ts";
+
+import { KIB, MIB } from "../../lib/limits.ts";
+import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 
 export const CONNECTIONS_MAX = 10_000;
 /** Requests of one connection that are in progress at once. librdkafka sends one per partition every 5 ms, and all wait for the next WAL write. */
@@ -19,8 +21,6 @@ export const AUTHENTICATION_MS_MAX = 10_000;
 export const UNAUTHENTICATED_FRAME_BYTES_MAX = 16 * KIB;
 /** How long a Produce request waits for a busy node, unless its own timeout is shorter. */
 export const PRODUCE_WAIT_MS_MAX = 60_000;
-/** Kafka's default. kafkajs and sarama put the batches of all partitions into one request, up to this size. */
-export const PRODUCE_BYTES_MAX = 100 * MIB;
 /** What the batches of one request may decompress to. It bounds CPU time, because only a few are in memory at once. */
 export const PRODUCE_DECOMPRESSED_BYTES_MAX = 1024 * MIB;
 export const FETCH_WAIT_MS_MAX = 60_000;
@@ -28,8 +28,6 @@ export const FETCH_WAIT_MS_MAX = 60_000;
 export const FETCH_READ_MS_MAX = 10_000;
 /** The partitions in all fetch sessions of a node, at several hundred bytes each. */
 export const FETCH_SESSION_PARTITIONS_MAX = 500_000;
-/** What the connections of waiting requests hold together. Small requests may wait beyond it. */
-export const WAITING_BYTES_MAX = 64 * MIB;
 
 /** What a list of all topics may have. `cluster/topic-choice.ts` decides which topics a longer one keeps. */
 export const LISTED_TOPICS_MAX = 10_000;
@@ -42,6 +40,12 @@ export const NAMED_TOPICS_MAX = 10_000;
 export const METADATA_TOPICS_MAX = 100_000;
 
 /** A `--max-request-size` below the default applies to Produce too. */
-export function produceBytesMaxOf(requestBytesMax: number): number {
-  return requestBytesMax < REQUEST_BYTES_DEFAULT ? requestBytesMax : PRODUCE_BYTES_MAX;
+export function produceBytesMaxOf({
+  requestBytesMax,
+  budgets,
+}: {
+  readonly requestBytesMax: number;
+  readonly budgets: MemoryBudgets;
+}): number {
+  return requestBytesMax < budgets.requestBytes ? requestBytesMax : Math.max(requestBytesMax, budgets.kafkaProduceBytes);
 }

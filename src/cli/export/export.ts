@@ -1,4 +1,5 @@
 /** `pico export`: writes a range of a stream or topic as Parquet or JSON Lines files. */
+
 import { join, resolve } from "node:path";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
@@ -6,9 +7,9 @@ import { PicoStream } from "../../client/pico/stream.ts";
 import { CLOSE_BRACE, OPEN_BRACE } from "../../lib/ascii.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { isDefaultType } from "../../lib/mime.ts";
 import { FILE_FORMATS } from "../../metadata/commands/file-commands.ts";
-import { FILE_BYTES_TARGET } from "../../services/export/formats/encoder.ts";
 import { loadEncoder } from "../../services/export/formats/load-encoder.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
 import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
@@ -82,7 +83,7 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
 
   await using staged = new StagedFiles(directory, self.random);
   const contentType = state.valueFormat === "registry" ? "application/json" : state.contentType;
-  const options = { streamName: topic.name, streamId, contentType, format, fileBytesTarget: FILE_BYTES_TARGET };
+  const options = { streamName: topic.name, streamId, contentType, format, fileBytesTarget: AMPLE_BUDGETS.fileBytes };
   const files = new SegmentFiles(options, staged, await loadEncoder(format));
   // A first signal lets the current page arrive, so that the unfinished files can be removed.
   let isInterrupted = false;

@@ -1,5 +1,6 @@
 /** The process interface that commands use, so that tests can replace it. */
 
+import type { MemoryLimit } from "../../io/memory-limit.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
@@ -51,6 +52,8 @@ export interface ProgramProcess extends ServeProcess {
   readonly isErrorsTerminal: boolean;
   readonly random: Random;
   readonly startNode: StartNode;
+  /** Absent if memory is to be taken as ample. */
+  readonly readMemoryLimit?: () => MemoryLimit;
 }
 
 /** The reader closed the output, as in `pico read /s | head -1`, so the command has nothing left to do. */

@@ -10,13 +10,14 @@ import { printNote } from "../framework/print-note.ts";
 import { formatDuration, parseDuration } from "../framework/quantities.ts";
 import { printLines, withProgress } from "./copy-command.ts";
 
-export async function listBackups({ values, self }: CommandCall, place: StorageSettings): Promise<number> {
+export async function listBackups(call: CommandCall, place: StorageSettings): Promise<number> {
+  const { values, self } = call;
   values.assertAtMostOne(["--list", "--keep"]);
   values.assertAtMostOne(["--list", "--force"]);
   const ageMsMax = readMaxAge(values);
   const isVerifying = values.isOn("--verify");
   const nowMs = self.clock.nowMs();
-  const { generations, pruningFault } = await withProgress(self, readClusterId(values), (deps) =>
+  const { generations, pruningFault } = await withProgress(call, readClusterId(values), (deps) =>
     listGenerations(deps, place, isVerifying),
   );
   await printLines(self, generations.map(describeGeneration));

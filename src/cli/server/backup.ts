@@ -1,4 +1,5 @@
 /** `pico backup`: copies a running node or cluster. Prints a report on stdout, and progress on stderr. */
+
 import { join } from "node:path";
 import { formatFileUrl } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -18,6 +19,7 @@ import { shellQuote } from "../framework/shell-quote.ts";
 import { listBackups } from "./backup-list.ts";
 import { abridged, describeCopy, printLines, printWarnings, readPlace, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS } from "./serve-flags.ts";
+import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 
 const GENERATIONS_MAX = 10_000;
 
@@ -42,6 +44,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
     defineCallFlag("--list", null, "only list the generations; exits with 1 if the newest lacks data. Needs no database", null),
     defineCallFlag("--max-age", "DURATION", "with --list, also exit with 1 if the newest generation is older, such as 26h", null),
     ...LOCATION_FLAGS,
+    MEMORY_LIMIT_FLAG,
   ],
   isClient: false,
   examples: [
@@ -53,7 +56,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
 };
 
 async function backup(call: CommandCall): Promise<number> {
-  const { values, self } = call;
+  const { values } = call;
   const place = readPlace(call, "--to");
   if (place === undefined) throw new PicoError("settings", "--to is required; pass a directory or s3://BUCKET/PREFIX", { flag: "--to" });
   if (values.isOn("--list")) return listBackups(call, place);
@@ -64,13 +67,14 @@ async function backup(call: CommandCall): Promise<number> {
   const keep = values.number("--keep", 1, GENERATIONS_MAX);
   const options = { isVerifying: values.isOn("--verify"), isForced: values.isOn("--force") };
   if (keep === null && isOnFiles(setup) && place.kind === "file" && !(await holdsArchive(place.directory, setup.clusterId))) {
-    return writeDataDirectory(self, setup, place.directory, options);
+    return writeDataDirectory(call, setup, place.directory, options);
   }
-  return writeArchive(self, setup, place, { ...options, keep });
+  return writeArchive(call, setup, place, { ...options, keep });
 }
 
-async function writeArchive(self: ProgramProcess, setup: Setup, place: StorageSettings, options: ArchiveOptions): Promise<number> {
-  const report = await withProgress(self, setup.clusterId, (deps) => backUpToArchive(deps, setup, place, options));
+async function writeArchive(call: CommandCall, setup: Setup, place: StorageSettings, options: ArchiveOptions): Promise<number> {
+  const { self } = call;
+  const report = await withProgress(call, setup.clusterId, (deps) => backUpToArchive(deps, setup, place, options));
   const { keep, generations, repairedCount, losses, faults } = report;
   const lines = describeCopy("backed up", report);
   if (keep > 1 || options.keep !== null) lines.push(`the archive has ${formatCount(generations, "generation")}, and keeps ${keep}`);
@@ -97,9 +101,10 @@ function overridingFlags({ environment }: ProgramProcess, directory: string): st
   return overridden.map(([flag, value]) => ` ${flag} ${shellQuote(value)}`).join("");
 }
 
-async function writeDataDirectory(self: ProgramProcess, setup: Setup, directory: string, options: FillOptions): Promise<number> {
+async function writeDataDirectory(call: CommandCall, setup: Setup, directory: string, options: FillOptions): Promise<number> {
+  const { self } = call;
   const { clusterId } = setup;
-  const { report, summary, notes } = await withProgress(self, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
+  const { report, summary, notes } = await withProgress(call, clusterId, (deps) => backUpToDirectory(deps, setup, directory, options));
   const { nodeId, appliedIndex, stateHash, dataObjects, segments, payloads, tableFiles } = summary;
   const describe = ({ count, bytes }: Total, noun: string): string => `${formatCount(count, noun)} (${formatBytes(bytes)})`;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;

@@ -1,8 +1,11 @@
 /** What `pico backup` and `pico restore --from` share: their locations, their progress and their report. */
+
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
+import { budgetsOf } from "../../node/config/settings.ts";
 import { type CopyReport, formatMoment } from "../../node/ops/backup/report.ts";
 import type { CopyDeps, CopyProgress, Setup } from "../../node/ops/backup/setup.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
@@ -10,6 +13,7 @@ import { invalidFlagAddress } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
+import { readMemoryFlag } from "./serve-memory.ts";
 import { readStorageLocations, readStoreRoot } from "./serve-settings.ts";
 
 /** How often the progress is logged if stderr is not a terminal, as in a nightly job. */
@@ -40,11 +44,13 @@ export function logToStderr(self: ProgramProcess, level: "info" | "warn" = "warn
 }
 
 export async function withProgress<Result>(
-  self: ProgramProcess,
+  { values, self }: Pick<CommandCall, "values" | "self">,
   clusterId: string,
   run: (deps: CopyDeps) => Promise<Result>,
 ): Promise<Result> {
   const { clock, random } = self;
+  const budgets = budgetsOf({ memoryLimit: readMemoryFlag(values) ?? self.readMemoryLimit?.() });
+  using _guard = new MemoryGuard(clock, systemMemory, budgets);
   const line = new ProgressLine(self);
   const progressLog = logToStderr(self, "info");
   let quietSinceMs = clock.monotonicMs();
@@ -57,7 +63,7 @@ export async function withProgress<Result>(
     if (isPartlyDone && !self.isErrorsTerminal) progressLog.info(describeProgress(progress));
   };
   try {
-    return await run({ clusterId, clock, random, log: logToStderr(self), onProgress });
+    return await run({ clusterId, clock, random, log: logToStderr(self), onProgress, budgets });
   } finally {
     line.clear();
   }

@@ -19,7 +19,7 @@ export const DOCTOR_COMMAND: CommandDefinition = {
   description: [
     "Pass the same flags and environment as to pico serve. Checks directories, free space, file systems, the node lock, buckets, the " +
       "database with its snapshot and command log, whether it fits the stored data, the outbox's tables and rights, listener ports, " +
-      "TLS files, the open file limit and the clock. It changes nothing, apart from creating and deleting one small object in " +
+      "TLS files, the limits on memory and open files, and the clock. It changes nothing, apart from creating and deleting one small object in " +
       "a bucket. You can run it while the node is running, as the same user.",
     "Prints one line per check: ok, warn or fail, the name of the check, the result, and a remedy for any problem. A summary goes to " +
       "stderr. Exits with 1 if a check fails.",
@@ -32,7 +32,7 @@ export const DOCTOR_COMMAND: CommandDefinition = {
     { line: "pico doctor --data-dir /var/lib/pico --listen 127.0.0.1:8080", description: "check a node that runs with these flags" },
   ],
   async run({ values, self }) {
-    const settings = readServeSettings(values, self.workingDirectory);
+    const settings = readServeSettings(values, self.workingDirectory, self);
     const isColored = hasColors(self.environment, self.isOutputTerminal);
     const counts = { ok: 0, warn: 0, fail: 0 };
     const unchecked: string[] = [];

@@ -1,4 +1,5 @@
 /** `pico restore`. Prints a report on stdout, and progress on stderr. */
+
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
@@ -12,6 +13,7 @@ import { ProgressLine } from "../framework/progress-line.ts";
 import { parseTime } from "../streams/read-flags.ts";
 import { describeCopy, logToStderr, printLines, printWarnings, readPlace, readSetup, withProgress } from "./copy-command.ts";
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
+import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 import { readNodeId, readStorageLocations } from "./serve-settings.ts";
 
 export const RESTORE_COMMAND: CommandDefinition = {
@@ -39,6 +41,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
     defineCallFlag("--at", "TIME", "with --from, the last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
     NODE_ID_FLAG,
     ...LOCATION_FLAGS,
+    MEMORY_LIMIT_FLAG,
     defineCallFlag("--force", null, "pass all that a refusal lists: missing data, and tables that --files still has", null),
     defineCallFlag("--json", null, "print the report as JSON", null),
   ],
@@ -73,7 +76,7 @@ async function restoreBackup(call: CommandCall, place: StorageSettings): Promise
   if (setup.metadata.kind === "postgres" && values.text("--storage") === null) {
     printWarnings(self, [`without --storage, the records are restored to ${setup.dataDirectory}, which nodes on other hosts cannot read`]);
   }
-  const report = await withProgress(self, setup.clusterId, (deps) => restoreFromBackup(deps, place, setup, options));
+  const report = await withProgress(call, setup.clusterId, (deps) => restoreFromBackup(deps, place, setup, options));
   const nextSteps = "start nodes and clients in any order; signed tokens and SQS keys must be issued again";
   printWarnings(self, report.warnings);
   await printLines(self, values.isOn("--json") ? [JSON.stringify(report, null, 2)] : [...describeCopy("restored", report), nextSteps]);

@@ -24,7 +24,7 @@ export const SERVE_COMMAND: CommandDefinition = {
     { line: "pico serve --storage s3://my-bucket/pico", description: "store records in S3" },
   ],
   run({ values, self }) {
-    const settings = readServeSettings(values, self.workingDirectory);
+    const settings = readServeSettings(values, self.workingDirectory, self);
     const format = settings.logFormat ?? (self.isErrorsTerminal ? "text" : "json");
     const log = createLogger({ level: settings.logLevel, format, destination: self.errors, clock: self.clock });
     return serve(settings, log, self.startNode, self).catch((error: unknown) => {

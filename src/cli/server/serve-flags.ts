@@ -8,19 +8,13 @@ import {
   LONG_POLL_SECONDS_DEFAULT,
   OUTBOX_POLL_MS_DEFAULT,
   PAGE_BYTES_DEFAULT,
-  REQUEST_BYTES_DEFAULT,
   SSE_SECONDS_DEFAULT,
 } from "../../lib/limits.ts";
-import {
-  BLOCK_CACHE_BYTES_DEFAULT,
-  LOG_CACHE_BYTES_DEFAULT,
-  SCRUB_INTERVAL_SECONDS_DEFAULT,
-  STOP_TIMEOUT_SECONDS_DEFAULT,
-  UPLOAD_BYTES_DEFAULT,
-  UPLOAD_INTERVAL_MS_DEFAULT,
-} from "../../node/config/limits.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
+import { SCRUB_INTERVAL_SECONDS_DEFAULT, STOP_TIMEOUT_SECONDS_DEFAULT, UPLOAD_INTERVAL_MS_DEFAULT } from "../../node/config/limits.ts";
 import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
 import { defineFlag, type FlagDefinition, flagGroup } from "../framework/flag-definition.ts";
+import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 
 const DATA_DIR_FLAG = defineFlag("--data-dir", "DIR", "directory for metadata, data objects and the write-ahead log (WAL)", "./data");
 
@@ -179,7 +173,12 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ]),
 
   ...flagGroup("Requests:", [
-    defineFlag("--max-request-size", "BYTES", "maximum size of a request body; 0 selects the default", REQUEST_BYTES_DEFAULT),
+    defineFlag(
+      "--max-request-size",
+      "BYTES",
+      "maximum size of a request body; 0 selects the default",
+      withAmpleMemory(AMPLE_BUDGETS.requestBytes),
+    ),
     defineFlag(
       "--max-chunk-size",
       "BYTES",
@@ -191,13 +190,14 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
   ]),
 
   ...flagGroup("Caches and uploads:", [
-    defineFlag("--wal-cache-size", "BYTES", "size of the cache of recent records", LOG_CACHE_BYTES_DEFAULT),
-    defineFlag("--block-cache-size", "BYTES", "size of the cache of data object blocks", BLOCK_CACHE_BYTES_DEFAULT),
+    MEMORY_LIMIT_FLAG,
+    defineFlag("--wal-cache-size", "BYTES", "size of the cache of recent records", withAmpleMemory(AMPLE_BUDGETS.logCacheBytes)),
+    defineFlag("--block-cache-size", "BYTES", "size of the cache of data object blocks", withAmpleMemory(AMPLE_BUDGETS.blockCacheBytes)),
     defineFlag(
       "--wal-upload-threshold",
       "BYTES",
       "upload the WAL at this size; capped at 2/5 of the maxUnflushedBytes parameter of --wal",
-      UPLOAD_BYTES_DEFAULT,
+      withAmpleMemory(AMPLE_BUDGETS.uploadBytes),
     ),
     defineFlag("--wal-upload-interval-ms", "MS", "upload the WAL at this age; 0 disables uploads by age", UPLOAD_INTERVAL_MS_DEFAULT),
     defineFlag("--wal-writes-per-sec", "N", "write the WAL at most this often, for a lower bill but slower appends; 0 is no limit", 0),
@@ -232,3 +232,7 @@ export const SERVE_FLAGS: readonly FlagDefinition[] = [
     defineFlag("--pause-retention", null, "trim, compact and expire nothing, for example to read an old backup", null),
   ]),
 ];
+
+function withAmpleMemory(bytes: number): string {
+  return `${bytes}, or less with little memory`;
+}

@@ -3,6 +3,7 @@
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
 import { isWebhookTarget } from "../../api/http/webhooks/policy.ts";
+import type { MemoryLimit } from "../../io/memory-limit.ts";
 import { pathOfUrlPath } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
 import {
@@ -13,7 +14,6 @@ import {
   NODE_ID_MIN,
   PAGE_BYTES_DEFAULT,
   PAGE_BYTES_MAX,
-  REQUEST_BYTES_DEFAULT,
   REQUEST_BYTES_MAX,
   SLOTS_MAX,
   SSE_SECONDS_DEFAULT,
@@ -21,18 +21,17 @@ import {
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../node/config/bucket-uri.ts";
 import {
-  BLOCK_CACHE_BYTES_DEFAULT,
   FAILOVER_TIMEOUT_MS_MIN,
-  LOG_CACHE_BYTES_DEFAULT,
   SCRUB_INTERVAL_SECONDS_DEFAULT,
   STOP_TIMEOUT_SECONDS_DEFAULT,
-  UPLOAD_BYTES_DEFAULT,
   UPLOAD_INTERVAL_MS_DEFAULT,
 } from "../../node/config/limits.ts";
 import { AUTOMATIC_NODE_ID_MIN, assertReplaceable } from "../../node/config/node-id.ts";
 import { isPostgresUrl, metadataWalFromUri, postgresConfigFromUrl, postgresWalFromUri } from "../../node/config/postgres-uri.ts";
 import {
   assertDirectoriesDisjoint,
+  backlogBytesOf,
+  budgetsOf,
   defaultWalFor,
   defaultWalId,
   formatListenAddress,
@@ -65,6 +64,7 @@ import {
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
 import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
+import { readMemoryFlag } from "./serve-memory.ts";
 import { readOutboxSettings } from "./serve-outbox.ts";
 import { readRegistryConfig } from "./serve-registry.ts";
 import { readSqsSettings } from "./serve-sqs.ts";
@@ -88,13 +88,22 @@ const WAL_WRITES_PER_SECOND_MAX = 1000;
 const INTERVAL_MS_MAX = SECONDS_MAX * 1000;
 const CACHE_BYTES_MAX = 1024 * 1024 * MIB;
 
+/** What the settings depend on besides the flags. */
+export interface Machine {
+  /** @default the system's */
+  readonly readInterfaces?: () => NetworkInterfaces;
+  /** @default ample memory */
+  readonly readMemoryLimit?: () => MemoryLimit;
+}
+
 /** Throws `settings`. Relative paths are resolved against `workingDirectory`. */
 export function readServeSettings(
   values: FlagValues,
   workingDirectory: string,
-  readInterfaces: () => NetworkInterfaces = networkInterfaces,
+  { readInterfaces = networkInterfaces, readMemoryLimit }: Machine = {},
 ): Settings {
-  const settings = withAutomaticId(values, readGivenSettings(values, workingDirectory), readInterfaces);
+  const memoryLimit = readMemoryFlag(values) ?? readMemoryLimit?.();
+  const settings = withAutomaticId(values, readGivenSettings(values, workingDirectory, memoryLimit), readInterfaces);
   const withKafka = { ...settings, kafka: readKafkaSettings(values, settings, readInterfaces) };
   const sqs = readSqsSettings(values, withKafka);
   return sqs === null ? withKafka : { ...withKafka, sqs };
@@ -134,13 +143,14 @@ function readMovedFrom(values: FlagValues, locations: Pick<Settings, "wal" | "me
   });
 }
 
-function readGivenSettings(values: FlagValues, workingDirectory: string): Settings {
+function readGivenSettings(values: FlagValues, workingDirectory: string, memoryLimit: MemoryLimit | undefined): Settings {
   const auth = readAuthSettings(values, workingDirectory);
   const listeners = readListeners(values, values.isOn("--insecure-allow-remote") || auth.isRequired);
   const locations = readStorageLocations(values, workingDirectory);
-  const { wal } = locations;
+  const budgets = budgetsOf({ ...locations, memoryLimit });
+  const backlogBytes = backlogBytesOf({ ...locations, memoryLimit });
   const uploadInterval = values.number("--wal-upload-interval-ms", 0, INTERVAL_MS_MAX) ?? UPLOAD_INTERVAL_MS_DEFAULT;
-  const uploadBytes = values.number("--wal-upload-threshold", 1, CACHE_BYTES_MAX) ?? UPLOAD_BYTES_DEFAULT;
+  const uploadBytes = values.number("--wal-upload-threshold", 1, CACHE_BYTES_MAX) ?? budgets.uploadBytes;
   const allowedHosts = values.list("--allowed-host").map(parseHost);
   return {
     nodeId: readNodeId(values),
@@ -171,11 +181,12 @@ function readGivenSettings(values: FlagValues, workingDirectory: string): Settin
     sseSeconds: values.number("--sse-max-duration-sec", 1, SECONDS_MAX) ?? SSE_SECONDS_DEFAULT,
     pageBytesDefault: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, PAGE_BYTES_DEFAULT),
     catchUpBytes: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, 0) === 0 ? CATCH_UP_BYTES : null,
-    requestBytesMax: values.numberOrDefault("--max-request-size", REQUEST_BYTES_MAX, REQUEST_BYTES_DEFAULT),
-    logCacheBytes: values.number("--wal-cache-size", 0, CACHE_BYTES_MAX) ?? LOG_CACHE_BYTES_DEFAULT,
-    blockCacheBytes: values.number("--block-cache-size", 0, CACHE_BYTES_MAX) ?? BLOCK_CACHE_BYTES_DEFAULT,
+    memoryLimit,
+    requestBytesMax: values.numberOrDefault("--max-request-size", REQUEST_BYTES_MAX, budgets.requestBytes),
+    logCacheBytes: values.number("--wal-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.logCacheBytes,
+    blockCacheBytes: values.number("--block-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.blockCacheBytes,
     // An upload must finish before the backlog is full, or appends have to wait for it.
-    uploadBytes: Math.min(uploadBytes, Math.max(1, Math.floor((wal.parameters.backlogBytesMax * 2) / 5))),
+    uploadBytes: Math.min(uploadBytes, Math.max(1, Math.floor((backlogBytes * 2) / 5))),
     uploadIntervalMs: uploadInterval === 0 ? null : uploadInterval,
     walWritesPerSecond: values.number("--wal-writes-per-sec", 0, WAL_WRITES_PER_SECOND_MAX) ?? 0,
     scrubIntervalSeconds: values.number("--scrub-interval-sec", 0, SCRUB_INTERVAL_SECONDS_MAX) ?? SCRUB_INTERVAL_SECONDS_DEFAULT,

@@ -7,9 +7,11 @@
  * - No live object is replaced, so cleaning never conflicts with merging.
  * - Cleaning uses the event loop for at most half of the time.
  */
+
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
 import { KIB, MIB } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import { type Cleaning, DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { Engine } from "../engine.ts";
@@ -32,12 +34,16 @@ export interface CleaningLimits {
   readonly roundBytesMax: number;
 }
 
-export const CLEANING_LIMITS: CleaningLimits = {
-  keysMax: 1_250_000,
-  objectBytesTarget: 16 * MIB,
-  dedicatedBytesMin: DEDICATED_BYTES_MIN,
-  roundBytesMax: 64 * MIB,
-};
+export function cleaningLimitsFor(budgets: MemoryBudgets): CleaningLimits {
+  return {
+    keysMax: budgets.compactionKeys,
+    objectBytesTarget: Math.min(16 * MIB, budgets.objectBytes),
+    dedicatedBytesMin: DEDICATED_BYTES_MIN,
+    roundBytesMax: 64 * MIB,
+  };
+}
+
+export const CLEANING_LIMITS: CleaningLimits = cleaningLimitsFor(AMPLE_BUDGETS);
 
 const READ_CACHE_BYTES = 8 * MIB;
 /** A pass reads twice, decompresses and pauses, so its objects stay prepared for longer than those of an upload. */

@@ -8,6 +8,7 @@
  *   longer than its outputs may stay prepared.
  * - Merging uses the event loop for at most half of the time.
  */
+
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
@@ -16,6 +17,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
+import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -50,6 +52,8 @@ export interface MergerDeps {
   readonly store: ObjectStore;
   /** @default no limit */
   readonly space?: DiskSpace | undefined;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   readonly settings: MergeSettings;
   /** @default inlineCodec */
   readonly codec?: BlockCodec | undefined;

@@ -1,6 +1,8 @@
 /** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
+
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { BLOCK_BYTES_TARGET, DEDICATED_BYTES_MIN, INDEX_LEAF_BYTES } from "../objects/limits.ts";
 import type { GatherLimits } from "./dedicated-objects.ts";
 import type { MergeLimits } from "./plan.ts";
@@ -16,8 +18,7 @@ const MERGE_RECENT_MS = 2 * 60_000;
 const MERGE_INTERVAL_MS = 1000;
 /** Each level takes eight times as many objects to fill as the previous one, so merging alone never reaches this level. */
 const MERGE_LEVEL_MAX = 20;
-/** The size of a merge's read windows, in total and per object. As much again is prefetched, and the object being written comes on top. */
-const MERGE_READ_BYTES = 16 * MIB;
+/** The largest read window of one object. */
 const MERGE_WINDOW_BYTES_MAX = 4 * MIB;
 /** With smaller windows, the requests of one wide merge would cost more than those of the two merges that it replaces. */
 const MERGE_WINDOW_BYTES_MIN = 768 * KIB;
@@ -85,24 +86,28 @@ export function windowBytesFor({ readBytes, windowBytesMin, windowBytesMax }: Me
   return Math.min(windowBytesMax, Math.max(windowBytesMin, Math.floor(readBytes / depth)));
 }
 
-export const MERGE_SETTINGS: MergeSettings = {
-  depthMax: MERGE_DEPTH_MAX,
-  inputsMax: MERGE_INPUTS_MAX,
-  inputBytesMax: MERGE_INPUT_BYTES_MAX,
-  smallBytes: OBJECT_BYTES_TARGET / MERGE_DEPTH_MAX,
-  levelMax: MERGE_LEVEL_MAX,
-  dedicatedBytesMin: DEDICATED_BYTES_MIN,
-  dedicatedObjectsTarget: DEDICATED_OBJECTS_TARGET,
-  recentMs: MERGE_RECENT_MS,
-  intervalMs: MERGE_INTERVAL_MS,
-  objectBytesTarget: OBJECT_BYTES_TARGET,
-  blockBytesTarget: BLOCK_BYTES_TARGET,
-  leafBytes: INDEX_LEAF_BYTES,
-  readBytes: MERGE_READ_BYTES,
-  windowBytesMin: MERGE_WINDOW_BYTES_MIN,
-  windowBytesMax: MERGE_WINDOW_BYTES_MAX,
-  deadShareMin: MERGE_DEAD_SHARE_MIN,
-  checksPerRound: MERGE_CHECKS_PER_ROUND,
-  recheckAfterMs: MERGE_RECHECK_AFTER_MS,
-  checkIntervalMsMin: MERGE_CHECK_INTERVAL_MS_MIN,
-};
+export function mergeSettingsFor(budgets: MemoryBudgets): MergeSettings {
+  return {
+    depthMax: MERGE_DEPTH_MAX,
+    inputsMax: budgets.mergeInputs,
+    inputBytesMax: MERGE_INPUT_BYTES_MAX,
+    smallBytes: Math.floor(budgets.objectBytes / MERGE_DEPTH_MAX),
+    levelMax: MERGE_LEVEL_MAX,
+    dedicatedBytesMin: DEDICATED_BYTES_MIN,
+    dedicatedObjectsTarget: DEDICATED_OBJECTS_TARGET,
+    recentMs: MERGE_RECENT_MS,
+    intervalMs: MERGE_INTERVAL_MS,
+    objectBytesTarget: budgets.objectBytes,
+    blockBytesTarget: BLOCK_BYTES_TARGET,
+    leafBytes: INDEX_LEAF_BYTES,
+    readBytes: budgets.mergeReadBytes,
+    windowBytesMin: MERGE_WINDOW_BYTES_MIN,
+    windowBytesMax: MERGE_WINDOW_BYTES_MAX,
+    deadShareMin: MERGE_DEAD_SHARE_MIN,
+    checksPerRound: MERGE_CHECKS_PER_ROUND,
+    recheckAfterMs: MERGE_RECHECK_AFTER_MS,
+    checkIntervalMsMin: MERGE_CHECK_INTERVAL_MS_MIN,
+  };
+}
+
+export const MERGE_SETTINGS: MergeSettings = mergeSettingsFor(AMPLE_BUDGETS);

@@ -17,6 +17,7 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { MIB, OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
@@ -29,9 +30,8 @@ import { SpareBuffers } from "./spare-buffers.ts";
 
 /** Attempts to create one object before the whole upload or merge starts over. */
 const OBJECT_CREATE_ATTEMPTS_MAX = 5;
-/** The caller builds its next object while fewer objects and bytes than this are being stored. */
+/** The caller builds its next object while fewer objects than this are being stored, and they are within their budget. */
 const STORING_OBJECTS_MAX = 8;
-const STORING_BYTES_MAX = 24 * MIB;
 /** A store is slow if one request moves less than this. The time of a small object says nothing about that. */
 const SLOW_BYTES_PER_MS = (8 * MIB) / 1000;
 const TIMED_OBJECT_BYTES_MIN = 3 * MIB;
@@ -47,6 +47,8 @@ export interface ObjectStorerDeps {
   readonly store: ObjectStore;
   /** If given, each object must fit into the space for rewrites. */
   readonly space?: DiskSpace | undefined;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export class ObjectStorer {
@@ -56,9 +58,13 @@ export class ObjectStorer {
   /** Whether the last large object was stored slowly. */
   isSlow = false;
 
-  readonly spares = new SpareBuffers();
+  readonly budgets: MemoryBudgets;
+  readonly spares: SpareBuffers;
 
-  constructor(readonly deps: ObjectStorerDeps) {}
+  constructor(readonly deps: ObjectStorerDeps) {
+    this.budgets = deps.budgets ?? AMPLE_BUDGETS;
+    this.spares = new SpareBuffers(this.budgets.objectBytes);
+  }
 
   /** Starts a batch of objects that one command will commit. Each object expires `ttlMs` after it is prepared. */
   begin(signal: AbortSignal, ttlMs = PREPARED_OBJECT_TTL_MS): ObjectBatch {
@@ -115,7 +121,7 @@ export class ObjectBatch {
       });
     this.#storing.add(storing);
     this.#storingBytes += byteLength;
-    await this.#until(() => this.#storing.size < STORING_OBJECTS_MAX && this.#storingBytes < STORING_BYTES_MAX);
+    await this.#until(() => this.#storing.size < STORING_OBJECTS_MAX && this.#storingBytes < this.storer.budgets.storingBytes);
   }
 
   /**

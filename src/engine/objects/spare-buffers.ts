@@ -8,19 +8,24 @@ import { freeBuffer } from "../../lib/memory.ts";
 /** Pages that are never written cost nothing, and the next object may be a little larger. */
 const GROWTH_ALLOWANCE = 1.25;
 /** Room for the buffer of one full object, and for those of the smaller ones that are stored beside it. */
-const SPARE_BYTES_MAX = 1.5 * OBJECT_BYTES_TARGET;
+const SPARE_OBJECTS_MAX = 1.5;
 const SPARES_MAX = 16;
 
 export class SpareBuffers {
   /** Oldest first. */
   readonly #spares: Uint8Array[] = [];
+  readonly #bytesMax: number;
+
+  constructor(objectBytesTarget: number = OBJECT_BYTES_TARGET) {
+    this.#bytesMax = SPARE_OBJECTS_MAX * objectBytesTarget;
+  }
 
   /** Returns a buffer of at least this size, with any contents. */
   readonly allocate = (bytes: number): Uint8Array => {
     const [smallest] = this.#spares.filter(({ length }) => length >= bytes).sort((left, right) => left.length - right.length);
     if (smallest === undefined) {
       const grownBytes = Math.ceil(bytes * GROWTH_ALLOWANCE);
-      this.#freeOldest(SPARE_BYTES_MAX - grownBytes);
+      this.#freeOldest(this.#bytesMax - grownBytes);
       return new Uint8Array(grownBytes);
     }
     this.#spares.splice(this.#spares.indexOf(smallest), 1);
@@ -29,7 +34,7 @@ export class SpareBuffers {
 
   /** Takes a buffer that nothing uses any more. */
   keep(buffer: Uint8Array): void {
-    this.#freeOldest(SPARE_BYTES_MAX - buffer.length);
+    this.#freeOldest(this.#bytesMax - buffer.length);
     this.#spares.push(buffer);
   }
 

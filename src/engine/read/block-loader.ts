@@ -11,13 +11,14 @@ import { concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import { type BlockCodec, decompressBlock, inlineCodec } from "../objects/block-codec.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";
 import { type IndexEntry, isCompressed } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";
 import type { BlockCache } from "./block-cache.ts";
-import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, PRELOAD_REQUEST_BYTES, READ_AHEAD_REQUEST_BYTES } from "./limits.ts";
+import { LARGE_READ_BYTES_MIN, PRELOAD_REQUEST_BYTES, READ_AHEAD_REQUEST_BYTES } from "./limits.ts";
 
 /** A large read fails after waiting this long to start. If the store hangs, the reads in flight hold the budget for 30 s or more. */
 export const LARGE_READ_WAIT_MS = 20_000;
@@ -42,7 +43,7 @@ class MissingObject extends Error {}
 export interface BlockLoaderOptions {
   /** @default inlineCodec */
   readonly codec?: BlockCodec | undefined;
-  /** @default LARGE_READS_BYTES_MAX */
+  /** @default that of `AMPLE_BUDGETS` */
   readonly largeReadsBytesMax?: number | undefined;
   /** How much to decompress in one turn of the event loop while the node is not busy. */
   readonly sliceBytes?: number | undefined;
@@ -64,7 +65,7 @@ export class BlockLoader {
     private readonly cache: BlockCache,
     private readonly clusterId: string,
     private readonly clock: Clock,
-    { codec = inlineCodec, largeReadsBytesMax = LARGE_READS_BYTES_MAX, sliceBytes }: BlockLoaderOptions,
+    { codec = inlineCodec, largeReadsBytesMax = AMPLE_BUDGETS.largeReadsBytes, sliceBytes }: BlockLoaderOptions,
   ) {
     this.#codec = codec;
     this.#sliceBytes = sliceBytes;

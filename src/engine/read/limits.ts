@@ -5,7 +5,6 @@ import { KIB, MIB } from "../../lib/limits.ts";
 export const OBJECT_READS_MAX = 32;
 /** A read of at least this size, which exceeds any tail state, is large. A node limits the total bytes of large reads in flight. */
 export const LARGE_READ_BYTES_MIN = 1 * MIB;
-export const LARGE_READS_BYTES_MAX = 128 * MIB;
 /** Read-ahead of all readers together: bytes in flight, or in the block cache and not read yet. */
 export const READ_AHEAD_BYTES_MAX = 128 * MIB;
 /** A reader with a large window prefetches this much at a time. */
@@ -18,6 +17,5 @@ export const READ_AHEAD_REQUEST_BYTES = 4 * MIB;
 export const PRELOAD_REQUEST_BYTES = 1 * MIB;
 /** Searches by size may visit every object of a long stream. They have their own block cache, so that they evict nothing of readers. */
 export const SIZE_SEARCH_CACHE_BYTES = 4 * MIB;
-/** The same for searches of records. They also decompress little in each turn of the event loop, because an append takes several turns. */
-export const SCAN_CACHE_BYTES = 16 * MIB;
+/** Searches of records decompress little in each turn of the event loop, because an append takes several turns. */
 export const SCAN_SLICE_BYTES = 32 * KIB;

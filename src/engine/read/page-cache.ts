@@ -5,13 +5,11 @@
  * A page shares memory with WAL segments and fetched blocks, and retains them even after other caches have evicted them. So each
  * such buffer is charged in full, however little of it is used, but only once for all the pages that share it.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { MIB } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import type { PageSlice } from "./page-builder.ts";
-
-/** The size limit for the cached pages of all streams together. */
-const PAGE_CACHE_BYTES_MAX = 32 * MIB;
 
 /** The memory that a cached page takes in addition to its bytes. */
 const PAGE_OVERHEAD_BYTES = 512;
@@ -34,7 +32,7 @@ export class PageCache {
   readonly #buffers = new Map<ArrayBufferLike, { readonly sizeBytes: number; useCount: number }>();
   #sizeBytes = 0;
 
-  constructor(readonly sizeBytesMax = PAGE_CACHE_BYTES_MAX) {}
+  constructor(readonly sizeBytesMax: number = AMPLE_BUDGETS.pageCacheBytes) {}
 
   /** An estimate of the memory that the pages retain. */
   get sizeBytes(): number {

@@ -93,7 +93,7 @@ export class StreamReader {
   readonly planner: ReadPlanner;
   readonly #ranges = new ObjectRangeCache(OBJECT_RANGES_MAX);
   readonly #readAhead: ReadAhead;
-  readonly #unwrapped = new UnwrapCache();
+  readonly #unwrapped: UnwrapCache;
   readonly #aborted: AbortedOffsets;
 
   constructor(
@@ -102,7 +102,9 @@ export class StreamReader {
     private readonly objects: ObjectReader,
     /** Resolves in a later turn of the event loop. */
     private readonly nextTurn: () => Promise<void> = async () => {},
+    unwrapCacheBytes?: number,
   ) {
+    this.#unwrapped = new UnwrapCache(unwrapCacheBytes);
     this.#readAhead = new ReadAhead(metadata, objects);
     const originOf = (streamId: number, offset: number): Origin | null => {
       const entry = metadata.view.streamById(streamId);

@@ -2,18 +2,20 @@
  * The native form of recently read wrapped batches. Readers at a tail, and readers whose pages are smaller than a batch, then share
  * one decompression. Only durable batches are read, so a stream and an offset always name the same one.
  */
+
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { MIB } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { unwrapBatch } from "../kafka-batch/wrapping.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 
-export const UNWRAP_CACHE_BYTES = 16 * MIB;
 /** The memory that an entry takes in addition to its bytes. */
 const ENTRY_OVERHEAD_BYTES = 512;
 
 export class UnwrapCache {
   readonly #entries = new LruMap<string, readonly RecordBatchView[]>(Number.POSITIVE_INFINITY);
   #sizeBytes = 0;
+
+  constructor(private readonly bytesMax: number = AMPLE_BUDGETS.unwrapCacheBytes) {}
 
   get sizeBytes(): number {
     return this.#sizeBytes;
@@ -31,7 +33,7 @@ export class UnwrapCache {
     const batches = unwrapBatch(batch);
     this.#entries.set(keyOf(streamId, batch), batches);
     this.#sizeBytes += costOf(batches);
-    for (let key = this.#entries.oldestKey; key !== undefined && this.#sizeBytes > UNWRAP_CACHE_BYTES; key = this.#entries.oldestKey) {
+    for (let key = this.#entries.oldestKey; key !== undefined && this.#sizeBytes > this.bytesMax; key = this.#entries.oldestKey) {
       this.#sizeBytes -= costOf(this.#entries.get(key) ?? []);
       this.#entries.delete(key);
     }

@@ -13,7 +13,6 @@ import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { MIB } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import { LogCache } from "../log-cache/log-cache.ts";
@@ -27,9 +26,6 @@ import { WalSegment } from "../wal/segment.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";
 import type { HoleBridge } from "./hole-bridge.ts";
 import type { ReplayedSegment, TakenWal } from "./wal-takeover.ts";
-
-/** Bytes of a failed node's WAL that are uploaded together, on top of the recovering node's own backlog. */
-export const RECOVERY_BATCH_BYTES = 32 * MIB;
 
 export interface BatchReplayDeps {
   readonly clock: Clock;

@@ -20,12 +20,12 @@ import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import { stopping } from "../objects/put.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";
 import { type BatchReplayDeps, replayInBatches } from "./batch-replay.ts";
-import { type PrefetchedWal, takeOverWal } from "./wal-takeover.ts";
+import { type PrefetchedWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
 /** A larger WAL does not warm the block cache, since that could evict blocks that the successor's own readers need. */
 const RECOVERY_WARM_BYTES_MAX = 32 * MIB;
 
-export interface PeerRecoveryDeps extends BatchReplayDeps {
+export interface PeerRecoveryDeps extends BatchReplayDeps, Pick<TakeoverOptions, "budgets"> {
   readonly random: Random;
   readonly log: Logger;
   readonly wal: WalStore;
@@ -78,6 +78,7 @@ export async function recoverPeer(
     position,
     reportedNumber,
     prefetched,
+    budgets: deps.budgets,
     takenBy: self,
     signal,
     onScanned: onProgress,

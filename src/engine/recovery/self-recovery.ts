@@ -34,7 +34,7 @@ import { HoleBridge, type HoleBridgeDeps, logLostSegments } from "./hole-bridge.
 import type { WalDrain } from "./wal-drain.ts";
 import { inspectWal, type ReplayedSegment, type TakenWal, type TakeoverOptions, takeOverWal } from "./wal-takeover.ts";
 
-export interface SelfRecoveryDeps extends BatchReplayDeps {
+export interface SelfRecoveryDeps extends BatchReplayDeps, Pick<TakeoverOptions, "budgets"> {
   readonly random: Random;
   readonly log: Logger;
   readonly wal: WalStore;
@@ -103,7 +103,7 @@ export class SelfRecovery {
    * process can write the WAL, that is, while this process holds the directory lock.
    */
   async inspect(position: number): Promise<void> {
-    const { wal, clock, random, signal } = this.#deps;
+    const { wal, clock, random, signal, budgets } = this.#deps;
     // This includes segments that were replayed for an upload that has not succeeded: they may be only in the page cache.
     if (!this.#isPersisted) await wal.persist(this.#victim);
     this.#isPersisted = true;
@@ -114,7 +114,7 @@ export class SelfRecovery {
       throw unavailable(`the WAL of ${formatRegistration(this.#victim)} is partly deleted: its streams can be read once it is uploaded`);
     }
     const onScanned = this.#beginStep("survey");
-    const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onScanned, signal });
+    const seen = await inspectWal({ store: wal, clock, random, registration: this.#victim, position, onScanned, signal, budgets });
     if (this.#exceedsBacklog(seen)) {
       const what = `the WAL of ${formatRegistration(this.#victim)} needs ${seen.cacheCostBytes} bytes of memory`;
       throw unavailable(`${what}, the limit is ${this.#deps.backlogBytesMax}: its streams can be read once it is uploaded`);
@@ -139,14 +139,14 @@ export class SelfRecovery {
   }
 
   async #run(self: RegistrationName, endMs: number, isDraining: boolean): Promise<void> {
-    const { wal, clock, random, trimmer, log, signal } = this.#deps;
+    const { wal, clock, random, trimmer, log, signal, budgets } = this.#deps;
     const registration = this.#victim;
     const position = isDraining ? this.#entry().committedNumber : this.#entry().fencedNumber;
     if (position === null)
       throw new PicoError("internal", `cannot recover registration ${formatRegistration(registration)}: it is not fenced`);
     const reportedNumber = await this.#deps.reportedNumber(registration);
     const onScanned = this.#beginStep("survey");
-    const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, signal };
+    const options: TakeoverOptions = { store: wal, clock, random, registration, position, reportedNumber, onScanned, signal, budgets };
     const taken = await takeOverWal({ ...options, log, takenBy: self });
     this.#silentSinceMs ??= clock.monotonicMs();
     const bridge = this.#acceptHoles(taken, position);

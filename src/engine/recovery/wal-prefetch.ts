@@ -2,10 +2,10 @@
  * Prefetches the WAL of a node that is about to be fenced while its failover timeout runs out, so that the takeover has
  * little left to read before it writes the tombstone. Prefetching writes nothing, decides nothing and blocks nothing.
  *
- * Invariant: it reads one WAL at a time and caches at most `TAKEOVER_CACHE_BYTES` of it. After `take`, the recovery owns
+ * Invariant: it reads one WAL at a time and caches at most a takeover's budget of it. After `take`, the recovery owns
  * those bytes.
  *
- * Known limit: prefetched segments that the recovery does not need, up to 64 MiB, stay in memory until it ends.
+ * Known limit: prefetched segments that the recovery does not need stay in memory until it ends.
  * If the store loses durable segments between the prefetch and the fence, two recovering nodes may disagree on where the WAL ends.
  */
 import { InvariantError } from "../../lib/assert.ts";
@@ -17,7 +17,7 @@ export class WalPrefetcher {
   #current: { readonly registration: RegistrationName; readonly scan: PrefetchedWal; readonly end: AbortController } | null = null;
 
   constructor(
-    private readonly deps: Pick<TakeoverOptions, "store" | "clock" | "random">,
+    private readonly deps: Pick<TakeoverOptions, "store" | "clock" | "random" | "budgets">,
     private readonly onFatal: (error: unknown) => void,
   ) {}
 

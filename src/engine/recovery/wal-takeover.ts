@@ -25,7 +25,8 @@ import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { MIB, SEGMENT_BYTES_DEFAULT } from "../../lib/limits.ts";
+import { SEGMENT_BYTES_DEFAULT } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { cacheCostBytes } from "../log-cache/log-cache.ts";
@@ -37,9 +38,6 @@ import type { StoredSegment, WalStore } from "../wal/wal-store.ts";
 
 /** A takeover's concurrent reads are limited by count, and approximately by total size. */
 export const TAKEOVER_READS_MAX = 32;
-const TAKEOVER_READ_BYTES = 64 * MIB;
-/** Segment bytes that a takeover caches between the scan and the replay. The remaining segments are read again. */
-const TAKEOVER_CACHE_BYTES = 64 * MIB;
 /** Attempts of one read or create in a takeover before it gives up; the caller may start it again. */
 const TAKEOVER_ATTEMPTS_MAX = 20;
 /** How many times a takeover may lose the race to a writer that does not know yet that it is fenced. */
@@ -48,8 +46,11 @@ const TAKEOVER_ROUNDS_MAX = 1000;
 /** Reads per concurrent slot before the concurrency is recomputed from the segment sizes seen. */
 const READS_PER_SIZE = 4;
 
-export interface TakeoverOptions {
-  readonly store: WalStore;
+/** What a scan needs of a store. */
+export type ReadableWal = Pick<WalStore, "description" | "kind" | "list" | "read" | "readSmall">;
+
+export interface TakeoverOptions<Store extends ReadableWal = WalStore> {
+  readonly store: Store;
   readonly clock: Clock;
   readonly random: Random;
   /** The registration that wrote the WAL. */
@@ -66,6 +67,8 @@ export interface TakeoverOptions {
   readonly log?: Logger;
   /** Once it aborts, no further store requests are made and the takeover rejects with `unavailable`. */
   readonly signal?: AbortSignal;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export interface ReplayedSegment {
@@ -123,7 +126,7 @@ export async function takeOverWal(options: TakeoverOptions & { readonly takenBy:
  * Returns what a takeover would replay, without writing anything, for a startup on a full disk. Valid only while no
  * process writes the WAL. Throws the same errors as `takeOverWal`.
  */
-export async function inspectWal(options: TakeoverOptions): Promise<TakenWal> {
+export async function inspectWal(options: TakeoverOptions<ReadableWal>): Promise<TakenWal> {
   const scan = new WalScan(options);
   await scan.scanAndCheck();
   const end = scan.findEnd();
@@ -155,7 +158,9 @@ interface ScannedSegment {
 type ScanResult = ScannedSegment | { readonly corruption: string };
 
 class WalScan {
-  readonly #options: TakeoverOptions;
+  readonly #options: TakeoverOptions<ReadableWal>;
+  /** The size of the reads in flight, and of the segments that are cached for the replay. The remaining ones are read again. */
+  readonly #budgetBytes: number;
   readonly #found = new Map<number, ScanResult>();
   /** Segment bytes cached from the scan for the replay. They are read in ascending order, so low numbers tend to be cached. */
   readonly #cached = new Map<number, Uint8Array>();
@@ -166,8 +171,9 @@ class WalScan {
   #highestMark = 0;
   #holes: readonly WalHole[] = [];
 
-  constructor(options: TakeoverOptions) {
+  constructor(options: TakeoverOptions<ReadableWal>) {
     this.#options = options;
+    this.#budgetBytes = (options.budgets ?? AMPLE_BUDGETS).takeoverBytes;
   }
 
   /**
@@ -236,7 +242,7 @@ class WalScan {
     const unseen = numbers.filter(isUnseen);
     // Segment sizes are unknown before reading, so assume that each is as large as the largest so far.
     for (let from = 0; from < unseen.length; ) {
-      const fitting = Math.floor(TAKEOVER_READ_BYTES / (this.#largestBytes || SEGMENT_BYTES_DEFAULT));
+      const fitting = Math.floor(this.#budgetBytes / (this.#largestBytes || SEGMENT_BYTES_DEFAULT));
       const concurrency = Math.min(Math.max(fitting, 1), TAKEOVER_READS_MAX);
       const group = unseen.slice(from, from + concurrency * (this.#largestBytes === 0 ? 1 : READS_PER_SIZE));
       await mapConcurrently(group, concurrency, (number) => this.#read(number));
@@ -301,7 +307,7 @@ class WalScan {
   }
 
   #cache(number: number, bytes: Uint8Array): void {
-    if (this.#cachedBytes + bytes.length > TAKEOVER_CACHE_BYTES) return;
+    if (this.#cachedBytes + bytes.length > this.#budgetBytes) return;
     this.#cachedBytes += bytes.length;
     this.#cached.set(number, bytes);
   }
@@ -406,10 +412,7 @@ class WalScan {
     };
     for (const number of numbers) {
       // One read is always in flight; more start only while the prefetched bytes are few.
-      while (
-        next !== undefined &&
-        (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && prefetchBytes < TAKEOVER_CACHE_BYTES / 2))
-      ) {
+      while (next !== undefined && (ahead.length === 0 || (ahead.length < TAKEOVER_READS_MAX && prefetchBytes < this.#budgetBytes / 2))) {
         prefetchBytes += sizeOf(next);
         const reading = this.#readAgain(next);
         next = unread.next().value;
@@ -456,7 +459,7 @@ async function putTombstone(
 }
 
 /** Retries a store call that failed or whose response was lost. All calls in this file are safe to repeat. */
-async function withRetries<T>({ clock, random, signal }: TakeoverOptions, call: () => Promise<T>): Promise<T> {
+async function withRetries<T>({ clock, random, signal }: TakeoverOptions<ReadableWal>, call: () => Promise<T>): Promise<T> {
   if (signal?.aborted) throw stopping();
   const policy: RetryPolicy = {
     clock,

@@ -13,6 +13,7 @@
  * - A large object is stored before building continues, so that few bytes are in memory twice.
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
+
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
@@ -22,6 +23,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -68,6 +70,8 @@ export interface UploaderDeps {
   readonly codec?: BlockCodec | undefined;
   /** @default DEDICATED_BYTES_MIN */
   readonly dedicatedBytesMin?: number | undefined;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 /** Upload stats for operators. */
@@ -226,7 +230,7 @@ export class Uploader {
     const compressor = await compressorFor(metadata, sourceBytes, codec);
     // An upload is due at the size that suits the disk, so one that is a little late should still make a single object.
     const fittingBytes = 2 * (this.#deps.space?.objectBytesMax("objects") ?? OBJECT_BYTES_TARGET);
-    const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : OBJECT_BYTES_TARGET);
+    const objectBytesTarget = Math.min(fittingBytes, this.isStoreSlow ? SLOW_STORE_OBJECT_BYTES : this.#storer.budgets.objectBytes);
     const writerOf = (level: number, bytesExpected: number): DataObjectWriter =>
       new DataObjectWriter({ clusterId, level, bytesExpected, objectBytesTarget, allocate: this.#storer.spares.allocate, compressor });
     // Appends and reads run between slices.

@@ -5,14 +5,7 @@
  * percent-decoded, the first occurrence of a name wins, and unknown names are ignored.
  */
 import { PicoError } from "../../lib/errors.ts";
-import {
-  BACKLOG_BYTES_DEFAULT,
-  MIB,
-  SEGMENT_BYTES_DEFAULT,
-  SEGMENT_BYTES_MAX,
-  SEGMENTS_IN_FLIGHT_LOCAL,
-  SEGMENTS_IN_FLIGHT_OBJECT,
-} from "../../lib/limits.ts";
+import { MIB, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENTS_IN_FLIGHT_LOCAL, SEGMENTS_IN_FLIGHT_OBJECT } from "../../lib/limits.ts";
 import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
 
 /** Default number of concurrent segment writes to a Postgres WAL. */
@@ -39,8 +32,8 @@ export interface WalParameters {
   readonly batchBytesMax: number;
   /** The limit on concurrent segment writes. @default 2 on the local disk, 16 in an object store, 4 in Postgres */
   readonly inFlightMax: number;
-  /** The limit on entry bytes not yet uploaded. Beyond it, appends fail with `unavailable`. @default 268435456 */
-  readonly backlogBytesMax: number;
+  /** The limit on entry bytes not yet uploaded. Beyond it, appends fail with `unavailable`. Null leaves it to the memory budgets. */
+  readonly backlogBytesMax: number | null;
 }
 
 export const STORAGE_ID_DEFAULT = -2;
@@ -110,7 +103,7 @@ export function readWalParameters(
     lingerMs: read("linger", 0, LINGER_MS_MAX) ?? read("batchInterval", 0, LINGER_MS_MAX) ?? 0,
     batchBytesMax: read("maxBytesInBatch", 1, BATCH_BYTES_MAX) ?? (medium === "postgres" ? SEGMENT_BYTES_POSTGRES : SEGMENT_BYTES_DEFAULT),
     inFlightMax: inFlight[medium](),
-    backlogBytesMax: read("maxUnflushedBytes", 1, BACKLOG_BYTES_MAX) ?? BACKLOG_BYTES_DEFAULT,
+    backlogBytesMax: read("maxUnflushedBytes", 1, BACKLOG_BYTES_MAX),
   };
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { dirname, join } from "node:path";
+import type { MemoryLimit } from "../../io/memory-limit.ts";
 import type { RegistryConfig } from "../../io/registry-connection.ts";
 import { formatPostgresLocation, type PostgresConfig } from "../../io/sql/postgres/config.ts";
 import { containsPath } from "../../io/storage/file/paths.ts";
@@ -11,6 +12,7 @@ import type { S3Config } from "../../io/storage/s3/transport/config.ts";
 import type { TlsSettings } from "../../io/tls/sources.ts";
 import type { Token } from "../../lib/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { AMPLE_BUDGETS, budgetsFor, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { LogFormat, LogLevel } from "../../lib/telemetry/log.ts";
 import type { OutboxSettings } from "../../services/outbox/rounds.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";
@@ -175,14 +177,16 @@ export interface Settings {
   readonly pageBytesDefault: number;
   /** Size of a Durable Streams catch-up response. Null: one page, because `--max-chunk-size` was given. */
   readonly catchUpBytes: number | null;
-  /** Largest request body. @default 33554432 */
+  /** The memory that the node may use. It decides the defaults that come from the budgets. @default ample */
+  readonly memoryLimit?: MemoryLimit | undefined;
+  /** Largest request body. @default from the budgets */
   readonly requestBytesMax: number;
 
-  /** Recent records kept in memory. Those not yet uploaded are kept even beyond this. @default 67108864 */
+  /** Recent records kept in memory. Those not yet uploaded are kept even beyond this. @default from the budgets */
   readonly logCacheBytes: number;
-  /** Blocks of data objects kept in memory. @default 104857600 */
+  /** Blocks of data objects kept in memory. @default from the budgets */
   readonly blockCacheBytes: number;
-  /** An upload starts when this many bytes are pending. Capped at 2/5 of the WAL's backlog limit. @default 50331648 */
+  /** An upload starts when this many bytes are pending. Capped at 2/5 of the WAL's backlog limit. @default from the budgets */
   readonly uploadBytes: number;
   /** An upload starts when the oldest pending entry reaches this age. Null disables this trigger. @default 60000 */
   readonly uploadIntervalMs: number | null;
@@ -204,6 +208,15 @@ export interface Settings {
   readonly logFormat: LogFormat | null;
   /** @default "info" */
   readonly logLevel: LogLevel;
+}
+
+export function budgetsOf({ memoryLimit, wal }: Pick<Settings, "memoryLimit"> & Partial<Pick<Settings, "wal">>): MemoryBudgets {
+  const budgets = memoryLimit === undefined ? AMPLE_BUDGETS : budgetsFor(memoryLimit.bytes);
+  return wal?.kind === "postgres" ? { ...budgets, requestBytes: budgets.postgresRequestBytes } : budgets;
+}
+
+export function backlogBytesOf(settings: Pick<Settings, "memoryLimit" | "wal">): number {
+  return settings.wal.parameters.backlogBytesMax ?? budgetsOf(settings).backlogBytes;
 }
 
 /** Where a node keeps its state. */

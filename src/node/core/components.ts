@@ -9,6 +9,7 @@ import { BlockCache } from "../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../engine/read/object-reader.ts";
 import { Uploader } from "../../engine/upload/uploader.ts";
 import { DiskSpace } from "../../io/disk/disk-space.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { MetadataLog } from "../../metadata/metadata-log.ts";
 import { Mirror } from "../../metadata/mirror/mirror.ts";
 import { CountedStore } from "../../services/ownership/step-down/counted-store.ts";
@@ -19,6 +20,7 @@ import type { NodeCoreSettings, NodeDeps } from "./options.ts";
 export interface NodeComponents {
   /** The given settings, with the chosen id if the node id is automatic. */
   readonly settings: NodeCoreSettings;
+  readonly budgets: MemoryBudgets;
   readonly metadata: MetadataLog;
   /** The copy of the command log in the object store, or null if mirroring is off. */
   readonly mirror: Mirror | null;
@@ -47,7 +49,7 @@ export function createComponents(
 ): NodeComponents {
   const { clock, random, log, sql, store, wal, codec, space = new DiskSpace({ disks: [], clock, log }) } = deps;
   const settings = deps.settings.isNodeIdAutomatic === true ? { ...deps.settings, nodeId: lowestFreeNodeId(metadata.view) } : deps.settings;
-  const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes } = settings;
+  const { clusterId, isMirrored, mirrorSnapshotLogBytes: snapshotLogBytes, budgets = AMPLE_BUDGETS } = settings;
   const common = { clusterId, clock, random, log, store, metadata, onFatal };
   const mirror = isMirrored ? new Mirror({ ...common, sql, ...(snapshotLogBytes === undefined ? {} : { snapshotLogBytes }) }) : null;
   const deleteGuard = new DeleteGuard({
@@ -57,10 +59,11 @@ export function createComponents(
   });
   const countedStore = new CountedStore(store);
   const blockCache = new BlockCache(settings.blockCacheBytes, deps.memory);
-  const uploader = new Uploader({ ...common, store: countedStore, space, codec, dedicatedBytesMin: settings.merging?.dedicatedBytesMin });
-  const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec });
+  const dedicatedBytesMin = settings.merging?.dedicatedBytesMin;
+  const uploader = new Uploader({ ...common, store: countedStore, space, codec, dedicatedBytesMin, budgets });
+  const readers = new ObjectReader(countedStore, blockCache, clusterId, clock, { codec, largeReadsBytesMax: budgets.largeReadsBytes });
   const isCleaner = () => metadata.isLeaseHeld;
   const engine = new Engine({ ...common, wal, space, readers, uploader, deleteGuard, isCleaner, settings, memory: deps.memory });
   const ids = new StreamIdAllocator(metadata);
-  return { settings, metadata, mirror, deleteGuard, countedStore, space, uploader, blockCache, engine, ids, stopping, onFatal };
+  return { settings, budgets, metadata, mirror, deleteGuard, countedStore, space, uploader, blockCache, engine, ids, stopping, onFatal };
 }

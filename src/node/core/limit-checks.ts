@@ -4,7 +4,7 @@ import { FORWARD_SILENCE_MS } from "../../api/http/proxy/forwarder.ts";
 import { GC_DELAY_MS, LATE_WRITE_MS } from "../../engine/gc/plan.ts";
 import { MERGE_DEPTH_MAX, MERGE_INPUT_BYTES_MAX, MERGE_INPUTS_MAX } from "../../engine/merging/settings.ts";
 import { BLOCK_BYTES_TARGET, PREPARED_OBJECT_TTL_MS } from "../../engine/objects/limits.ts";
-import { LARGE_READ_BYTES_MIN, LARGE_READS_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_STEP_BYTES } from "../../engine/read/limits.ts";
+import { LARGE_READ_BYTES_MIN, READ_AHEAD_BYTES_MAX, READ_AHEAD_STEP_BYTES } from "../../engine/read/limits.ts";
 import { WAL_STALL_MS } from "../../engine/wal/limits.ts";
 import {
   POSTGRES_FAILOVER_CALL_MS,
@@ -48,7 +48,6 @@ import {
   PROPOSAL_WAIT_MS,
   RECOVERY_END_MS,
   RECOVERY_UNCLAIMED_MS,
-  REQUEST_BODIES_BYTES_MAX,
   REQUEST_BYTES_DEFAULT,
   REQUEST_BYTES_MAX,
   SCRUB_AGE_SECONDS_MIN,
@@ -59,6 +58,7 @@ import {
   TRANSFER_TIMEOUT_MS,
   TRANSFERS_PROPOSED_MAX,
 } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { COMMAND_BATCH_BYTES_MAX, PROPOSALS_WAITING_MAX } from "../../metadata/log/proposer.ts";
 import {
   HEARTBEAT_INTERVAL_MS,
@@ -74,7 +74,7 @@ import { RECOVERY_ATTEMPT_MS } from "../../services/ownership/recovery-attempt.t
 import { TRANSFER_NOTICE_MS } from "../../services/ownership/transfer-wait.ts";
 import { TRANSFERS_PER_CUT_MAX } from "../../services/ownership/transfers.ts";
 import { TRANSFER_CUT_MS, TRANSFER_HOLD_OFF_MS } from "../../services/streams/service/release.ts";
-import { FAILOVER_TIMEOUT_MS_MIN, UPLOAD_BYTES_DEFAULT } from "../config/limits.ts";
+import { FAILOVER_TIMEOUT_MS_MIN } from "../config/limits.ts";
 import { END_NOTICE_MS } from "./end-registration.ts";
 
 /** In addition to its id, a producer is stored as two 8-byte numbers, a 6-byte number and a 2-byte length. */
@@ -84,7 +84,7 @@ const PRODUCER_TABLE_BYTES_MAX = (PRODUCERS_MAX + SERVER_PRODUCERS_RESERVED) * (
 export function assertLimitsAgree(): void {
   assert(PAGE_BYTES_DEFAULT <= PAGE_BYTES_MAX, "a default page fits the largest page");
   assert(REQUEST_BYTES_DEFAULT <= REQUEST_BYTES_MAX, "the default request fits the largest request");
-  assert(REQUEST_BYTES_MAX * 2 <= REQUEST_BODIES_BYTES_MAX, "the largest request leaves capacity for other requests");
+  assert(REQUEST_BYTES_MAX * 2 <= AMPLE_BUDGETS.requestBodiesBytes, "the largest request leaves capacity for other requests");
   assert(REQUEST_BYTES_MAX * 2 <= SEGMENT_BYTES_MAX, "one maximal entry and its tail state fit a segment");
   assert(
     REQUEST_BYTES_MAX * 1.5 + 16 * MIB <= SEGMENT_BYTES_MAX,
@@ -93,7 +93,7 @@ export function assertLimitsAgree(): void {
   assert(SEGMENT_BYTES_DEFAULT <= SEGMENT_BYTES_MAX, "a default segment fits the largest segment");
   assert(PRODUCER_TABLE_BYTES_MAX < MIB, "the tail state in the first append after an upload is smaller than 1 MiB");
   assert(REQUEST_BYTES_MAX < BACKLOG_BYTES_DEFAULT, "one maximal entry fits the backlog");
-  assert(UPLOAD_BYTES_DEFAULT < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
+  assert(AMPLE_BUDGETS.uploadBytes < BACKLOG_BYTES_DEFAULT, "an upload starts before the backlog is full");
   assert(FAILOVER_TIMEOUT_MS_MIN <= FAILOVER_TIMEOUT_MS_DEFAULT, "the default failover timeout is at least the minimum");
   assert(HEARTBEAT_INTERVAL_MS * 2 <= OWNER_SILENCE_MS, "a node is not considered unresponsive between two heartbeats");
   assert(OWNER_SILENCE_MS <= FAILOVER_TIMEOUT_MS_MIN, "clients are asked to retry before a failover begins");
@@ -162,7 +162,7 @@ export function assertLimitsAgree(): void {
   );
   assert(PAGE_BYTES_DEFAULT + 2 * BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "a default page of small records waits for no large read");
   assert(PRODUCER_TABLE_BYTES_MAX + BLOCK_BYTES_TARGET < LARGE_READ_BYTES_MIN, "no append waits for a large read");
-  assert(REQUEST_BYTES_MAX * 2 <= LARGE_READS_BYTES_MAX, "reading the largest record leaves capacity for other reads");
+  assert(REQUEST_BYTES_MAX * 2 <= AMPLE_BUDGETS.largeReadsBytes, "reading the largest record leaves capacity for other reads");
   assert(PAGE_BYTES_MAX <= READ_AHEAD_STEP_BYTES, "a step of read-ahead holds the largest page");
   assert(READ_AHEAD_STEP_BYTES * 2 <= READ_AHEAD_BYTES_MAX, "several steps of read-ahead can be in flight");
   assert(LIST_LIMIT_DEFAULT <= LIST_LIMIT_MAX, "a default list fits the largest list");

@@ -13,7 +13,7 @@
  * fences itself.
  */
 
-import { CLEANING_LIMITS } from "../../engine/cleaning/base-writer.ts";
+import { cleaningLimitsFor } from "../../engine/cleaning/base-writer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
 import type { RecoveryProgress } from "../../engine/recovery/self-recovery.ts";
@@ -205,7 +205,7 @@ export class NodeCore {
       isOwn,
       stats: context.streamStats,
       onCompactedAppend: (entry) => this.cleaner.noteAppend(entry),
-      sessionsMax: settings.sessionsMax,
+      sessionsMax: settings.sessionsMax ?? context.budgets.sessions,
       abortedPageRangesMin: settings.abortedPageRangesMin,
       gate: this.gate,
       takesStreams: this.liveness.takesStreams,
@@ -214,7 +214,7 @@ export class NodeCore {
     this.cleaner = new Cleaner({
       ...context,
       clusterId: settings.clusterId,
-      limits: { ...CLEANING_LIMITS, ...settings.cleaning },
+      limits: { ...cleaningLimitsFor(context.budgets), ...settings.cleaning },
       ids,
       isOwn,
       isAllowed: () => this.isReady && settings.isRetentionPaused !== true,
@@ -304,7 +304,8 @@ export class NodeCore {
       secret: context.secret,
     });
     this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
-    this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, isAllowed, onFatal });
+    const { budgets } = context;
+    this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, budgets, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const checkedStore = withSpaceChecks(fileStore, context.space);
     const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;
@@ -313,8 +314,8 @@ export class NodeCore {
     const scopeOf = (scopeId: number): SchemaScope | null => metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId);
     this.schemas = new Schemas({ ...shared, scopeOf, schemaRegistry: context.schemaRegistry });
     const writing = { ...shared, schemas: this.schemas, store, openBuilder, priority: new EncodingPriority(clock), isOwn, onFatal };
-    this.exporter = new Exporter({ ...writing, clusterId, fileBytes, engine, router });
-    this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep });
+    this.exporter = new Exporter({ ...writing, clusterId, fileBytes, budgets, engine, router });
+    this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep, budgets });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
     this.#loops = [
       this.failover,

@@ -48,7 +48,7 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly bootstrapToken?: Token | null;
   /** See `Metadata.isRetentionPaused`. @default false */
   readonly isRetentionPaused?: boolean;
-  /** @default CLEANING_LIMITS */
+  /** @default from the budgets */
   readonly cleaning?: Partial<CleaningLimits>;
   /** A Kafka group is deleted with its offsets once it has been unused for this long. @default never */
   readonly kafkaOffsetsRetentionMs?: number | undefined;
@@ -60,17 +60,17 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly mirrorSnapshotLogBytes?: number;
   /** Interval between scheduled scrubs; 0 disables them. */
   readonly scrubIntervalMs: number;
-  /** @default MERGE_SETTINGS */
+  /** @default from the budgets */
   readonly merging?: MergeSettings;
-  /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default RECOVERY_BATCH_BYTES */
+  /** Bytes uploaded at a time when recovering a peer's WAL, or a previous incarnation's long WAL. @default from the budgets */
   readonly recoveryBatchBytes?: number;
   /** `--files` names another root than the default, so another cluster may use it too (`root-guard.ts`). @default false */
   readonly isFilesRootGiven?: boolean;
-  /** The size at which an exported file ends. @default FILE_BYTES_TARGET */
+  /** The size at which an exported file ends. @default from the budgets */
   readonly fileBytes?: number;
   /** @default UPKEEP_LIMITS */
   readonly tableUpkeep?: UpkeepLimits;
-  /** Open sessions above which briefly idle ones are dropped. @default SESSIONS_MAX */
+  /** Open sessions above which briefly idle ones are dropped. @default from the budgets */
   readonly sessionsMax?: number;
   /** @default PAGE_RANGES_MIN */
   readonly abortedPageRangesMin?: number | undefined;

@@ -7,7 +7,6 @@
  */
 
 import type { TailState } from "../../engine/records/tail-state.ts";
-import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
 import { logLostSegments } from "../../engine/recovery/hole-bridge.ts";
 import { type RecoveryProgress, SelfRecovery } from "../../engine/recovery/self-recovery.ts";
 import { WalDrain } from "../../engine/recovery/wal-drain.ts";
@@ -32,6 +31,7 @@ type PreviousIncarnationsDeps = Pick<
   | "wal"
   | "incarnationLock"
   | "settings"
+  | "budgets"
   | "metadata"
   | "engine"
   | "uploader"
@@ -134,9 +134,9 @@ export class PreviousIncarnations {
     const key = formatRegistration(victim);
     const known = this.#recoveries.get(key);
     if (known !== undefined) return known;
-    const { engine, settings } = this.#deps;
+    const { engine, settings, budgets } = this.#deps;
     const { cache, trimmer } = engine;
-    const { backlogBytesMax, recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
+    const { backlogBytesMax, recoveryBatchBytes: batchBytes = budgets.recoveryBatchBytes } = settings;
     const reportedNumber = (name: RegistrationName) => lastReportedSegment(name, this.#deps);
     const report = (progress: RecoveryProgress) => {
       this.#progress = progress;

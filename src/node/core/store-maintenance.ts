@@ -5,7 +5,7 @@
 
 import { GarbageCollector } from "../../engine/gc/collector.ts";
 import { MergeLoop } from "../../engine/merging/loop.ts";
-import { MERGE_SETTINGS } from "../../engine/merging/settings.ts";
+import { mergeSettingsFor } from "../../engine/merging/settings.ts";
 import { ScrubSchedule } from "../../engine/scrub/schedule.ts";
 import { Scrubber } from "../../engine/scrub/scrubber.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -28,6 +28,7 @@ type MaintenanceDeps = Pick<
   | "wal"
   | "space"
   | "settings"
+  | "budgets"
   | "metadata"
   | "deleteGuard"
   | "engine"
@@ -45,8 +46,8 @@ export class StoreMaintenance {
   readonly loops: readonly Pick<BackgroundLoop, "start" | "stop" | "loopStats">[];
 
   constructor(deps: MaintenanceDeps, isServing: () => boolean, scan: ReferencesDeps["scan"]) {
-    const { clock, random, log, store, wal, space, metadata, deleteGuard: guard, settings, onFatal } = deps;
-    const { clusterId, scrubIntervalMs: intervalMs, merging = MERGE_SETTINGS } = settings;
+    const { clock, random, log, store, wal, space, metadata, deleteGuard: guard, settings, budgets, onFatal } = deps;
+    const { clusterId, scrubIntervalMs: intervalMs, merging = mergeSettingsFor(budgets) } = settings;
     const isAllowed = () => metadata.isLeaseHeld && isServing();
     const common = { clusterId, clock, random, log, metadata, store, space, guard };
     this.gc = new GarbageCollector({
@@ -59,7 +60,8 @@ export class StoreMaintenance {
     const walStore = wal.objects === undefined || wal.objects === store ? null : wal.objects;
     this.scrubber = new Scrubber({ ...common, walStore, referencesOf: (scopeId) => references.of(scopeId, null) });
     const scrubs = new ScrubSchedule({ scrubber: this.scrubber, intervalMs, isLeaseHeld: () => metadata.isLeaseHeld, clock });
-    this.merging = new MergeLoop({ ...common, settings: merging, memory: deps.memory, codec: deps.codec, isAllowed, isServing, onFatal });
+    const { memory, codec } = deps;
+    this.merging = new MergeLoop({ ...common, settings: merging, budgets, memory, codec, isAllowed, isServing, onFatal });
     const removal = new BackgroundLoop({
       name: "removal",
       task: "deleting destroyed objects",

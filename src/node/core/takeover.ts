@@ -6,7 +6,6 @@
  * streams return 503 until that node starts.
  */
 
-import { RECOVERY_BATCH_BYTES } from "../../engine/recovery/batch-replay.ts";
 import { warmCache } from "../../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../../engine/recovery/peer-recovery.ts";
 import { WalPrefetcher } from "../../engine/recovery/wal-prefetch.ts";
@@ -40,6 +39,7 @@ type TakeoverDeps = Pick<
   | "wal"
   | "probePort"
   | "settings"
+  | "budgets"
   | "metadata"
   | "engine"
   | "uploader"
@@ -129,12 +129,13 @@ async function recoverFenced(
     metadata.heartbeatReader.silentSinceMs(victim),
     markers,
   ]);
-  const { recoveryBatchBytes: batchBytes = RECOVERY_BATCH_BYTES } = settings;
+  const { budgets } = deps;
+  const { recoveryBatchBytes: batchBytes = budgets.recoveryBatchBytes } = settings;
   const warm = (streamIds: readonly number[]) =>
     void warmCache({ clock, view: metadata.view, engine }, streamIds, attempt.signal).catch(onFatal);
   const { trimmer } = engine;
   sendFenceNotice(deps, victim);
-  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, silentSinceMs, uploader, trimmer, batchBytes, warm };
+  const recoveryDeps = { clock, random, log, metadata, wal, reportedNumber, silentSinceMs, uploader, trimmer, batchBytes, budgets, warm };
   return recoverPeer(recoveryDeps, victim, self, attempt);
 }
 
@@ -194,7 +195,7 @@ function unrecovered(registration: string, error: unknown): PicoError {
 export function createFailover(deps: TakeoverDeps, isStoreFailing: () => boolean, { zoneOf }: OwnerLiveness): Failover {
   const { clock, random, wal, log, metadata, settings, onFatal } = deps;
   const { isWalPrivate = false } = settings;
-  const readAhead = new WalPrefetcher({ store: wal, clock, random }, onFatal);
+  const readAhead = new WalPrefetcher({ store: wal, clock, random, budgets: deps.budgets }, onFatal);
   const exitWatch = createExitWatch(deps, () => failover.wake());
   const failover: Failover = new Failover({
     clock,

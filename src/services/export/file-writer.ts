@@ -19,6 +19,7 @@ import { Semaphore } from "../../lib/async/semaphore.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
@@ -34,7 +35,6 @@ import { backfillMark, type StoredColumn } from "../../metadata/state/table-expo
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import type { FileStore } from "./file-service.ts";
-import { FILE_BYTES_TARGET } from "./formats/encoder.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
 import { holdsSameRecords } from "./formats/file-records.ts";
@@ -48,8 +48,6 @@ const PAGE_BYTES = 512 * 1024;
 const PAGE_RECORDS = 5000;
 /** Only one file at a time may grow beyond this size. */
 const SMALL_FILE_BYTES = 8 * MIB;
-/** Typed columns repeat much of each body, and take more memory to encode. So a file with them ends sooner. */
-const TYPED_FILE_BYTES = 32 * MIB;
 /** A file's records take at most this share of its disk's available space. The file may be larger than they are, and a plan cannot shrink. */
 const SPACE_SHARE_MAX = 1 / 4;
 const LOW_SPACE_RECORD_BYTES_MIN = MIB;
@@ -64,8 +62,10 @@ export interface FileWriterDeps {
   readonly schemas: Pick<Schemas, "lookUpFor">;
   readonly openBuilder: OpenFileBuilder;
   readonly priority: EncodingPriority;
-  /** A file ends at this size, of its records or of itself. @default FILE_BYTES_TARGET */
+  /** A file ends at this size, of its records or of itself. @default from the budgets */
   readonly fileBytes?: number | undefined;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   /** Aborts when the node stops. */
   readonly stopping: AbortSignal;
 }
@@ -101,11 +101,13 @@ export class FileWriter {
   /** Since the node started. */
   readonly counts = { files: 0, bytes: 0, misfits: 0 };
   readonly fileBytes: number;
+  readonly #budgets: MemoryBudgets;
   /** Held by the one large new file in memory. A table's merge does not take it, because new rows would wait for the whole merge. */
   readonly #largeFile = new Semaphore(1);
 
   constructor(private readonly deps: FileWriterDeps) {
-    this.fileBytes = deps.fileBytes ?? FILE_BYTES_TARGET;
+    this.#budgets = deps.budgets ?? AMPLE_BUDGETS;
+    this.fileBytes = deps.fileBytes ?? this.#budgets.fileBytes;
   }
 
   /** Plans a file and creates it. */
@@ -115,7 +117,7 @@ export class FileWriter {
     this.deps.store.assertWritable?.();
     const key = this.#keyOf(entry, range);
     const isTyped = format !== "jsonl" && this.#columnsOf(entry).length > 0;
-    const bytesMax = isTyped ? Math.min(this.fileBytes, TYPED_FILE_BYTES) : this.fileBytes;
+    const bytesMax = isTyped ? Math.min(this.fileBytes, this.#budgets.typedFileBytes) : this.fileBytes;
     const limits = { format, endMs: dayEndMs(firstTimestampMs), bytesMax, recordBytesMax: this.#recordBytesMax };
     return this.#encode(entry, from, end, limits, async (file) => {
       const plan = { to: file.to, key, format, sizeBytes: await this.#sizeToPlan(key, format, file) };

@@ -2,6 +2,7 @@
  * Collects the finished files of all of a table's segments into snapshots, and keeps the table small. A table's committer is the owner
  * of its first segment, or the lease holder while that has none. Two at once only waste work (`iceberg/next-version.ts`).
  */
+
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
@@ -9,6 +10,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
+import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { supports } from "../../metadata/commands/features.ts";
@@ -50,6 +52,8 @@ export interface TableCommitterDeps extends MergeDeps {
   readonly schemas: Pick<Schemas, "lookUpFor">;
   /** @default UPKEEP_LIMITS */
   readonly tableUpkeep?: UpkeepLimits | undefined;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly onFatal: (error: unknown) => void;
 }
@@ -307,7 +311,10 @@ export class TableCommitter {
     const { deps } = this;
     const base = await directory.readVersion(version);
     const options = { columns: columns.list, backfill, framedParts, lookUp: deps.schemas.lookUpFor(scopeId) };
-    if (!isRunning(backfill)) return mergeFiles(deps, directory, await planMerge(directory, base, watch.nextDay?.day ?? 0), options);
+    if (!isRunning(backfill)) {
+      const merge = await planMerge(directory, base, watch.nextDay?.day ?? 0, deps.budgets?.tableMergeBytes);
+      return mergeFiles(deps, directory, merge, options);
+    }
     const plan = await planBackfill(directory, base, backfill);
     const { remainingRecords } = plan;
     if (remainingRecords !== backfill.remainingRecords) {

@@ -2,17 +2,16 @@
  * Appends open batches in the background, and keeps what became of each until a round has recorded it. An append may outlive its round, and
  * even its batch, so each outcome names the epoch that was sent.
  */
+
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { OpenBatch, OutboxRow, RowVersion } from "../../io/sql/outbox/outbox-database.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { type ErrorCode, isPicoError, messageOf } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { stampSubject } from "../auth/subject.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { MISSING_KEY } from "../streams/sessions/key-rule.ts";
 
-/** No further append starts while this much is in flight. */
-const IN_FLIGHT_BYTES_MAX = 64 * MIB;
 /** A higher epoch is no relay's. Passing it could take the state's epoch beyond the safe integers, which would stop all streams. */
 const EPOCH_MAX = 2 ** 52;
 /** The rejections that a repeat would meet again. After any other error, the batch stays open. */
@@ -58,6 +57,8 @@ export interface BatchSenderDeps {
   /** Called after an outcome has been added. */
   readonly onOutcome: () => void;
   readonly onFatal: (error: unknown) => void;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export class BatchSender {
@@ -68,8 +69,9 @@ export class BatchSender {
 
   constructor(private readonly deps: BatchSenderDeps) {}
 
+  /** No further append starts while this is true. */
   get isFull(): boolean {
-    return this.#inFlightBytes >= IN_FLIGHT_BYTES_MAX;
+    return this.#inFlightBytes >= (this.deps.budgets ?? AMPLE_BUDGETS).outboxBytes;
   }
 
   /** Whether the batch is being appended, or has an outcome that has not been dropped. */

@@ -31,7 +31,7 @@ import type { Logger } from "../../lib/telemetry/log.ts";
 import { type FeatureSource, tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
-import { type Attempt, BatchSender, type RowRecord } from "./batch-sender.ts";
+import { type Attempt, BatchSender, type BatchSenderDeps, type RowRecord } from "./batch-sender.ts";
 import { describeRefusal, partFor, streamsIn } from "./change-parts.ts";
 import { planClaim } from "./claim-plan.ts";
 import { planFinish } from "./finish-plan.ts";
@@ -66,7 +66,7 @@ export interface OutboxSettings {
   readonly pollMs: number;
 }
 
-export interface OutboxRoundsDeps {
+export interface OutboxRoundsDeps extends Pick<BatchSenderDeps, "budgets"> {
   readonly clock: Clock;
   readonly log: Logger;
   readonly database: OutboxDatabase;

@@ -3,7 +3,7 @@ import { connect } from "node:http2";
 import { BUDGET_RETRY_MS } from "../../../src/api/http/live/live-reads.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { MIB, PAGE_BYTES_MAX, WORK_SLICE_BYTES } from "../../../src/lib/limits.ts";
-import { LARGE_RESPONSES_BYTES_MAX, PAGES_BYTES_MAX } from "../../../src/lib/response-budget.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import type { ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";
@@ -27,7 +27,7 @@ test("pages shrink as more requests are in flight, and an unbounded read is stil
   const poll = "GET /a?seq=now&live=long-poll HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n";
   const sockets = await Promise.all(Array.from({ length: WAITING }, () => openSocket(Number(new URL(url).port), poll)));
   while (stream.reads < 1 + WAITING) await fetch(url, { method: "HEAD" });
-  const share = PAGES_BYTES_MAX / (WAITING + 1);
+  const share = AMPLE_BUDGETS.pagesBytes / (WAITING + 1);
   const size = await pageBytes();
   expect(size).toBeLessThanOrEqual(share);
   expect(size).toBeGreaterThan(share - BODY.length);
@@ -50,7 +50,7 @@ test.each(["HTTP/1.1", "HTTP/2"] as const)(
   "large responses are rejected while slow clients exhaust the budget, and succeed after they disconnect (%s)",
   async (version) => {
     const stream = new FakeStream("/a");
-    stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW), "small");
+    stream.push("x".repeat(AMPLE_BUDGETS.largeResponsesBytes / SLOW), "small");
     const listeners = listenTo(stream);
     const url = `${listeners.pico}/a`;
     const openSlowClient = () => SLOW_CLIENTS[version](new URL(url), "/a?format=raw&count=1");
@@ -68,7 +68,7 @@ test.each(["HTTP/1.1", "HTTP/2"] as const)(
     for (const socket of sockets) socket.destroy();
     let again = await fetch(`${url}?format=raw`);
     while (again.status === 503) again = await fetch(`${url}?format=raw`);
-    expect((await again.bytes()).length).toBe(LARGE_RESPONSES_BYTES_MAX / SLOW);
+    expect((await again.bytes()).length).toBe(AMPLE_BUDGETS.largeResponsesBytes / SLOW);
     const events = (await followed).body?.getReader();
     expect(Buffer.from((await events?.read())?.value ?? []).toString("latin1", 0, 11)).toBe("event: data");
     await events?.cancel();
@@ -162,7 +162,7 @@ test("a JSON page of a large record has a length, and an unlimited read is strea
 
 test("a large JSON page holds its reservation until its client disconnects", async () => {
   const stream = new FakeStream("/a");
-  stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW));
+  stream.push("x".repeat(AMPLE_BUDGETS.largeResponsesBytes / SLOW));
   const listeners = listenTo(stream);
   const url = new URL(`${listeners.pico}/a`);
   const sockets = await Promise.all(Array.from({ length: SLOW }, () => SLOW_CLIENTS["HTTP/1.1"](url, "/a")));
@@ -186,7 +186,7 @@ test("many SSE readers of a JSON stream do not each copy a large record that exc
   const sockets = await Promise.all(Array.from({ length: FOLLOWERS }, () => openSocket(port, request)));
   await eventually("all wait", async () => stream.parkedCount === FOLLOWERS);
   const before = process.memoryUsage.rss();
-  const hasCopies = () => process.memoryUsage.rss() - before > 4 * LARGE_RESPONSES_BYTES_MAX;
+  const hasCopies = () => process.memoryUsage.rss() - before > 4 * AMPLE_BUDGETS.largeResponsesBytes;
   stream.push(JSON.stringify("x".repeat(30 * MIB)));
   await eventually("the budget is exhausted", async () => {
     const response = await fetch(`${listeners.durableStreams}/a?offset=-1`);
@@ -208,7 +208,7 @@ test.each([
     stream.push("small");
     const isLive = query.includes("live");
     const pushRest = () => {
-      stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW));
+      stream.push("x".repeat(AMPLE_BUDGETS.largeResponsesBytes / SLOW));
       stream.push("small");
     };
     if (!isLive) pushRest();
@@ -255,7 +255,7 @@ test.each(["bytes=0", "bytes=1", "live=sse"])(
   "clients that disconnect before a large response starts hold no budget (%s)",
   async (query) => {
     const stream = new FakeStream("/a");
-    stream.push("x".repeat(LARGE_RESPONSES_BYTES_MAX / SLOW), "small");
+    stream.push("x".repeat(AMPLE_BUDGETS.largeResponsesBytes / SLOW), "small");
     const { promise: isGone, resolve: release } = Promise.withResolvers<void>();
     let held = 0;
     const read = async (request: ReadRequest) => {

@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { SQS_REQUEST_BYTES_MAX } from "../../../src/api/sqs/server/listener.ts";
-import { REQUEST_BODIES_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { replyOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 
@@ -129,7 +129,7 @@ test("workers drain a queue in both protocols while a flood has used up the memo
   const queue = await client.createQueue("flooded");
   for (const body of ["a", "b"]) await queue.send(body);
   const [bodies] = read.mock.contexts;
-  bodies.charge(REQUEST_BODIES_BYTES_MAX, null);
+  bodies.charge(AMPLE_BUDGETS.requestBodiesBytes, null);
   try {
     expect((await queue.attempt("SendMessage", { MessageBody: "c" })).status).toBe(503);
     expect((await client.query({ Action: "SendMessage", MessageBody: "c".repeat(100_000) }, queue.url)).status).toBe(503);
@@ -139,6 +139,6 @@ test("workers drain a queue in both protocols while a flood has used up the memo
     await client.query({ Action: "DeleteMessage", ReceiptHandle: second.ReceiptHandle }, queue.url);
     expect(await queue.counts()).toEqual([0, 0, 0]);
   } finally {
-    bodies.charge(-REQUEST_BODIES_BYTES_MAX, null);
+    bodies.charge(-AMPLE_BUDGETS.requestBodiesBytes, null);
   }
 });

@@ -14,7 +14,9 @@ const ipv6 = (address: string) => ({ address, family: "IPv6", internal: false })
 const LOOPBACK = { lo: [{ ...ipv4("127.0.0.1"), internal: true }] };
 
 function read(environment: Environment = {}, interfaces: NetworkInterfaces = {}): Settings {
-  return readServeSettings(new FlagValues(new Map(), { ...SHARED, ...environment }), "/home/me", () => ({ ...LOOPBACK, ...interfaces }));
+  return readServeSettings(new FlagValues(new Map(), { ...SHARED, ...environment }), "/home/me", {
+    readInterfaces: () => ({ ...LOOPBACK, ...interfaces }),
+  });
 }
 
 const urlsOf = ({ pico, durableStreams }: Settings) => [pico?.advertisedUrl, durableStreams?.advertisedUrl];

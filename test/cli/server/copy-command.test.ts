@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { withProgress } from "../../../src/cli/server/copy-command.ts";
 import { MIB } from "../../../src/lib/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -8,7 +9,7 @@ import { FakeProcess } from "../fake-process.ts";
 async function progressOf(seconds: number, isErrorsTerminal: boolean): Promise<string[]> {
   const clock = new ManualClock();
   const self = Object.assign(new FakeProcess({ isErrorsTerminal }), { clock });
-  await withProgress(self, "c", async ({ onProgress }) => {
+  await withProgress({ self, values: new FlagValues(new Map(), {}) }, "c", async ({ onProgress }) => {
     for (let second = 0; second <= seconds; second++) {
       onProgress({ step: "copying", doneBytes: second * MIB, totalBytes: seconds * MIB });
       await clock.advance(1000);

@@ -8,7 +8,7 @@ import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
 const address = (ip: string) => [{ address: ip, family: "IPv4", internal: false }] as const;
 
 function read(environment: Environment, interfaces: NetworkInterfaces = { eth0: address("10.0.0.5") }) {
-  return readServeSettings(new FlagValues(new Map(), environment), "/home/me", () => interfaces).kafka;
+  return readServeSettings(new FlagValues(new Map(), environment), "/home/me", { readInterfaces: () => interfaces }).kafka;
 }
 
 test.each<[Environment, number]>([

@@ -41,7 +41,7 @@ test("the defaults apply without flags and variables", () => {
       kind: "local",
       id: -3,
       directory: "/home/me/data/wal",
-      parameters: { lingerMs: 0, batchBytesMax: 8 * MIB, inFlightMax: 2, backlogBytesMax: 256 * MIB },
+      parameters: { lingerMs: 0, batchBytesMax: 8 * MIB, inFlightMax: 2, backlogBytesMax: null },
     },
     pico: { listen: { host: "127.0.0.1", port: 4437 }, advertisedUrl: null },
     durableStreams: { listen: { host: "127.0.0.1", port: 4438 }, advertisedUrl: null },
@@ -255,7 +255,7 @@ test("--wal accepts Postgres, with smaller batches, but --storage does not", () 
     id: -3,
     config: { database: "d", tls: { mode: "require" }, connectionsMax: 10 },
     isUnsafeAllowed: false,
-    parameters: { lingerMs: 0, batchBytesMax: 1 << 20, inFlightMax: 8, backlogBytesMax: 256 << 20 },
+    parameters: { lingerMs: 0, batchBytesMax: 1 << 20, inFlightMax: 8, backlogBytesMax: null },
   });
   expect(read({ "--wal": "7@postgresql://u@h/d?allowUnsafe=true&batchInterval=2&segments=8&max=20" }).wal).toMatchObject({
     kind: "postgres",

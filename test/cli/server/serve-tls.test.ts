@@ -9,7 +9,7 @@ const REMOTE = { "--auth": "required", "--listen": "0.0.0.0:4437", "--meta-url":
 function read(flags: Record<string, string>, environment: Environment = {}): Settings {
   const given = new Map(Object.entries(flags).map(([flag, value]) => [flag, [value]]));
   const interfaces = { eth0: [{ address: "10.0.0.7", family: "IPv4", internal: false }] } as const;
-  return readServeSettings(new FlagValues(given, environment), "/home/me", () => interfaces);
+  return readServeSettings(new FlagValues(given, environment), "/home/me", { readInterfaces: () => interfaces });
 }
 
 test("the files come from flags or variables, and --tls-ca alone leaves the listeners plain", () => {

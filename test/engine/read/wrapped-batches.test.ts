@@ -1,10 +1,12 @@
 /** Wrapped batches in the log cache and in data objects. */
+
 import { expect, test } from "bun:test";
 import { isCompressed } from "../../../src/engine/objects/format.ts";
-import { UNWRAP_CACHE_BYTES, UnwrapCache } from "../../../src/engine/read/unwrap-cache.ts";
+import { UnwrapCache } from "../../../src/engine/read/unwrap-cache.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { searchByTime } from "../../../src/engine/search/time-search.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { blocksOf, buildCompressedObjects } from "../objects/data-object-fixtures.ts";
@@ -77,7 +79,7 @@ test("the cache of unwrapped batches evicts the least recently read", () => {
     cache.add(streamId, batch);
     cache.find(0, batch);
   }
-  expect(cache.sizeBytes).toBeLessThanOrEqual(UNWRAP_CACHE_BYTES);
+  expect(cache.sizeBytes).toBeLessThanOrEqual(AMPLE_BUDGETS.unwrapCacheBytes);
   expect([0, 1, 499].map((streamId) => cache.find(streamId, batch) !== undefined)).toEqual([true, false, true]);
 });
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
-import { RECOVERY_BATCH_BYTES } from "../../../src/engine/recovery/batch-replay.ts";
 import { type PeerRecoveryDeps, recoverPeer } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { RECOVERY_END_MS } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { noted } from "../../support/noted-log.ts";
@@ -39,7 +39,7 @@ async function fencedNode(prepare: (node: TestNode) => Promise<void>): Promise<T
 }
 
 /** Sets up a recovery of `node`, and the successor that serves its streams afterwards. */
-function setUpRecovery(node: TestNode, { batchBytes = RECOVERY_BATCH_BYTES, silentSinceMs = null } = {}) {
+function setUpRecovery(node: TestNode, { batchBytes = AMPLE_BUDGETS.recoveryBatchBytes, silentSinceMs = null } = {}) {
   const successor = node.successor();
   successor.own.add(formatRegistration(SECOND));
   const clock = new RecordingClock();

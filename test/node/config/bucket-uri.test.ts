@@ -95,7 +95,7 @@ test("error messages never contain a password", () => {
 
 test("WAL parameters default if absent or not numeric, are raised to the minimum, and are rejected above the maximum", () => {
   const read = (query: string, medium: "local" | "object" = "object") => readWalParameters(parse(`1@mem://w?${query}`), medium, "--wal");
-  const defaults = { lingerMs: 0, batchBytesMax: 8_388_608, inFlightMax: 16, backlogBytesMax: 268_435_456 };
+  const defaults = { lingerMs: 0, batchBytesMax: 8_388_608, inFlightMax: 16, backlogBytesMax: null };
   expect(read("")).toEqual(defaults);
   expect(read("linger=&batchInterval=x&maxBytesInBatch=1e3&maxInflightUploadCount=-1&maxUnflushedBytes=0x10")).toEqual(defaults);
   expect(read("maxBytesInBatch=0&maxInflightUploadCount=0&maxUnflushedBytes=0")).toEqual({

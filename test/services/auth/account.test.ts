@@ -4,6 +4,7 @@ import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { ROOT_SCOPE, type Scope } from "../../../src/lib/auth/scope.ts";
 import { FairShares } from "../../../src/lib/fair-shares.ts";
 import { MIB } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { ResponseBudget } from "../../../src/lib/response-budget.ts";
 import type { TokenEntry } from "../../../src/metadata/state/entries.ts";
 import type { Account, Traffic } from "../../../src/services/auth/account.ts";
@@ -126,7 +127,7 @@ test.each(["before", "after"])("a token without limits, known %s the body, canno
 
 test("a token without limits cannot fill the budget for large responses", () => {
   const { accounts } = start();
-  const budget = new ResponseBudget({ pendingRequests: 10_000 }, 8 * MIB);
+  const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 8 * MIB });
   const reserve = (id: string) => budget.heldBy(accounts.ofStored(tokenOf(id))).reserve(MIB);
   const releases = Array.from({ length: 6 }, () => reserve("a"));
   expect(() => reserve("a")).toThrow("used up its share");

@@ -1,6 +1,5 @@
 /** Builds a simulated node from `NodeCore`, as the server does, on the simulated backends of its host. */
 
-import { RECOVERY_BATCH_BYTES } from "../../../src/engine/recovery/batch-replay.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
@@ -8,6 +7,7 @@ import { DiskSpace } from "../../../src/io/disk/disk-space.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
 import { sameRegistration } from "../../../src/lib/identity/registration.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/node/admin/service/operations.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
@@ -215,7 +215,7 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       failoverTimeoutMs: options.cluster?.failoverTimeoutMs ?? 5000,
       hasFastFailover: hasFastFailover(options, nodeId),
       sessionsMax: options.sessionsMax,
-      recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? RECOVERY_BATCH_BYTES,
+      recoveryBatchBytes: options.cluster?.recoveryBatchBytes[nodeId - 1] ?? AMPLE_BUDGETS.recoveryBatchBytes,
       scrubIntervalMs: 0,
       ...(options.files === null ? {} : { fileBytes: options.files.fileBytes, tableUpkeep: options.files.tableUpkeep }),
     };

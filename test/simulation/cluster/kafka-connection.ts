@@ -1,4 +1,5 @@
 /** Runs Produce requests through the real handler of a simulated node, as one connection would. */
+
 import { Producing } from "../../../src/api/kafka/data/produce.ts";
 import { Partitions } from "../../../src/api/kafka/partitions.ts";
 import { partitionEnlister } from "../../../src/api/kafka/transactions/producers.ts";
@@ -6,6 +7,7 @@ import type { ResponseBody } from "../../../src/api/kafka/wire/frames.ts";
 import { WorkQueue } from "../../../src/lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { isRejection } from "../clients/client.ts";
 import type { World } from "../world/world.ts";
@@ -33,7 +35,7 @@ export function kafkaContextOf(core: NodeCore, clock: Clock, world: World) {
   return {
     clock,
     engine: core.engine,
-    settings: { requestBytesMax: REQUEST_BYTES_DEFAULT },
+    settings: { requestBytesMax: REQUEST_BYTES_DEFAULT, budgets: AMPLE_BUDGETS },
     metadata,
     streams,
     transactions,

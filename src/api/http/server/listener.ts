@@ -11,8 +11,10 @@ import type { ListenerTls } from "../../../io/tls/sources.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
 import { RenewingServer } from "./renewing-server.ts";
+import { openResponseBudget } from "./response-budget.ts";
 
 /**
  * The idle timeout of a connection, which also ends a stalled upload. Live reads are exempt (`suspendIdleTimer`): they
@@ -45,6 +47,8 @@ export interface ListenOptions {
   readonly port: number;
   /** @default null, for plain HTTP */
   readonly tls?: ListenerTls | null;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export interface HttpListener {
@@ -84,7 +88,8 @@ export function createHttpListener(
     }
   };
 
-  const bind = (hostname: string, port: number, handler: ExchangeHandler, pair: CertificatePair | null): Server<unknown> => {
+  const bind = (options: ListenOptions, port: number, handler: ExchangeHandler, pair: CertificatePair | null): Server<unknown> => {
+    const { hostname, budgets = AMPLE_BUDGETS } = options;
     let server: Server<unknown> | null = null;
     const app = new Elysia({
       serve: { idleTimeout: idleSeconds, maxRequestBodySize: BUN_BODY_BYTES_MAX, development: false, http2: true },
@@ -100,16 +105,18 @@ export function createHttpListener(
     }
     server = app.server;
     if (server === null) throw new PicoError("settings", `cannot listen on ${hostname}:${port}`, { hostname, port, isStartup: true });
+    openResponseBudget(server, budgets);
     return server;
   };
 
   return {
-    listen({ hostname, port, tls = null }) {
+    listen(options) {
+      const { hostname, port, tls = null } = options;
       if (tls === null) {
-        const server = bind(hostname, port, handle, null);
+        const server = bind(options, port, handle, null);
         running = { servers: [server], port: server.port ?? port, stopRenewing: () => {} };
       } else {
-        running = new RenewingServer({ ...tls, clock, handle, port, bind: (...rest) => bind(hostname, ...rest) });
+        running = new RenewingServer({ ...tls, clock, handle, port, bind: (...rest) => bind(options, ...rest) });
       }
       const host = hostname.includes(":") ? `[${hostname}]` : hostname;
       return { address: `${tls === null ? "http" : "https"}://${host}:${running.port}` };

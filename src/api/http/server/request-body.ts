@@ -16,8 +16,9 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
-import { KIB, REQUEST_BODIES_BYTES_MAX } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import type { GarbageMeter } from "../../../lib/memory-governor.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
@@ -42,7 +43,7 @@ export interface BodyChunks {
 }
 
 export interface RequestBodiesOptions {
-  /** @default REQUEST_BODIES_BYTES_MAX */
+  /** @default that of `AMPLE_BUDGETS` */
   readonly bytesInFlightMax?: number | undefined;
   /** The listener's idle timeout. @default IDLE_SECONDS */
   readonly idleSeconds?: number;
@@ -64,7 +65,7 @@ export class RequestBodies {
 
   constructor(
     bytesMax: number,
-    { bytesInFlightMax = REQUEST_BODIES_BYTES_MAX, idleSeconds = IDLE_SECONDS, memory }: RequestBodiesOptions = {},
+    { bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes, idleSeconds = IDLE_SECONDS, memory }: RequestBodiesOptions = {},
   ) {
     this.#bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
@@ -105,6 +106,8 @@ export class RequestBodies {
     if (length === 0) return use(EMPTY_BYTES);
     chargeAppend(exchange, length ?? 0);
     if (length !== null && this.#canReserveUpFront(length)) return this.#readWhole(exchange, length, use);
+    // Reading a body that cannot fit would only make garbage, and take the budget from those that can.
+    if (length !== null) this.#assertRoom(exchange, length);
     // Accessing `body` creates a stream, which costs more than reading most bodies, so the paths above avoid it.
     const { body } = exchange.request;
     return body === null ? use(EMPTY_BYTES) : this.#readCounted(exchange, body, length, bytesMax).then(use);
@@ -265,13 +268,16 @@ export class RequestBodies {
   }
 
   #reserve(exchange: Exchange, count: number): void {
+    this.#assertRoom(exchange, count);
+    this.charge(count, holderOf(exchange));
+  }
+
+  #assertRoom(exchange: Exchange, count: number): void {
     const bytesMax = this.#bytesInFlightMax * (exchange.traffic === "settle" ? 1 + SETTLE_RESERVE_SHARE : 1);
     if (this.#bytesInFlight + count > bytesMax) {
       throw unavailable(`${this.#bytesInFlight} bytes of request bodies are in flight, the limit is ${this.#bytesInFlightMax}`);
     }
-    const holder = holderOf(exchange);
-    if (!this.#shares.allows(holder, count, bytesMax - this.#bytesInFlight)) throw shareUsedUp();
-    this.charge(count, holder);
+    if (!this.#shares.allows(holderOf(exchange), count, bytesMax - this.#bytesInFlight)) throw shareUsedUp();
   }
 }
 

@@ -3,7 +3,7 @@
 import type { Server, UnderlyingSource } from "bun";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
-import { ResponseBudget } from "../../../lib/response-budget.ts";
+import { ResponseBudget, type ResponseSizes } from "../../../lib/response-budget.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 
 /**
@@ -15,6 +15,11 @@ export function pacedBody(source: UnderlyingSource<Uint8Array>): ReadableStream<
 }
 
 const budgets = new WeakMap<Server<unknown>, ResponseBudget>();
+
+/** Call once the server listens. */
+export function openResponseBudget(server: Server<unknown>, sizes: ResponseSizes): void {
+  budgets.set(server, new ResponseBudget(server, sizes));
+}
 
 /** Returns the budget of the listener that received the request, as its token may use it. */
 export function budgetOf(exchange: Pick<Exchange, "server" | "grant">): ResponseBudget {

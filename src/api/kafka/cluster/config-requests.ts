@@ -133,7 +133,8 @@ function newValueOf(
   return { name, value: isAppend ? value : null };
 }
 
-function describeBrokerConfigs({ createsTopics, partitionsDefault, requestBytesMax }: KafkaSettings): ConfigEntry[] {
+function describeBrokerConfigs(settings: KafkaSettings): ConfigEntry[] {
+  const { createsTopics, partitionsDefault } = settings;
   return sortByName([
     ...BROKER_DEFAULTS,
     defaultConfig("auto.create.topics.enable", createsTopics, "boolean", "False with --no-kafka-auto-create."),
@@ -142,6 +143,6 @@ function describeBrokerConfigs({ createsTopics, partitionsDefault, requestBytesM
     defaultConfig("log.cleanup.policy", "delete", "list", "A new topic is not compacted."),
     defaultConfig("min.insync.replicas", 1, "int", "Every write is durable before it is acknowledged."),
     defaultConfig("num.partitions", partitionsDefault, "int", "Set by --kafka-partitions."),
-    defaultConfig("socket.request.max.bytes", produceBytesMaxOf(requestBytesMax), "int", "The largest Produce request."),
+    defaultConfig("socket.request.max.bytes", produceBytesMaxOf(settings), "int", "The largest Produce request."),
   ]);
 }

@@ -9,7 +9,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, runInline, type Steps } from "../../../lib/async/work-queue.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
@@ -40,8 +40,6 @@ import { checkPartitionCount } from "./request-size.ts";
 
 /** A request of at most this size without compression is decoded at once. Others go through the work queue. */
 const INLINE_BYTES_MAX = 128 * KIB;
-/** The converted records that all requests together hold until their submission. Beyond it, a request submits what it has so far. */
-const HELD_BYTES_MAX = 32 * MIB;
 /** The requests that a producer keeps in flight by default. */
 const PRODUCER_REQUESTS_MAX = 5;
 /**
@@ -59,7 +57,7 @@ type PartitionResponse = ResponseBody<"Produce">["responses"][number]["partition
 
 type ProduceContext = FailureReporter &
   Pick<KafkaContext, "clock" | "engine" | "metadata" | "streams" | "partitions" | "work" | "enlist"> & {
-    readonly settings: Pick<KafkaSettings, "requestBytesMax">;
+    readonly settings: Pick<KafkaSettings, "requestBytesMax" | "budgets">;
   };
 type ProduceRequest = Pick<KafkaRequest<"Produce">, "version" | "body">;
 type ProduceCall = Pick<Call, "grant" | "connectionNumber" | "signal" | "startNext" | "countUnanswered">;
@@ -204,7 +202,8 @@ export class Producing {
     const decoded: (DecodedPart | FailedPart)[] = [];
     for (const part of parts) {
       if (decoded.length > 0) {
-        if (this.#heldBytes > HELD_BYTES_MAX) break;
+        // The request then submits what it has so far.
+        if (this.#heldBytes > this.context.settings.budgets.kafkaConvertedBytes) break;
         yield;
       }
       try {

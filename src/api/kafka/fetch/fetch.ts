@@ -27,7 +27,7 @@ const PREPARED_PARTITIONS_MAX = 32;
 const NOTE_USE_INTERVAL_MS = 60_000;
 
 export function fetchHandlers(context: KafkaContext, sessions = new SessionCache(context)): Handlers {
-  const prepared = new PreparedBatches<PreparedPage>(context.clock);
+  const prepared = new PreparedBatches<PreparedPage>(context.clock, context.settings.budgets.kafkaPreparedBytes);
   return {
     Fetch: (request, call) =>
       sessions.use(request.body, call, (session, named) => new Fetch(context, prepared, session, request, call).serve(named)),

@@ -4,10 +4,7 @@
  * goes by its generation instead of its id.
  */
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { MIB } from "../../../lib/limits.ts";
 
-/** For all consumers together. Beyond it, batches are encoded when they are fetched. */
-export const PREPARED_BYTES_MAX = 32 * MIB;
 /** A consumer that takes longer is slow enough that encoding does not hold it up. */
 export const PREPARED_MS_MAX = 2000;
 
@@ -21,12 +18,16 @@ export class PreparedBatches<Batches> {
   readonly #entries = new Map<string, Entry<Batches>>();
   #bytes = 0;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(
+    private readonly clock: Clock,
+    /** For all consumers together. Beyond it, batches are encoded when they are fetched. */
+    private readonly bytesMax: number,
+  ) {}
 
   /** Calls `encode` unless the batch exists or there is no room. It never rejects, and returns at most `bytes` bytes or null. */
   prepare(streamId: number, offset: number, bytes: number, encode: () => Promise<Batches | null>): void {
     const key = keyOf(streamId, offset);
-    if (this.#entries.has(key) || this.#bytes + bytes > PREPARED_BYTES_MAX) return;
+    if (this.#entries.has(key) || this.#bytes + bytes > this.bytesMax) return;
     const batch = encode();
     // The bytes stay counted for as long as they are being read.
     const expiry = this.clock.schedule(PREPARED_MS_MAX, () => void batch.then(() => this.remove(streamId, offset)));

@@ -317,10 +317,11 @@ export class Connection implements SocketEvents {
   }
 
   #takeFrame(): boolean {
-    const { requestBytesMax } = this.#deps.context.settings;
+    const { settings } = this.#deps.context;
+    const { requestBytesMax } = settings;
     let frame: Uint8Array | null = null;
     try {
-      frame = this.#inbox.take(this.#authentication.isAdmitted ? produceBytesMaxOf(requestBytesMax) : UNAUTHENTICATED_FRAME_BYTES_MAX);
+      frame = this.#inbox.take(this.#authentication.isAdmitted ? produceBytesMaxOf(settings) : UNAUTHENTICATED_FRAME_BYTES_MAX);
       if (frame === null) {
         if (!this.#isOpen) this.#stopTaking();
         return false;

@@ -42,14 +42,15 @@ export class KafkaListener {
     const { context, credentials, stats } = deps;
     const connections = this.#connections;
     // A connection holds about one response at a time.
-    const responses = new ResponseBudget({
+    const load = {
       get pendingRequests() {
         return connections.size;
       },
-    });
+    };
+    const responses = new ResponseBudget(load, context.settings.budgets);
     const handlers: Handlers = { ...deps.createHandlers(responses), ApiVersions: () => ({ apiKeys, ...ANNOUNCED_FEATURES }) };
     const apiKeys = announcedVersions(API_NAMES.filter((api) => api in handlers || api === "SaslHandshake" || api === "SaslAuthenticate"));
-    const reads = new ReadBudget(deps.bodies, context.clock);
+    const reads = new ReadBudget(deps.bodies, context.clock, context.settings.budgets);
     this.#deps = deps;
     this.#shared = { context, handlers, credentials, reads, responses, stats, onFinished: (connection) => this.#remove(connection) };
   }

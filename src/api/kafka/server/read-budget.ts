@@ -9,7 +9,7 @@
 
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
-import { PRODUCE_BYTES_MAX, WAITING_BYTES_MAX } from "../limits.ts";
+import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
 
 /** The node's budget for request bodies, which the HTTP listeners use too. */
 export interface BodyBudget {
@@ -39,6 +39,7 @@ export class ReadBudget {
   constructor(
     private readonly bodies: BodyBudget,
     private readonly clock: Pick<Clock, "schedule">,
+    private readonly budgets: MemoryBudgets,
   ) {}
 
   /** A negative count releases. */
@@ -54,14 +55,14 @@ export class ReadBudget {
   }
 
   hasRoomToWait(bytes: number, holder: Holder | null): boolean {
-    const freeBytes = WAITING_BYTES_MAX - this.#waitingRequestBytes;
+    const freeBytes = this.budgets.kafkaWaitingBytes - this.#waitingRequestBytes;
     return bytes < freeBytes && this.#waitingShares.allows(holder, bytes, freeBytes);
   }
 
   /** If false, `onRoom` follows. `isStuck` means that the reader can release nothing until it has read more. */
   mayRead(reader: Reader, isStuck: boolean): boolean {
     if (!this.bodies.isFull(reader.holder)) return true;
-    if (isStuck && this.#overdrawnBytes < PRODUCE_BYTES_MAX) this.#overdrawing ??= reader;
+    if (isStuck && this.#overdrawnBytes < this.budgets.kafkaProduceBytes) this.#overdrawing ??= reader;
     if (this.#overdrawing === reader) return true;
     this.#waiting.add(reader);
     this.#timer ??= this.clock.schedule(POLL_MS, () => this.#wake());

@@ -37,6 +37,8 @@ export interface MetricsCollectorDeps {
   /** When the TLS certificate expires, or null without TLS. */
   readonly certificateExpiresAtMs?: () => number | null;
   readonly limitedCounts?: () => NodeStats["limitedCounts"];
+  /** @default unknown */
+  readonly memoryLimitBytes?: number | undefined;
   /** Whether the node is ready for requests. */
   readonly isReady: () => boolean;
 }
@@ -130,6 +132,7 @@ export class MetricsCollector {
       streams: this.streams,
       eventLoopDelays: this.#sampler.eventLoopDelays,
       residentBytes: process.memoryUsage.rss(),
+      memoryLimitBytes: this.#deps.memoryLimitBytes ?? null,
       cpuSeconds: (user + system) / 1e6,
       openFileDescriptors,
       certificateExpiresAtMs: this.#deps.certificateExpiresAtMs?.() ?? null,

@@ -447,6 +447,11 @@ const PROCESS: readonly MetricDefinition[] = [
   ),
   gauge("process_resident_memory_bytes", "Resident memory", ({ residentBytes }) => residentBytes),
   gauge(
+    "pico_memory_limit_bytes",
+    "Memory that the node may use: --memory-limit, the limit of its container or service, or the memory of its machine",
+    ({ memoryLimitBytes }) => memoryLimitBytes,
+  ),
+  gauge(
     "process_open_fds",
     "Open file descriptors, including sockets; no value if the platform does not report them",
     ({ openFileDescriptors }) => openFileDescriptors,

@@ -90,6 +90,8 @@ export interface NodeStats {
   /** How late timers fired. */
   readonly eventLoopDelays: DurationHistogram;
   readonly residentBytes: number;
+  /** The memory that the node may use, or null if that is unknown. */
+  readonly memoryLimitBytes: number | null;
   /** CPU time used by the process. */
   readonly cpuSeconds: number;
   /** Null if the platform does not report it. */

@@ -124,7 +124,10 @@ export const ActivityResponse = t.Object(
       }),
       { description: "The file systems that this node writes to" },
     ),
-    memory: t.Object({ residentBytes: Count("Resident memory of the process") }),
+    memory: t.Object({
+      residentBytes: Count("Resident memory of the process"),
+      limitBytes: Nullable(Count("Memory that the node may use"), "if that is unknown"),
+    }),
   },
   { $id: "Activity" },
 );

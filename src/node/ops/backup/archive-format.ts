@@ -136,14 +136,20 @@ export async function writeImage(
 }
 
 /** Throws `corrupt` or `incompatible` if the image cannot be read. */
-export async function readImage(store: ObjectStore, clusterId: string, index: number): Promise<Image> {
+export function readImage(store: ObjectStore, clusterId: string, index: number): Promise<Image> {
+  return readRows(store, clusterId, index, () => true);
+}
+
+/** Verifies all rows, and makes an image of those that `isKept` selects. */
+async function readRows(store: ObjectStore, clusterId: string, index: number, isKept: (row: SnapshotRow) => boolean): Promise<Image> {
   const root = backupRoot(clusterId);
   const manifest = await readSnapshotManifest(store, root, index);
   if (manifest === null) {
     const where = manifestKey(root, index);
     throw new PicoError("corrupt", `${where} has just been deleted from ${store.description}`, { where });
   }
-  const byKind = Map.groupBy((await Array.fromAsync(mirroredRows(store, root, manifest))).flat(), ({ key }) => key.split("/", 1)[0]);
+  const parts = await Array.fromAsync(mirroredRows(store, root, manifest), (rows) => rows.filter(isKept));
+  const byKind = Map.groupBy(parts.flat(), ({ key }) => key.split("/", 1)[0]);
   const rowsOf = (kind: string): SnapshotRow[] =>
     (byKind.get(kind) ?? []).map(({ key, value }) => ({ key: key.slice(kind.length + 1), value }));
   const only = (kind: string): Uint8Array => rowsOf(kind)[0]?.value ?? new Uint8Array();
@@ -168,7 +174,7 @@ export async function readImage(store: ObjectStore, clusterId: string, index: nu
 
 /** Verifies the whole image, and throws as `readImage` does. */
 export async function readOutline(store: ObjectStore, clusterId: string, index: number): Promise<ImageOutline> {
-  return outlineOf(await readImage(store, clusterId, index));
+  return outlineOf(await readRows(store, clusterId, index, ({ key }) => !key.startsWith("wal/")));
 }
 
 export function outlineOf({ atMs, items, keep, losses, restoredAtMs, siblings, database }: Image): ImageOutline {

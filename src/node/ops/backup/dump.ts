@@ -1,10 +1,8 @@
 /** Loads a copied database and copied WALs into memory, where they can be read and changed as a node would. */
-import { inspectWal, type TakenWal } from "../../../engine/recovery/wal-takeover.ts";
-import { ObjectWal } from "../../../engine/wal/stores/object.ts";
+import { inspectWal, type ReadableWal, type TakenWal } from "../../../engine/recovery/wal-takeover.ts";
 import type { DatabaseDump, LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
 import { SQLITE_MEMORY_PATH } from "../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../io/sql/sqlite/sqlite-store.ts";
-import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
@@ -81,10 +79,14 @@ export async function loadWal(
   segments: readonly CopiedSegment[],
   { allowsHoles = false }: { readonly allowsHoles?: boolean } = {},
 ): Promise<TakenWal> {
-  const store = new ObjectWal(new MemoryObjectStore(clock), "backup");
-  for (const { name, number, bytes } of segments) {
-    if (sameRegistration(name, entry.name)) await store.create(name, number, bytes);
-  }
+  const own = new Map(segments.filter(({ name }) => sameRegistration(name, entry.name)).map(({ number, bytes }) => [number, bytes]));
+  // It returns the segments themselves. A store in memory would copy them, and they are the largest thing that a backup holds.
+  const store: ReadableWal = {
+    description: "the backup",
+    kind: "object",
+    list: async (_, above) => [...own.keys()].filter((number) => number > above).sort((left, right) => left - right),
+    read: async (_, number) => own.get(number) ?? null,
+  };
   const reportedNumber = allowsHoles ? null : 0;
   return inspectWal({ store, clock, random, registration: entry.name, position: positionOf(entry), reportedNumber });
 }

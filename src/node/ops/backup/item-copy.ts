@@ -4,6 +4,7 @@
  *
  * Invariant: a copy is replaced only by bytes that have passed that check.
  */
+
 import { verifyObject } from "../../../engine/scrub/verify-object.ts";
 import { hashChunks, readChunks } from "../../../io/storage/chunks.ts";
 import { type Digest, deleteAll } from "../../../io/storage/object-store.ts";
@@ -14,6 +15,7 @@ import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import { parseObjectKey } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey } from "../../../metadata/state/payload-key.ts";
 import type { FileStore } from "../../../services/export/file-service.ts";
@@ -21,8 +23,6 @@ import type { Item } from "./archive-format.ts";
 import type { CopyDeps } from "./setup.ts";
 
 export const CONCURRENT_COPIES = 16;
-/** The items that are in memory together. A larger one is copied alone. */
-const BYTES_IN_FLIGHT_MAX = 128 * MIB;
 /** A larger payload is copied in chunks. A smaller one takes one read, and its write can be retried. */
 const WHOLE_PAYLOAD_BYTES_MAX = 16 * MIB;
 const CHUNK_READING = { chunkBytes: 8 * MIB, readsMax: 3 };
@@ -58,12 +58,12 @@ export interface CopyOptions {
 
 /** Works on several items at a time, and reports the progress. */
 export async function forEachItem(
-  { clusterId, clock, random, onProgress }: Omit<CopyDeps, "log">,
+  { clusterId, clock, random, onProgress, budgets = AMPLE_BUDGETS }: Omit<CopyDeps, "log">,
   step: "copying" | "verifying",
   items: readonly Item[],
   work: (task: ItemTask) => Promise<void>,
 ): Promise<void> {
-  const memory = new Semaphore(BYTES_IN_FLIGHT_MAX);
+  const memory = new Semaphore(budgets.copyBytes);
   const totalBytes = bytesOf(items);
   let doneBytes = 0;
   await mapConcurrently(items, CONCURRENT_COPIES, async (item) => {

@@ -1,4 +1,5 @@
 /** A *setup* is where a node or a cluster keeps its state: a database, an object store, a WAL, and the root of its tables. */
+
 import { dirname, join } from "node:path";
 import { ObjectWal } from "../../../engine/wal/stores/object.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
@@ -8,6 +9,7 @@ import type { ReplacingStore } from "../../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../../io/storage/s3/open.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
+import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { defaultFilesRoot } from "../../backends/file-store.ts";
@@ -29,6 +31,8 @@ export interface CopyDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly onProgress: (progress: CopyProgress) => void;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
 }
 
 export type CopyProgress =

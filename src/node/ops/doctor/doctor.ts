@@ -32,7 +32,7 @@ import { checkOutbox } from "./outbox.ts";
 import { checkPorts, isNodeOf } from "./ports.ts";
 import { checkStart } from "./start-checks.ts";
 import { checkIdentity, checkMissingDatabase } from "./stores.ts";
-import { checkClock, checkOpenFiles, readClocks } from "./system.ts";
+import { checkClock, checkMemory, checkOpenFiles, readClocks } from "./system.ts";
 import { checkTls } from "./tls.ts";
 import { checkWal } from "./wal.ts";
 
@@ -68,6 +68,7 @@ export async function* runChecks(settings: Settings, clock: Clock): AsyncGenerat
   const plainText = authWarning(settings);
   if (plainText !== null) yield { level: "warn", what: "TLS", detail: plainText };
   yield* checkNodeId(settings);
+  yield checkMemory(settings);
   yield await checkOpenFiles();
   yield checkClock(before, readClocks(clock), lastWriteMs);
 }

@@ -1,7 +1,10 @@
-/** Checks the open file limit and the system clock. */
+/** Checks the limits on memory and open files, and the system clock. */
+
 import fs from "node:fs/promises";
 import type { Clock } from "../../../lib/clock.ts";
 import { DATABASE_CLOCK_JUMP_MS } from "../../../lib/limits.ts";
+import { describeMemory, memoryWarning } from "../../config/memory.ts";
+import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";
 
 /** File descriptors that the node needs for its WAL, data objects, database and listeners. */
@@ -18,6 +21,11 @@ export interface Clocks {
 
 export function readClocks(clock: Clock): Clocks {
   return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() };
+}
+
+export function checkMemory(settings: Settings): Finding {
+  const warning = memoryWarning(settings);
+  return { level: warning === null ? "ok" : "warn", what: "memory", detail: warning ?? describeMemory(settings) };
 }
 
 /** The limits of this process are those that a node started the same way would have. */

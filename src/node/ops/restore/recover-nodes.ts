@@ -2,11 +2,13 @@
  * Does the nodes' recovery for them, on a copy of the metadata in memory: it turns every WAL into data objects, and ends every
  * registration. The result looks like a cluster that has stopped. So any nodes can start on it, in any order, with any ids and any WAL.
  */
-import { RECOVERY_BATCH_BYTES, replayInBatches } from "../../../engine/recovery/batch-replay.ts";
+
+import { replayInBatches } from "../../../engine/recovery/batch-replay.ts";
 import { Uploader } from "../../../engine/upload/uploader.ts";
 import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { missingClaim } from "../../../services/export/root-guard.ts";
 import type { CopiedSegment } from "../backup/archive-format.ts";
@@ -35,8 +37,9 @@ export async function recoverNodes(
   // Clients may hold positions in streams that were created after the backup.
   await propose(metadata, raiseIds(metadata, { streamIdMax: 0, objectIdMax: 0 }));
   const store = new MemoryObjectStore(clock);
-  const uploader = new Uploader({ clusterId, clock, random, log, metadata, store });
-  const replayDeps = { clock, metadata, uploader, batchBytes: RECOVERY_BATCH_BYTES };
+  const { budgets = AMPLE_BUDGETS } = deps;
+  const uploader = new Uploader({ clusterId, clock, random, log, metadata, store, budgets });
+  const replayDeps = { clock, metadata, uploader, batchBytes: budgets.recoveryBatchBytes };
   const options = { signal: new AbortController().signal, onReplayed: () => {} };
   for (const entry of running) {
     const { lastNumber } = await replayInBatches(replayDeps, entry.name, await loadWal(deps, entry, segments), options);

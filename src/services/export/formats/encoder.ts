@@ -1,12 +1,8 @@
 /** The interface of the encoders, which turn the records of one stream or topic segment into the bytes of one file. */
-import { MIB } from "../../../lib/limits.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import type { ParquetLayout } from "../parquet/layout.ts";
 import type { FileColumn } from "./column-extractor.ts";
 import type { FileRecord } from "./columns.ts";
-
-/** A file ends once it has this size. */
-export const FILE_BYTES_TARGET = 128 * MIB;
 
 export interface EncoderOptions {
   /** The stream's content type, which decides the type of the `value` column. */

@@ -1,6 +1,7 @@
 /** Rewrites files of one day as one, with the same rows, which merges the small files of a finished day. A commit then swaps them. */
 
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { FilledRows, Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type Backfill, backfillMark } from "../../../metadata/state/table-export.ts";
@@ -14,7 +15,7 @@ import type { ManifestFile } from "./manifest-list.ts";
 import type { TableDirectory } from "./table-directory.ts";
 import type { TableVersion } from "./table-metadata.ts";
 import { dataFileKey } from "./table-paths.ts";
-import { MERGE_BYTES_MAX, MERGE_FILES_MAX, SMALL_FILE_BYTES } from "./upkeep.ts";
+import { MERGE_FILES_MAX, SMALL_FILE_BYTES } from "./upkeep.ts";
 
 const CONCURRENT_READS = 8;
 const UNLIMITED = { endMs: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
@@ -57,7 +58,12 @@ export function coversDay({ firstDay, lastDay }: ManifestFile, day: number): boo
   return firstDay <= day && day <= lastDay;
 }
 
-export async function planMerge(directory: TableDirectory, table: TableVersion, day: number): Promise<MergePlan> {
+export async function planMerge(
+  directory: TableDirectory,
+  table: TableVersion,
+  day: number,
+  bytesMax: number = AMPLE_BUDGETS.tableMergeBytes,
+): Promise<MergePlan> {
   const inputs: InputFile[] = [];
   let sizeBytes = 0;
   const manifests = (await directory.readManifests(table.snapshots.at(-1))).filter((manifest) => coversDay(manifest, day));
@@ -66,7 +72,7 @@ export async function planMerge(directory: TableDirectory, table: TableVersion, 
     for (const { status, file } of await directory.readEntries(manifest)) {
       if (status === "deleted" || file.day !== day || file.sizeBytes >= SMALL_FILE_BYTES) continue;
       sizeBytes += file.sizeBytes;
-      if (sizeBytes > MERGE_BYTES_MAX || inputs.length === MERGE_FILES_MAX) return { day, inputs, completedAtMs: null };
+      if (sizeBytes > bytesMax || inputs.length === MERGE_FILES_MAX) return { day, inputs, completedAtMs: null };
       const { metrics: _metrics, ...input } = file;
       inputs.push(input);
     }

@@ -12,8 +12,6 @@ const FULL_MANIFEST_FILES = MANIFESTS_PER_MERGE ** 3;
 /** Each metadata file lists all retained snapshots, so only a reader that has just found its name needs an older one. */
 export const VERSIONS_KEPT = 10;
 export const SMALL_FILE_BYTES = 8 * MIB;
-/** The input of one merge. Its output is held in memory. */
-export const MERGE_BYTES_MAX = 32 * MIB;
 export const MERGE_FILES_MAX = 5000;
 
 /** The simulator lowers these. */

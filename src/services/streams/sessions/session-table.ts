@@ -11,6 +11,7 @@
  *
  * Known limit: an acquire that is rejected with an unknown code is proposed again immediately, for up to 10 s.
  */
+
 import type { Engine } from "../../../engine/engine.ts";
 import { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
@@ -21,6 +22,7 @@ import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
 import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
@@ -41,8 +43,8 @@ const SESSION_PRODUCERS_MANY = 100;
 export const SESSION_IDLE_MS_MIN = 1000;
 /** The approximate memory of a session without producers. */
 export const SESSION_BYTES = 500;
-/** Above this many sessions, opening one drops others that are briefly idle. Busy ones are never dropped. */
-export const SESSIONS_MAX = 50_000;
+/** The default limit. Above this many sessions, opening one drops others that are briefly idle. Busy ones are never dropped. */
+export const SESSIONS_MAX: number = AMPLE_BUDGETS.sessions;
 const EVICTION_CHECKS_MAX = 4;
 
 /** Callbacks to the table's owner. */

@@ -13,6 +13,7 @@ import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
 import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
@@ -125,7 +126,7 @@ describe("event streams", () => {
   });
 
   test.each(["reads them all", "leaves"])("pieces keep their reservation until the client %s", async (what) => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
     const { body, clock } = open(sourceInPieces(["a", "b"]).source, undefined, budget);
     const reader = body.getReader();
     await reader.read();
@@ -143,7 +144,7 @@ describe("event streams", () => {
   });
 
   test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
     const source: EventSource = {
       next(_, reserveBytes) {
         reserveBytes(MIB);
@@ -166,7 +167,7 @@ describe("event streams", () => {
 
   test("a record that exceeds the budget is not re-encoded while it waits, heartbeats continue, and it is sent once it fits", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * MIB });
     const release = budget.reserve(MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
@@ -201,7 +202,7 @@ describe("event streams", () => {
 
   test("a reader that waits for budget polls the tail, and ends when the stream is deleted", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * MIB });
     const release = budget.reserve(3 * MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
@@ -230,7 +231,7 @@ describe("event streams", () => {
 
   test("a large record is encoded only once what it holds fits the budget", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, 3 * PAGE_BYTES_MAX);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * PAGE_BYTES_MAX });
     const release = budget.reserve(PAGE_BYTES_MAX);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(PAGE_BYTES_MAX + 1));
@@ -259,7 +260,7 @@ describe("event streams", () => {
 
   test("a retry leaves no reservation if the record no longer exists", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
     const release = budget.reserve(MIB);
     const chunks: NextChunk[] = ["wait", new Uint8Array(1), null];
     let calls = 0;
@@ -366,7 +367,7 @@ describe("event streams", () => {
   });
 
   test("after a disconnect, a chunk being produced keeps its reservation until it completes and cannot reserve more", async () => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
     const produced = Promise.withResolvers<NextChunk>();
     let reserveBytes: ReserveBytes = () => {};
     let isWaiting = true;

@@ -3,6 +3,7 @@ import { denseSpanOf, picoPartEncoder, recordsMaxOf } from "../../../../src/api/
 import { streamPages } from "../../../../src/api/http/server/streamed-pages.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { withGaps } from "../../../engine/records/record-fixtures.ts";
@@ -51,7 +52,7 @@ test("a response that has begun is not aborted when other responses exhaust the 
   service.push("x".repeat(100_000), "y".repeat(100_000));
   service.push("z");
   const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 200_000 });
-  const budget = new ResponseBudget({ pendingRequests: 100_000 }, 100_000);
+  const budget = new ResponseBudget({ pendingRequests: 100_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 100_000 });
   budget.reserve(100_000);
   const sources = { service, committed: service, work: new WorkQueue(systemClock) };
   const body = streamPages(sources, { page, last: 3 }, picoPartEncoder("raw", denseSpanOf(page, 3)), budget);

@@ -3,13 +3,14 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { RelayedBody } from "../../../../src/api/http/proxy/relayed-body.ts";
 import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 
 const SIZE = 200 * KIB;
 
 test.each(["read", "cancel"])("bodies that clients do not read are bounded, and release their budget on %s", async (end) => {
-  const budget = new ResponseBudget({ pendingRequests: 10_000 }, MIB);
+  const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
   let ended = 0;
   const bodies = Array.from({ length: 8 }, () => {
     const source = Object.assign(new Readable({ read() {} }), { headers: {} });

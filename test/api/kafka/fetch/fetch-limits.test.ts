@@ -1,9 +1,11 @@
 /** Fetch behind a listener on the manual clock, with a stream that is only pretended. */
+
 import { describe, expect, test } from "bun:test";
 import { fetchHandlers } from "../../../../src/api/kafka/fetch/fetch.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { quiet } from "../../../support/manual-clock.ts";
 import { type FakeSocket, fakeListener, frameOf } from "../server/fake-listener.ts";
@@ -21,7 +23,7 @@ function startListener(batch?: RecordBatchView) {
   const { connect, clock, stats } = fakeListener({ Fetch: (request, call) => fetchHandlers(context).Fetch?.(request, call) ?? null });
   const context = {
     clock,
-    settings: {},
+    settings: { budgets: AMPLE_BUDGETS },
     fetchStats: stats.fetches,
     log: { error: () => {} },
     responses: new ResponseBudget({ pendingRequests: 1 }),

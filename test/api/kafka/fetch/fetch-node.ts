@@ -1,4 +1,5 @@
 /** Fetch on a node with the manual clock and fake sockets. Its topics are the plain streams `t0`, `t1` and so on. */
+
 import { fetchHandlers } from "../../../../src/api/kafka/fetch/fetch.ts";
 import { SessionCache } from "../../../../src/api/kafka/fetch/session-cache.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
@@ -7,6 +8,7 @@ import { Partitions } from "../../../../src/api/kafka/partitions.ts";
 import { KafkaStats } from "../../../../src/api/kafka/server/stats.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { create, type NodeGroup } from "../../../services/ownership/node-group.ts";
 import { quiet } from "../../../support/manual-clock.ts";
@@ -31,7 +33,7 @@ export function serveFetches({ clock }: NodeGroup, node: NodeCore, { shareBytes 
     engine,
     log: silentLog,
     notices: new Notices(clock, { warn: (message) => warnings.push(message) }),
-    settings: {},
+    settings: { budgets: AMPLE_BUDGETS },
     fetchStats: new KafkaStats().fetches,
     responses: { shareBytes },
     partitions: new Partitions({ clock, metadata, router, gate }),

@@ -1,13 +1,14 @@
 import { expect, test } from "bun:test";
-import { PREPARED_BYTES_MAX, PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/fetch/prepared-batches.ts";
+import { PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/fetch/prepared-batches.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 test("batches are encoded once, and hold their room until they are taken or expire", async () => {
   const clock = new ManualClock();
-  const prepared = new PreparedBatches<Uint8Array>(clock);
+  const prepared = new PreparedBatches<Uint8Array>(clock, AMPLE_BUDGETS.kafkaPreparedBytes);
   const encoded: number[] = [];
   const prepare = (offset: number) =>
-    prepared.prepare(1, offset, PREPARED_BYTES_MAX / 2, async () => {
+    prepared.prepare(1, offset, AMPLE_BUDGETS.kafkaPreparedBytes / 2, async () => {
       encoded.push(offset);
       return Uint8Array.of(offset);
     });

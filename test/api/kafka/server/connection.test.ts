@@ -6,7 +6,6 @@ import {
   IDLE_MS_MAX,
   IDLE_WITH_OFFSETS_MS_MAX,
   PIPELINE_DEPTH_MAX,
-  PRODUCE_BYTES_MAX,
   STALL_MS_MAX,
 } from "../../../../src/api/kafka/limits.ts";
 import { NOTICE_INTERVAL_MS } from "../../../../src/api/kafka/notices.ts";
@@ -15,6 +14,7 @@ import { ERROR_CODES, KafkaError } from "../../../../src/api/kafka/wire/errors.t
 import type { ResponseBody } from "../../../../src/api/kafka/wire/frames.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { quiet } from "../../../support/manual-clock.ts";
 import { decodeResponse } from "../support/client-frames.ts";
 import { FRAME_BYTES_MAX, fakeListener, frameOf } from "./fake-listener.ts";
@@ -168,7 +168,7 @@ test("requests that wait exceed a full budget by no more than the largest reques
     socket.receive(frame.subarray(0, MIB));
     if (!socket.isPaused) socket.receive(frame.subarray(MIB));
   }
-  expect(held.length).toBe(Math.ceil(PRODUCE_BYTES_MAX / frame.length));
+  expect(held.length).toBe(Math.ceil(AMPLE_BUDGETS.kafkaProduceBytes / frame.length));
   held[0]?.resolve(DONE);
   await clock.advance(100);
   expect(sockets.slice(held.length).filter(({ isPaused }) => !isPaused).length).toBe(1);

@@ -13,6 +13,7 @@ import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../../../src/api/kafka/wire/schema.ts";
 import { concatBytes } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { encodeRequest } from "../support/client-frames.ts";
@@ -92,6 +93,7 @@ export function createListener(handlers: Handlers, bind: Bind, { budgetBytes = 2
     partitionsDefault: 1,
     rebalanceDelayMs: 0,
     requestBytesMax: FRAME_BYTES_MAX,
+    budgets: AMPLE_BUDGETS,
   };
   const context = { clock, log, notices: new Notices(clock, log), settings, onInvariantBroken: () => {} };
   const listener = new KafkaListener({ context, createHandlers: () => handlers, credentials, bodies, stats, bind, hasStarted: () => true });

@@ -1,0 +1,84 @@
+/** The clients of the loads. They retry what a busy node rejects, and throw on any other failure. */
+import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
+import { MIB } from "../../src/lib/limits.ts";
+import type { SiteNode } from "./site.ts";
+
+const RETRY_MS = 200;
+
+/** The bytes that a node has acknowledged, by stream. */
+export class Written extends Map<string, number> {
+  add(stream: string, bytes: number): void {
+    this.set(stream, (this.get(stream) ?? 0) + bytes);
+  }
+}
+
+export interface Appends {
+  readonly streams: readonly string[];
+  readonly body: Uint8Array;
+  readonly clients: number;
+  /** The clients stop once this much is acknowledged, or after `durationMs`. */
+  readonly totalBytes?: number;
+  readonly durationMs?: number;
+}
+
+export function streamNames(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, at) => `/${prefix}-${at}`);
+}
+
+export async function append(node: SiteNode, appends: Appends, written: Written = new Written()): Promise<Written> {
+  const { streams, body, clients, totalBytes = Number.POSITIVE_INFINITY, durationMs = Number.POSITIVE_INFINITY } = appends;
+  const endMs = performance.now() + durationMs;
+  let startedCount = 0;
+  const client = async (): Promise<void> => {
+    while (startedCount * body.length < totalBytes && performance.now() < endMs) {
+      const stream = streams[startedCount++ % streams.length] ?? "";
+      const response = await request(`${node.url}${stream}`, { method: "POST", headers: { "Pico-Create": "true" }, body }, endMs);
+      if (response !== null) written.add(stream, body.length);
+    }
+  };
+  await Promise.all(Array.from({ length: clients }, client));
+  return written;
+}
+
+/** Reads every stream in the largest pages, and throws if one has less than was acknowledged. */
+export async function readBack(node: SiteNode, written: Written, clients: number): Promise<void> {
+  await mapConcurrently([...written], clients, async ([stream, writtenBytes]) => {
+    let readBytes = 0;
+    for (let sequence: string | null = "0"; sequence !== null; ) {
+      const page = await request(`${node.url}${stream}?seq=${sequence}&bytes=${4 * MIB}&format=raw`);
+      readBytes += page?.sizeBytes ?? 0;
+      sequence = page?.headers.get("Pico-Up-To-Date") === "true" ? null : (page?.headers.get("Pico-Next-Seq") ?? null);
+    }
+    if (readBytes < writtenBytes) throw new Error(`${stream} has ${readBytes} bytes instead of ${writtenBytes}`);
+  });
+}
+
+interface Page {
+  readonly headers: Headers;
+  readonly sizeBytes: number;
+}
+
+/** Returns null if the node has still not accepted the request at `endMs`. */
+async function request(url: string, init: RequestInit = {}, endMs = Number.POSITIVE_INFINITY): Promise<Page | null> {
+  while (performance.now() < endMs) {
+    const signal = Number.isFinite(endMs) ? AbortSignal.timeout(Math.ceil(endMs - performance.now())) : null;
+    try {
+      const response = await fetch(url, { ...init, signal });
+      const bytes = await response.bytes();
+      if (response.ok) return { headers: response.headers, sizeBytes: bytes.length };
+      if (response.status < 500) throw new Error(`${url} returned ${response.status}: ${Buffer.from(bytes)}`);
+    } catch (error) {
+      if (signal?.aborted !== true) throw error;
+    }
+    await Bun.sleep(RETRY_MS);
+  }
+  return null;
+}
+
+/** Runs kcat with librdkafka's defaults, and returns the number of lines that it prints. */
+export async function kcat(node: SiteNode, args: readonly string[]): Promise<number> {
+  const child = Bun.spawn(["kcat", "-q", "-b", node.kafkaAddress, ...args], { stdin: "ignore", stdout: "pipe", stderr: "pipe" });
+  const [output, errors] = await Promise.all([child.stdout.text(), child.stderr.text()]);
+  if ((await child.exited) !== 0) throw new Error(`kcat failed: ${errors}`);
+  return output.split("\n").length - 1;
+}

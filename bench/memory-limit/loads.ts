@@ -1,0 +1,112 @@
+/** The loads that take the most memory. Each throws if a record that was acknowledged cannot be read. */
+import { randomBytes } from "node:crypto";
+import { join } from "node:path";
+import { KIB, MIB } from "../../src/lib/limits.ts";
+import { budgetsFor } from "../../src/lib/memory-budgets.ts";
+import { clickEvents } from "../bucket/events.ts";
+import { NodeMetrics } from "../lib/node-metrics.ts";
+import { append, kcat, readBack, streamNames, type Written } from "./clients.ts";
+import type { Site, SiteNode } from "./site.ts";
+
+const CLIENTS = 8;
+const FLOOD_CLIENTS = 128;
+const STALL_MS = 10_000;
+const BULK = { streams: streamNames("bulk", CLIENTS), body: randomBytes(MIB), clients: CLIENTS };
+const COLUMNS = "event_type:string,timestamp:timestamp,user_id:long,page:string,device.os:string";
+
+export const LOADS = { stall, "large-records": largeRecords, kafka, merge, table, restart, failover, backup };
+
+/** Clients write 200 MiB and read it back. Then the store stalls, while many more of them write. */
+async function stall(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  const written = await append(node, { ...BULK, totalBytes: 200 * MIB });
+  await readBack(node, written, CLIENTS);
+  await site.withStalledStore(async () => void (await append(node, { ...BULK, clients: FLOOD_CLIENTS, durationMs: STALL_MS }, written)));
+  await readBack(node, written, CLIENTS);
+}
+
+/** Clients write and read the largest records that the node takes. */
+async function largeRecords(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  const budgets = budgetsFor(site.options.limitBytes);
+  const body = randomBytes(site.options.setup === "bucket" ? budgets.postgresRequestBytes : budgets.requestBytes);
+  await readBack(node, await append(node, { ...BULK, body, totalBytes: 256 * MIB }), CLIENTS);
+}
+
+/** A producer fills 100 partitions with 300 MiB, and four consumers then catch up from the start. */
+async function kafka(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  const lines = Array.from({ length: 100 * KIB }, () => randomBytes(768).toString("base64"));
+  await site.run("ample", ["create", "/events", "--partitions", "100", "--endpoint", node.url]);
+  await produce(site, node, "events", lines, 3);
+  const counts = await Promise.all([1, 2, 3, 4].map(() => kcat(node, ["-C", "-t", "events", "-e", "-f", "\n"])));
+  if (counts.some((count) => count !== lines.length * 3)) throw new Error(`the consumers got ${counts.join(", ")} records`);
+}
+
+/** A larger node leaves 400 MiB in eight uploads of 1,000 streams. The node merges them, while clients write and read. */
+async function merge(site: Site): Promise<void> {
+  const appends = { streams: streamNames("wide", 1000), body: randomBytes(48 * KIB), clients: 32 };
+  const larger = await site.startNode("ample");
+  const written = await append(larger, { ...appends, totalBytes: 330 * MIB });
+  await larger.crash();
+  const node = await site.startNode("limited");
+  await append(node, { ...appends, totalBytes: 150 * MIB }, written);
+  await readBack(node, written, CLIENTS);
+  await site.until("a merge has ended", async () => (await NodeMetrics.read(node.adminUrl)).value("pico_compactions_total") > 0);
+}
+
+/** A producer writes 150 MiB of JSON into a table with typed columns. */
+async function table(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  const endpoint = ["--endpoint", node.url];
+  await site.run("ample", ["create", "/clicks", "--partitions", "4", "--files", "iceberg", "--columns", COLUMNS, ...endpoint]);
+  await produce(site, node, "clicks", clickEvents(100_000), 5);
+  await site.run("ample", ["topic", "flush", "/clicks", ...endpoint]);
+}
+
+/** The node starts on the full WAL that a larger node has left. */
+async function restart(site: Site): Promise<void> {
+  const written = await leaveFullWal(site);
+  await readBack(await site.startNode("limited"), written, CLIENTS);
+}
+
+/** It takes that WAL over as another node. A local WAL cannot be taken over, so on files this is a restart. */
+async function failover(site: Site): Promise<void> {
+  const written = await leaveFullWal(site);
+  await readBack(
+    await site.startNode("limited", site.options.minio === null ? [] : ["--node-id", "2", "--routing", "proxy"]),
+    written,
+    CLIENTS,
+  );
+}
+
+/** Two backups of a larger node, which has 400 MiB in objects and an upload's worth in its WAL, and a restore. */
+async function backup(site: Site): Promise<void> {
+  const larger = await site.startNode("ample");
+  const written = await append(larger, { ...BULK, streams: ["/bulk"], totalBytes: 400 * MIB });
+  await larger.crash();
+  await append(await site.startNode("ample"), { ...BULK, totalBytes: 46 * MIB }, written);
+  const archive = site.options.minio?.uri("/archive") ?? join(site.directory, "archive");
+  const command = ["backup", "--to", archive, "--keep", "7", ...(await site.locations())];
+  await site.run("limited", command);
+  await site.run("limited", [...command, "--verify"]);
+  await site.run("limited", ["restore", "--from", archive, ...(await site.locations("restored"))]);
+  await readBack(await site.startNode("ample", [], "restored"), written, CLIENTS);
+}
+
+async function produce(site: Site, node: SiteNode, topic: string, lines: readonly string[], times: number): Promise<void> {
+  const path = join(site.directory, "lines");
+  await Bun.write(path, `${lines.join("\n")}\n`);
+  for (let time = 0; time < times; time++) await kcat(node, ["-P", "-t", topic, "-l", path]);
+}
+
+/** The node's backlog limit is raised so that no upload starts, and it is killed with as much as the default limit allows. */
+async function leaveFullWal(site: Site): Promise<Written> {
+  const { minio, setup } = site.options;
+  const wals = { bucket: "meta?", "bucket-wal": minio?.uri("/original", "&"), files: `-3@file://${join(site.directory, "original/wal")}?` };
+  const noUploads = ["--wal-upload-threshold", String(512 * MIB), "--wal-upload-interval-ms", "0"];
+  const larger = await site.startNode("ample", ["--wal", `${wals[setup]}maxUnflushedBytes=${1024 * MIB}`, ...noUploads]);
+  const written = await append(larger, { ...BULK, totalBytes: 256 * MIB });
+  await larger.crash();
+  return written;
+}

@@ -1,0 +1,101 @@
+/**
+ * Finds out how much memory this process may use: the lowest limit of its control group and that group's ancestors, or else the
+ * machine's memory. The runtime's own figure ignores ancestors, such as a systemd slice or a Kubernetes pod.
+ */
+import { readFileSync } from "node:fs";
+import { totalmem } from "node:os";
+import { posix } from "node:path";
+
+export interface MemoryLimit {
+  readonly bytes: number;
+  /** `flag` stands for `--memory-limit`. */
+  readonly source: "cgroup" | "machine" | "flag";
+}
+
+/** Returns a file's text, or null if it cannot be read. */
+export type ReadText = (path: string) => string | null;
+
+interface CgroupVersion {
+  /** Whether a line of `/proc/self/cgroup` with these controllers names the group that limits memory. */
+  isGroup(controllers: string): boolean;
+  isMount(type: string, options: string): boolean;
+  /** The files of a group that can have a limit, each with a pattern that captures it. */
+  readonly limits: Readonly<Record<string, RegExp>>;
+}
+
+/** Without a limit, version 2 has the word `max` instead, and version 1 a number beyond any machine's memory. */
+const NUMBER = /^(\d+)$/m;
+
+const VERSIONS: readonly CgroupVersion[] = [
+  {
+    isGroup: (controllers) => controllers.split(",").includes("memory"),
+    isMount: (type, options) => type === "cgroup" && options.split(",").includes("memory"),
+    // The statistics include the limits of ancestors that a container cannot see.
+    limits: { "memory.limit_in_bytes": NUMBER, "memory.stat": /^hierarchical_memory_limit (\d+)$/m },
+  },
+  {
+    isGroup: (controllers) => controllers === "",
+    isMount: (type) => type === "cgroup2",
+    // Above `memory.high` the kernel does not kill a process, but slows it so much that it would miss its heartbeats.
+    limits: { "memory.max": NUMBER, "memory.high": NUMBER },
+  },
+];
+
+export function readMemoryLimit(read: ReadText = readText, machineBytes: number = totalmem()): MemoryLimit {
+  const cgroupBytes = Math.min(...VERSIONS.flatMap((version) => limitsOf(version, read)));
+  return cgroupBytes < machineBytes ? { bytes: cgroupBytes, source: "cgroup" } : { bytes: machineBytes, source: "machine" };
+}
+
+function limitsOf(version: CgroupVersion, read: ReadText): number[] {
+  const limits: number[] = [];
+  for (const directory of directoriesOf(version, read)) {
+    for (const [file, pattern] of Object.entries(version.limits)) {
+      const bytes = Number(pattern.exec(read(`${directory}/${file}`) ?? "")?.[1]);
+      if (bytes > 0) limits.push(bytes);
+    }
+  }
+  return limits;
+}
+
+/** Returns the directories from the topmost visible group down to that of this process. */
+function directoriesOf(version: CgroupVersion, read: ReadText): string[] {
+  const group = groupOf(version, read);
+  if (group === null) return [];
+  for (const line of linesOf(read("/proc/self/mountinfo"))) {
+    const [mount = "", fileSystem = ""] = line.split(" - ");
+    const [type = "", , options = ""] = fileSystem.split(" ");
+    if (!version.isMount(type, options)) continue;
+    // Without a cgroup namespace, a container sees the full path of its group, but only that group is mounted.
+    const [root = "/", mountPoint = ""] = mount.split(" ").slice(3).map(unescapeMountField);
+    const names = posix.relative(root, group).split("/").filter(Boolean);
+    if (names[0] === "..") continue;
+    return [mountPoint, ...names.map((_, at) => posix.join(mountPoint, ...names.slice(0, at + 1)))];
+  }
+  return [];
+}
+
+function groupOf(version: CgroupVersion, read: ReadText): string | null {
+  for (const line of linesOf(read("/proc/self/cgroup"))) {
+    const match = /^\d+:(?<controllers>[^:]*):(?<path>\/.*)$/.exec(line)?.groups;
+    if (match !== undefined && version.isGroup(match.controllers ?? "")) return match.path ?? null;
+  }
+  return null;
+}
+
+/** The kernel writes spaces and backslashes in these fields as octal escapes. The names of systemd's units often have a backslash. */
+function unescapeMountField(field: string): string {
+  return field.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
+}
+
+function linesOf(text: string | null): string[] {
+  return text?.split("\n") ?? [];
+}
+
+function readText(path: string): string | null {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    // Other systems have none of these files, and the root group has no limits.
+    return null;
+  }
+}

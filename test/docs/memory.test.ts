@@ -1,0 +1,24 @@
+import { expect, test } from "bun:test";
+import { MIB } from "../../src/lib/limits.ts";
+import { budgetsFor, type MemoryBudgets } from "../../src/lib/memory-budgets.ts";
+
+const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
+  "a request body": "requestBytes",
+  "a request body, with the WAL in Postgres": "postgresRequestBytes",
+  "a Kafka Produce request": "kafkaProduceBytes",
+  "request bodies in progress": "requestBodiesBytes",
+  "records that wait for an upload": "backlogBytes",
+  "an upload": "uploadBytes",
+  "a data object": "objectBytes",
+  "the cache of recent records": "logCacheBytes",
+  "the cache of data objects": "blockCacheBytes",
+  "an exported file": "fileBytes",
+};
+
+test("the page on memory has the sizes of the budgets", async () => {
+  const page = await Bun.file(new URL("../../docs/operate/memory.md", import.meta.url)).text();
+  for (const [row, name] of Object.entries(ROWS)) {
+    const sizes = [256, 512, 2048].map((limitMib) => budgetsFor(limitMib * MIB)[name] / MIB);
+    expect(page).toContain(`| ${row} | ${sizes.join(" | ")} |`);
+  }
+});
