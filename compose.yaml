@@ -6,12 +6,18 @@
 #
 #   ./compile.sh --all && PICO_EXECUTABLE=./dist/pico-linux-arm64 docker compose up
 #
+# The first start builds MinIO from source, which takes a few minutes. To use an image that has `minio` and `sh` instead:
+#
+#   MINIO_IMAGE=registry.example.com/minio:TAG docker compose up
+#
 # To keep the metadata and the WAL in Postgres, as a cluster does, add deploy/docker/postgres.yaml.
 #
 # Streams are at http://127.0.0.1:4437, the dashboard at http://127.0.0.1:9090. Neither is reachable from other machines.
 services:
   minio:
-    image: quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z
+    # If this is empty, Compose builds the image without first asking a registry for it.
+    image: ${MINIO_IMAGE:-}
+    build: deploy/docker/minio
     # MinIO treats each directory in /data as a bucket.
     entrypoint: ["sh", "-c", "mkdir -p /data/picomq && exec minio server --address :9000 /data"]
     environment:
@@ -22,6 +28,7 @@ services:
     ports:
       # Clients upload and download payloads directly, at the node's --payload-endpoint.
       - 127.0.0.1:9000:9000
+    restart: unless-stopped
 
   pico:
     image: debian:stable-slim

@@ -15,7 +15,8 @@ import { freePort } from "./free-port.ts";
 import { GO_BUILD_ENVIRONMENT } from "./go-build.ts";
 
 const root = dirname(import.meta.dir);
-const MODULE = "github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c";
+/** The Dockerfile for Compose and the docs name the same version, which test/deploy/compose.test.ts checks. */
+export const MINIO_MODULE = "github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c";
 const CONDA_PACKAGE = "minio-server=2025.01.20.14.49.07";
 const FOLDER = join(root, ".cache/minio");
 const GO_PATHS = ["go", "/usr/local/go/bin/go"];
@@ -76,10 +77,10 @@ export async function buildMinio(): Promise<string> {
   if (go === undefined)
     throw new Error("MinIO needs micromamba or Go; install Go (https://go.dev/dl/), or set PICO_TEST_MINIO to a MinIO executable");
   mkdirSync(FOLDER, { recursive: true });
-  console.error(`building ${MODULE}; this takes a few minutes`);
+  console.error(`building ${MINIO_MODULE}; this takes a few minutes`);
   const env = { ...GO_BUILD_ENVIRONMENT, ...process.env, GOBIN: FOLDER };
-  const child = Bun.spawn([go, "install", "-ldflags=-s -w", MODULE], { env, stdio: ["ignore", "ignore", "inherit"] });
-  if ((await child.exited) !== 0) throw new Error(`go install ${MODULE} failed; see its output above`);
+  const child = Bun.spawn([go, "install", "-ldflags=-s -w", MINIO_MODULE], { env, stdio: ["ignore", "ignore", "inherit"] });
+  if ((await child.exited) !== 0) throw new Error(`go install ${MINIO_MODULE} failed; see its output above`);
   return MINIO_PATH;
 }
 

@@ -14,6 +14,7 @@ services:
       POSTGRES_DB: picomq
     volumes:
       - database:/var/lib/postgresql/data
+    restart: unless-stopped
 
   pico:
     depends_on: [postgres]
