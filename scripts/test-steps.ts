@@ -83,6 +83,7 @@ const processes: Stage = [
   secondTierTests("tables in PyIceberg", ["test/e2e/interop/tables"], 5, 8),
   // One per round, and one for the final check of the directory. Chaos and store faults kill nodes on Postgres and MinIO.
   program("3 kill rounds with the WAL in Postgres", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "3", "--postgres-wal"], 4, 6),
+  secondTierTests("power cuts on ext4 and XFS", ["test/e2e/systems/power-cut"], 5, 5),
   program("8 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "8"], 9, 4),
   // Two cases do not apply on a node that does not own the stream.
   program("Pico protocol through a proxying node, secure", "test/e2e/pico/run.ts", ["--through", "proxy", "--secure"], 133, 5),
@@ -247,5 +248,10 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     ],
     [longTierTests("Confluent's serializers and Debezium, into tables", ["test/e2e/interop/schemas"], 2, 20)],
     [longTierTests("slow clients, zones and a flood of the WAL", ["test/e2e/long"], 5, 40)],
+    // The limits allow for a first run, which installs the system.
+    [longTierTests("systemd and the backup timer", ["test/e2e/systems/systemd"], 7, 20)],
+    [longTierTests("Docker and both Compose files", ["test/e2e/systems/docker"], 4, 45)],
+    [longTierTests("SeaweedFS", ["test/e2e/systems/seaweedfs"], 3, 15)],
+    [longTierTests("the oldest supported Postgres", ["test/e2e/systems/postgres"], 4, 20)],
   ],
 };
