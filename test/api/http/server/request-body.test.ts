@@ -87,6 +87,11 @@ test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodi
   expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
+test("a declared body that cannot fit is rejected before any of it has arrived", async () => {
+  bodies.charge(BUDGET_BYTES - BODY_BYTES + 1, null);
+  expect(await statusOf(begin(0))).toBe(503);
+});
+
 test("the body of a settlement is read although appends have used up the budget", async () => {
   bodies.charge(BUDGET_BYTES, null);
   expect((await append(1)).status).toBe(503);
