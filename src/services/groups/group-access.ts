@@ -81,6 +81,7 @@ function mayList(grant: Grant, group: string, { names, othersPrefix }: KnownStre
   const isPath = group.startsWith("/");
   if (isPath && !grant.covers(group)) return false;
   if (!names.every((name) => grant.covers(name))) return false;
-  // If some streams are unknown, only a name that belongs to the token is safe to show.
-  return othersPrefix === null || grant.coversPrefix(othersPrefix) || isPath;
+  // A group with no streams, or with unknown ones, may be another tenant's. Then only a name that belongs to the token is safe to show.
+  const hasOnlyOwnStreams = othersPrefix === null ? names.length > 0 : grant.coversPrefix(othersPrefix);
+  return hasOnlyOwnStreams || isPath;
 }

@@ -59,6 +59,16 @@ test.each<[string, Matcher[], string[]]>([
   expect(await list(token, "&prefix=b")).toEqual(expected.filter((group) => group.startsWith("b")));
 });
 
+test("a group whose streams are all gone is listed only to a token that covers its name", async () => {
+  await ok(ROOT, `${node.pico}/fourth/gone`, { method: "PUT" });
+  const offsets = { "/fourth/gone": { position: 0 } };
+  for (const group of ["left", "/fourth/left"]) await ok(ROOT, `${urlOf(group)}/offsets`, { method: "PUT", body: { offsets } });
+  await ok(ROOT, `${node.pico}/fourth/gone`, { method: "DELETE" });
+  const listOf = async (prefix: string) => list(await issue(node, { ...READ_WRITE, streams: [{ prefix }] }));
+  expect([await listOf("/third/"), await listOf("/fourth/")]).toEqual([[], ["/fourth/left"]]);
+  expect(await list(ROOT, "&prefix=left")).toEqual(["left"]);
+});
+
 test("a token with an automatic prefix lists only the groups under it", async () => {
   const token = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/acme/" }], autoPrefixStreams: true });
   expect([await list(token), await list(token, "&order=use")]).toEqual([["own"], ["own"]]);
