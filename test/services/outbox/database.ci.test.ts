@@ -155,6 +155,21 @@ describeOnPostgres("the outbox's database", (server) => {
     });
   });
 
+  test("a row is dated by its insert and not by its transaction, also in a table that an earlier release has printed", async () => {
+    await using application = await Application.create(server());
+    const isDatedByInsert = () =>
+      application.sql.begin(async (sql) => {
+        await sql`SELECT pg_sleep(0.002)`;
+        const [row] = await sql`INSERT INTO pico_outbox (stream) VALUES ('/a') RETURNING created_at > now() AS is_later`;
+        return row.is_later;
+      });
+    expect(await isDatedByInsert()).toBe(true);
+    await application.sql`ALTER TABLE pico_outbox ALTER created_at SET DEFAULT now()`;
+    expect(await isDatedByInsert()).toBe(false);
+    await application.createTables();
+    expect(await isDatedByInsert()).toBe(true);
+  });
+
   test("an added column does no harm, even if it is named like any word in the relay's statements", async () => {
     await using stage = await Stage.start(server());
     const { application } = stage;

@@ -33,6 +33,17 @@ const REVOKE_END_USERS = `  EXECUTE (
     FROM pg_roles WHERE rolname IN (${END_USER_ROLES.map((role) => `'${role}'`).join(", ")})
   );`;
 
+/**
+ * An id's window counts from `created_at`. Earlier releases printed `now()`, the start of the transaction, by which a job that is sent late
+ * in a long one could pass for a duplicate. The condition keeps an application's own default, and spares a second run the lock.
+ */
+const DATE_BY_INSERT = `  IF EXISTS (
+    SELECT FROM pg_attrdef JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
+    WHERE adrelid = 'pico_outbox'::regclass AND attname = 'created_at' AND pg_get_expr(adbin, adrelid) = 'now()'
+  ) THEN
+    ALTER TABLE pico_outbox ALTER created_at SET DEFAULT clock_timestamp();
+  END IF;`;
+
 /** Its semicolons are escaped, because some migration tools split a file at each one. */
 function doBlock(...statements: readonly string[]): string {
   const body = statements.join("\n").replaceAll("'", "''").replaceAll(";", "\\x3b");
@@ -49,7 +60,7 @@ export const OUTBOX_TABLES_SQL = `CREATE TABLE IF NOT EXISTS pico_outbox (
   key text,
   body text,
   headers jsonb,
-  created_at timestamptz NOT NULL DEFAULT now(),
+  created_at timestamptz NOT NULL DEFAULT clock_timestamp(),
   error text,
   CHECK (octet_length(concat(stream, key, body, headers)) <= ${OUTBOX_ROW_BYTES_MAX})
 ) WITH (vacuum_truncate = off);
@@ -68,4 +79,7 @@ ${doBlock(REVOKE_END_USERS)}
 
 -- The indexes of the waiting and the failed rows.
 ${doBlock(createIndex("pico_outbox_waiting", "error IS NULL"), createIndex("pico_outbox_failed", "error IS NOT NULL"))}
+
+-- In an existing table too, a row is dated by its insert, and not by the start of its transaction.
+${doBlock(DATE_BY_INSERT)}
 `;
