@@ -33,8 +33,8 @@ export class LocalFiles {
       const wal = await this.wal.findChanged();
       const stores = await this.stores.findChanged();
       if (stopping.aborted) return null;
-      const [path] = [...stores, ...wal];
-      if (path !== undefined) return { error: movedError(path), canUpload: stores.length === 0 };
+      if (stores[0] !== undefined) return { error: movedStoreError(stores[0]), canUpload: false };
+      if (wal[0] !== undefined) return { error: movedWalError(wal[0]), canUpload: true };
     }
   }
 
@@ -44,10 +44,17 @@ export class LocalFiles {
   }
 }
 
-function movedError(path: string): PicoError {
-  const problem = `${path} was moved, deleted or replaced while the node was using it`;
+/** It has the exit code of an invalid setting, after which systemd does not restart the node. A restart would create an empty cluster. */
+function movedStoreError(path: string): PicoError {
   const risk = "a copy that was made meanwhile, as by mv to another disk, may lack the latest records";
-  return new PicoError("durability", `${problem}; ${risk}. Start the node on its files' new location, and stop it before moving them`, {
-    path,
-  });
+  const remedy = "Start the node on its files' new location, and stop it before moving them";
+  return new PicoError("settings", `${describeChange(path)}; ${risk}. ${remedy}`, { path });
+}
+
+function movedWalError(path: string): PicoError {
+  return new PicoError("durability", `${describeChange(path)}; start the node again, and leave its WAL alone while it runs`, { path });
+}
+
+function describeChange(path: string): string {
+  return `${path} was moved, deleted or replaced while the node was using it`;
 }

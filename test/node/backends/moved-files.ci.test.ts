@@ -55,10 +55,20 @@ for (const [name, happen] of Object.entries(ACCIDENTS)) {
   test(`a node stops if ${name}`, async () => {
     const { node, append, data, elsewhere } = await startWithRecord();
     happen(data, elsewhere);
-    expect(String((await node.stopped).error)).toMatch(new RegExp(`${data}/\\S+ was moved, deleted or replaced`));
+    const { error } = await node.stopped;
+    expect(String(error)).toMatch(new RegExp(`${data}/\\S+ was moved, deleted or replaced`));
+    // A supervisor that restarted it would get an empty cluster.
+    expect(error).toMatchObject({ code: "settings" });
     expect(await append("second").catch(() => "no connection")).toBe("no connection");
   });
 }
+
+test("a node goes on after a cleaner has removed its empty directories", async () => {
+  const { node, data } = await startWithRecord({ PICO_STOP_TIMEOUT_SEC: "20" });
+  remove(join(data, "objects/~temporary"));
+  await node.stop("the upload needs that directory");
+  expect(await (await start(data)).read()).toBe("first");
+});
 
 test("a node whose directory is renamed stops, and has everything when it starts there", async () => {
   const { node, data, elsewhere } = await startWithRecord();

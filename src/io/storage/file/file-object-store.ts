@@ -117,14 +117,14 @@ export class FileObjectStore implements ObjectStore {
   async create(key: string, bytes: Uint8Array): Promise<"created" | "exists"> {
     this.#checkCreate(key);
     const temporary = this.#newTemporaryPath();
-    return this.#createWithTimeout(key, temporary, () => writeSynced(temporary, bytes));
+    return this.#createWithTimeout(key, temporary, () => this.#writeSynced(temporary, bytes));
   }
 
   async replace(key: string, bytes: Uint8Array): Promise<void> {
     this.#checkCreate(key);
     const temporary = this.#newTemporaryPath();
     const rename = async (): Promise<void> => {
-      await writeSynced(temporary, bytes);
+      await this.#writeSynced(temporary, bytes);
       await this.#directories.make(directoryOf(key));
       await fs.rename(temporary, this.#pathOf(key));
       await this.#directories.sync([directoryOf(key)]);
@@ -150,7 +150,7 @@ export class FileObjectStore implements ObjectStore {
 
   /** Each call to the file system has its own timeout, because the source may take any time. */
   async #writeChunks(key: string, temporary: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const handle = await this.#withTimeout("create", key, fs.open(temporary, "wx"));
+    const handle = await this.#withTimeout("create", key, this.#openTemporary(temporary));
     try {
       let unsyncedBytes = 0;
       for await (const chunk of chunks) {
@@ -174,6 +174,30 @@ export class FileObjectStore implements ObjectStore {
 
   #newTemporaryPath(): string {
     return join(this.#root, TEMPORARY_DIRECTORY, randomHex(this.#random, 16));
+  }
+
+  async #openTemporary(path: string): Promise<fs.FileHandle> {
+    try {
+      return await fs.open(path, "wx");
+    } catch (error) {
+      if (errnoOf(error) !== "ENOENT") throw error;
+      // The directory is empty most of the time, so a cleaner of empty directories may have removed it.
+      await this.#directories.make(TEMPORARY_DIRECTORY);
+      return fs.open(path, "wx");
+    }
+  }
+
+  /** Writes a new file and syncs its contents; its directory entry is not synced. */
+  async #writeSynced(temporary: string, bytes: Uint8Array): Promise<void> {
+    const handle = await this.#openTemporary(temporary);
+    try {
+      for (let at = 0; at === 0 || at < bytes.length; at += SYNC_BYTES) {
+        await writeAll(handle, bytes.subarray(at, at + SYNC_BYTES));
+        await handle.datasync();
+      }
+    } finally {
+      await handle.close();
+    }
   }
 
   #createWithTimeout(key: string, temporary: string, write: WriteTemporary): Promise<"created" | "exists"> {
@@ -397,19 +421,6 @@ function nullIfAbsent(error: unknown): null {
 
 function deleteFailure(key: string, error: unknown): DeleteOutcome {
   return { key, deleted: false, code: errnoOf(error) ?? "in_doubt", message: messageOf(error) };
-}
-
-/** Writes a new file and syncs its contents; its directory entry is not synced. */
-async function writeSynced(path: string, bytes: Uint8Array): Promise<void> {
-  const handle = await fs.open(path, "wx");
-  try {
-    for (let at = 0; at === 0 || at < bytes.length; at += SYNC_BYTES) {
-      await writeAll(handle, bytes.subarray(at, at + SYNC_BYTES));
-      await handle.datasync();
-    }
-  } finally {
-    await handle.close();
-  }
 }
 
 async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {

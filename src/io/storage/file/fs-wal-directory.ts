@@ -107,6 +107,7 @@ export class FsWalDirectory implements WalDirectory {
 
   async truncate(name: string, sizeBytes: number): Promise<void> {
     const path = this.#pathOf("truncate", name);
+    this.watch?.remove(path);
     await withFileErrors("truncate", path, async () => {
       const handle = await fsPromises.open(path, "r+");
       try {
@@ -133,7 +134,7 @@ export class FsWalDirectory implements WalDirectory {
   }
 
   async #watched(name: string, path: string, sizeBytes: number, handle: FileHandle): Promise<WalFile> {
-    await this.watch?.addOpenFile(path);
+    await this.watch?.addOpenFile(path, sizeBytes);
     return new FsWalFile(name, path, sizeBytes, handle, () => this.watch?.remove(path));
   }
 

@@ -7,16 +7,22 @@
 import fs from "node:fs/promises";
 import { isPathMissing, withFileErrors } from "./errors.ts";
 
+interface Watched {
+  readonly identity: string;
+  readonly sizeBytesMin: number;
+}
+
 export class PathWatch {
-  readonly #identities = new Map<string, { readonly identity: string }>();
+  readonly #watched = new Map<string, Watched>();
   readonly #directories: fs.FileHandle[] = [];
 
   /**
    * Watches a file that the caller keeps open. This opens nothing, because closing any descriptor of a file drops the locks that
-   * SQLite holds on it. Throws `storage_failed`.
+   * SQLite holds on it. The file also counts as changed if it becomes shorter than `sizeBytesMin`. Throws `storage_failed`.
    */
-  async addOpenFile(path: string): Promise<void> {
-    this.#identities.set(path, { identity: await withFileErrors("open", path, () => identityOf(path)) });
+  async addOpenFile(path: string, sizeBytesMin = 0): Promise<void> {
+    const { identity } = await withFileErrors("open", path, () => examine(path));
+    this.#watched.set(path, { identity, sizeBytesMin });
   }
 
   /** Keeps the directory open until `close`. Throws `storage_failed`. */
@@ -27,28 +33,31 @@ export class PathWatch {
     await this.addOpenFile(path);
   }
 
-  /** Call before closing or deleting the file. */
+  /** Call before closing, deleting or shortening the file. */
   remove(path: string): void {
-    this.#identities.delete(path);
+    this.#watched.delete(path);
   }
 
   /** Returns the paths that lead to nothing, or to another file. One that cannot be examined counts as unchanged. */
   async findChanged(): Promise<string[]> {
     const changed: string[] = [];
-    for (const [path, watched] of [...this.#identities]) {
-      const isChanged = await identityOf(path).then((identity) => identity !== watched.identity, isPathMissing);
-      if (isChanged && this.#identities.get(path) === watched) changed.push(path);
+    for (const [path, watched] of [...this.#watched]) {
+      const isChanged = await examine(path).then(
+        ({ identity, sizeBytes }) => identity !== watched.identity || sizeBytes < watched.sizeBytesMin,
+        isPathMissing,
+      );
+      if (isChanged && this.#watched.get(path) === watched) changed.push(path);
     }
     return changed;
   }
 
   async close(): Promise<void> {
-    this.#identities.clear();
+    this.#watched.clear();
     for (const directory of this.#directories.splice(0)) await directory.close();
   }
 }
 
-async function identityOf(path: string): Promise<string> {
-  const { dev, ino } = await fs.stat(path, { bigint: true });
-  return `${dev}:${ino}`;
+async function examine(path: string): Promise<{ readonly identity: string; readonly sizeBytes: number }> {
+  const { dev, ino, size } = await fs.stat(path, { bigint: true });
+  return { identity: `${dev}:${ino}`, sizeBytes: Number(size) };
 }
