@@ -1,4 +1,5 @@
 /** The clients of the loads. They retry what a busy node rejects, and throw on any other failure. */
+import { connect } from "node:net";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
 import { MIB } from "../../src/lib/limits.ts";
 import type { SiteNode } from "./site.ts";
@@ -46,16 +47,34 @@ export async function readBack(node: SiteNode, written: Written, clients: number
     let readBytes = 0;
     for (let sequence: string | null = "0"; sequence !== null; ) {
       const page = await request(`${node.url}${stream}?seq=${sequence}&bytes=${4 * MIB}&format=raw`);
-      readBytes += page?.sizeBytes ?? 0;
+      readBytes += page?.bytes.length ?? 0;
       sequence = page?.headers.get("Pico-Up-To-Date") === "true" ? null : (page?.headers.get("Pico-Next-Seq") ?? null);
     }
     if (readBytes < writtenBytes) throw new Error(`${stream} has ${readBytes} bytes instead of ${writtenBytes}`);
   });
 }
 
+/** Sends JSON, and returns the parsed response, or null if that is empty. */
+export async function call<Result>(url: string, method: string, body: object, type = "application/json"): Promise<Result> {
+  const page = await request(url, { method, headers: { "Content-Type": type }, body: JSON.stringify(body) });
+  return JSON.parse(Buffer.from(page?.bytes ?? []).toString() || "null");
+}
+
+/** Requests the path on many connections, which stop reading once the response has begun, and closes them after `durationMs`. */
+export async function stallDownloads(node: SiteNode, path: string, clients: number, durationMs: number): Promise<void> {
+  const { hostname, port } = new URL(node.url);
+  const sockets = Array.from({ length: clients }, () => connect(Number(port), hostname));
+  for (const socket of sockets) {
+    socket.on("error", () => {}).once("data", () => socket.pause());
+    socket.write(`GET ${path} HTTP/1.1\r\nHost: ${hostname}\r\n\r\n`);
+  }
+  await Bun.sleep(durationMs);
+  for (const socket of sockets) socket.destroy();
+}
+
 interface Page {
   readonly headers: Headers;
-  readonly sizeBytes: number;
+  readonly bytes: Uint8Array;
 }
 
 /** Returns null if the node has still not accepted the request at `endMs`. */
@@ -65,7 +84,7 @@ async function request(url: string, init: RequestInit = {}, endMs = Number.POSIT
     try {
       const response = await fetch(url, { ...init, signal });
       const bytes = await response.bytes();
-      if (response.ok) return { headers: response.headers, sizeBytes: bytes.length };
+      if (response.ok) return { headers: response.headers, bytes };
       if (response.status < 500) throw new Error(`${url} returned ${response.status}: ${Buffer.from(bytes)}`);
     } catch (error) {
       if (signal?.aborted !== true) throw error;

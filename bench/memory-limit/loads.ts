@@ -5,16 +5,18 @@ import { KIB, MIB } from "../../src/lib/limits.ts";
 import { budgetsFor } from "../../src/lib/memory-budgets.ts";
 import { clickEvents } from "../bucket/events.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
-import { append, kcat, readBack, streamNames, type Written } from "./clients.ts";
+import { append, call, kcat, readBack, stallDownloads, streamNames, type Written } from "./clients.ts";
 import type { Site, SiteNode } from "./site.ts";
 
 const CLIENTS = 8;
 const FLOOD_CLIENTS = 128;
 const STALL_MS = 10_000;
 const BULK = { streams: streamNames("bulk", CLIENTS), body: randomBytes(MIB), clients: CLIENTS };
+const JOB_COUNT = 1_200_000;
+const JOBS_PER_REQUEST = 1000;
 const COLUMNS = "event_type:string,timestamp:timestamp,user_id:long,page:string,device.os:string";
 
-export const LOADS = { stall, "large-records": largeRecords, kafka, merge, table, restart, failover, backup };
+export const LOADS = { stall, "large-records": largeRecords, kafka, jobs, payloads, merge, table, restart, failover, backup };
 
 /** Clients write 200 MiB and read it back. Then the store stalls, while many more of them write. */
 async function stall(site: Site): Promise<void> {
@@ -43,7 +45,43 @@ async function kafka(site: Site): Promise<void> {
   if (counts.some((count) => count !== lines.length * 3)) throw new Error(`the consumers got ${counts.join(", ")} records`);
 }
 
-/** A larger node leaves 400 MiB in eight uploads of 1,000 streams. The node merges them, while clients write and read. */
+/** 1.2 million jobs with ids are sent, and 20 workers then take them, a thousand at a time. */
+async function jobs(site: Site): Promise<void> {
+  const node = await site.startNode("limited");
+  const queue = `${node.url}/_sys/queues/jobs`;
+  await call(queue, "PUT", {});
+  for (let first = 0; first < JOB_COUNT; first += JOBS_PER_REQUEST) {
+    const toJob = (_: unknown, at: number) => ({ body: "x".repeat(100), headers: [{ name: "pico-message-id", value: `${first + at}` }] });
+    const records = Array.from({ length: JOBS_PER_REQUEST }, toJob);
+    await call(`${node.url}/jobs`, "POST", { records }, "application/vnd.picomq.batch+json");
+  }
+  let doneCount = 0;
+  const work = async (): Promise<void> => {
+    while (doneCount < JOB_COUNT) {
+      const receive = { max: JOBS_PER_REQUEST, waitMs: 1000, leaseMs: 600_000 };
+      const { messages } = await call<{ messages: { receipt: string }[] }>(`${queue}/receive`, "POST", receive);
+      if (messages.length > 0) await call(`${queue}/settle`, "POST", { ack: messages.map(({ receipt }) => receipt) });
+      doneCount += messages.length;
+    }
+  };
+  await Promise.all(Array.from({ length: 20 }, work));
+}
+
+/** While clients write, 128 others download a payload through the node, and stop reading. */
+async function payloads(site: Site): Promise<void> {
+  const node = await site.startNode("limited", ["--payload-endpoint", "node"]);
+  const path = join(site.directory, "video");
+  await Bun.write(path, randomBytes(20 * MIB));
+  await site.run("ample", ["create", "/videos", "--endpoint", node.url]);
+  await site.run("ample", ["append", "/videos", "--file", path, "--endpoint", node.url]);
+  const [record] = (await (await fetch(`${node.url}/videos`)).json()) as { payload: { url: string } }[];
+  const { pathname } = new URL(record?.payload.url ?? "", node.url);
+  for (let round = 0; round < 3; round++) {
+    await Promise.all([append(node, { ...BULK, totalBytes: 50 * MIB }), stallDownloads(node, pathname, FLOOD_CLIENTS, 4000)]);
+  }
+}
+
+/** A larger node leaves 330 MiB in uploads of 1,000 streams. The node merges them, while clients write and read. */
 async function merge(site: Site): Promise<void> {
   const appends = { streams: streamNames("wide", 1000), body: randomBytes(48 * KIB), clients: 32 };
   const larger = await site.startNode("ample");

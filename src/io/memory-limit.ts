@@ -10,6 +10,8 @@ export interface MemoryLimit {
   readonly bytes: number;
   /** `flag` stands for `--memory-limit`. */
   readonly source: "cgroup" | "machine" | "flag";
+  /** The limit that the flag has replaced. */
+  readonly found?: MemoryLimit | undefined;
 }
 
 /** Returns a file's text, or null if it cannot be read. */

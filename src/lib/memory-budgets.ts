@@ -4,7 +4,7 @@
  * The budgets of a column add up to more than its limit, because no load fills them all at the same time. `bench/memory-limit` runs
  * the loads that come closest, so run it after changing a number here or adding a large buffer anywhere.
  */
-import { BACKLOG_BYTES_DEFAULT, MIB, OBJECT_BYTES_TARGET, REQUEST_BYTES_DEFAULT } from "./limits.ts";
+import { BACKLOG_BYTES_DEFAULT, KIB, MIB, OBJECT_BYTES_TARGET, PAYLOAD_TRANSFERS_MAX, REQUEST_BYTES_DEFAULT } from "./limits.ts";
 
 /** The least memory in which those loads have been shown to fit. Less memory gets the same budgets, and a warning. */
 export const MEMORY_BYTES_MIN = 256 * MIB;
@@ -23,6 +23,10 @@ interface Sizes {
 
 function mebibytes(least: number, small: number, ample: number): Sizes {
   return { least, small, ample, unit: MIB };
+}
+
+function kibibytes(least: number, small: number, ample: number): Sizes {
+  return { least, small, ample, unit: KIB };
 }
 
 function count(least: number, small: number, ample: number): Sizes {
@@ -83,6 +87,15 @@ const SIZES = {
   takeoverBytes: mebibytes(8, 16, 64),
   /** The part of a recovered WAL that is uploaded together, on top of the node's own backlog. */
   recoveryBatchBytes: mebibytes(4, 12, 32),
+
+  /** The ids that one queue remembers, and separately its unique names. It forgets the oldest first. */
+  queueIds: count(50_000, 300_000, 1_000_000),
+  /** The messages that one queue holds singly: those that are leased, wait for a retry, or wait for an earlier one of their key. */
+  queueEntries: count(50_000, 300_000, 1_000_000),
+  /** Uploads and downloads of payloads that pass through the node together. */
+  payloadTransfers: count(64, PAYLOAD_TRANSFERS_MAX, PAYLOAD_TRANSFERS_MAX),
+  /** One read of such a download. A slow client holds about two. */
+  payloadChunkBytes: kibibytes(256, 512, 1024),
 
   /** An exported file, which is held in memory until it is stored. */
   fileBytes: mebibytes(8, 24, 128),

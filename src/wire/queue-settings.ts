@@ -20,12 +20,8 @@ export const QUEUE_SETTLE_MAX = 10_000;
 /** A longer error is cut to this length. */
 export const QUEUE_ERROR_CHARACTERS_MAX = 1000;
 export const QUEUE_MESSAGE_ID_BYTES_MAX = 1024;
-/** The messages that one queue holds singly: those that are leased, wait for a retry, or wait for an earlier one of their key. */
-export const QUEUE_ENTRIES_MAX = 1_000_000;
 /** The blocks of delayed messages of one queue. A block covers 32 consecutive records. */
 export const QUEUE_BLOCKS_MAX = 1_000_000;
-/** The ids that one queue remembers for deduplication, and separately its unique names. It forgets the oldest first. */
-export const QUEUE_IDS_MAX = 1_000_000;
 /** The ends of jobs that one queue can remember. */
 export const QUEUE_HISTORY_MAX = 100_000;
 /** To count its messages, a queue reads ahead until this many are ready. It counts the records that follow as ready. */

@@ -15,10 +15,20 @@ const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
   "an exported file": "fileBytes",
 };
 
+const COUNTS: typeof ROWS = {
+  "ids that a queue remembers": "queueIds",
+  "jobs of a queue that are leased, or wait for a retry or their key": "queueEntries",
+  "payloads that pass through a node together": "payloadTransfers",
+};
+
 test("the page on memory has the sizes of the budgets", async () => {
   const page = await Bun.file(new URL("../../docs/operate/memory.md", import.meta.url)).text();
   for (const [row, name] of Object.entries(ROWS)) {
     const sizes = [256, 512, 2048].map((limitMib) => budgetsFor(limitMib * MIB)[name] / MIB);
     expect(page).toContain(`| ${row} | ${sizes.join(" | ")} |`);
+  }
+  for (const [row, name] of Object.entries(COUNTS)) {
+    const counts = [256, 512, 2048].map((limitMib) => budgetsFor(limitMib * MIB)[name].toLocaleString("en-US"));
+    expect(page).toContain(`| ${row} | ${counts.join(" | ")} |`);
   }
 });

@@ -1,10 +1,13 @@
 /** The budgets reach the components of a whole node. `bench/memory-limit` shows that they are small enough. */
+
 import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { KIB, MIB, PAGE_BYTES_MAX } from "../../src/lib/limits.ts";
 import { AMPLE_BUDGETS } from "../../src/lib/memory-budgets.ts";
 import type { NodeCore } from "../../src/node/core/node-core.ts";
 import { append, create, NodeGroup } from "../services/ownership/node-group.ts";
+import { PayloadCluster } from "../services/payloads/payload-cluster.ts";
+import { bodiesOf, QueueRequests } from "../services/queues/queue-requests.ts";
 import { settled } from "../support/manual-clock.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
@@ -36,6 +39,16 @@ test("a small node recovers the WAL of a larger one in batches of its own budget
   const budgets = { ...AMPLE_BUDGETS, recoveryBatchBytes: 128 * KIB, takeoverBytes: 64 * KIB };
   const small = await group.start(1, { budgets, backlogBytesMax: 256 * KIB });
   expect(small.engine.stats.uploads.uploadCount).toBe(8);
+});
+
+test("a queue keeps to its budgets of ids and of leased jobs", async () => {
+  await using cluster = new PayloadCluster();
+  cluster.budgets = { ...AMPLE_BUDGETS, queueIds: 2, queueEntries: 5 };
+  const queue = await QueueRequests.create(cluster);
+  await queue.sendAll([..."abccadef"].map((id) => ({ body: id, headers: [{ name: "pico-message-id", value: id }] })));
+  // The second "c" is a duplicate, but the first "a" has been forgotten.
+  expect(bodiesOf(await queue.receive({ max: 5 }))).toEqual([..."abcad"]);
+  expect((await queue.call("GET", "")).stalled).toStartWith("5 messages are leased");
 });
 
 test("with little memory, a listener's pages shrink after a few requests", async () => {

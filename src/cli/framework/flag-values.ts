@@ -70,11 +70,6 @@ export class FlagValues {
     return value === 0 ? 0 : value;
   }
 
-  /** Returns the number, or `defaultValue` if it is 0 or not set. */
-  numberOrDefault(flag: string, max: number, defaultValue: number): number {
-    return this.number(flag, 0, max) || defaultValue;
-  }
-
   /** Returns one of `words`, or null if the flag is not set. */
   choice<Word extends string>(flag: string, words: readonly Word[]): Word | null {
     const given = this.text(flag);

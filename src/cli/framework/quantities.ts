@@ -38,6 +38,12 @@ export function parseSize(text: string): number | null {
   return Number.isSafeInteger(bytes) ? bytes : null;
 }
 
+/** Reads a flag that takes an integer of bytes, or a size with a unit. Returns null if it is not set. Throws `settings`. */
+export function readBytes(values: FlagValues, flag: string, min: number, max: number): number | null {
+  const bytes = parseSize(values.text(flag)?.text ?? "");
+  return bytes !== null && bytes >= min && bytes <= max ? bytes : values.number(flag, min, max);
+}
+
 /** Multiplies a decimal number exactly and rounds down. Returns NaN for an unknown unit. */
 function scale(amount: string, factor: number | undefined): number {
   if (factor === undefined) return Number.NaN;

@@ -13,7 +13,7 @@ import { invalidFlagAddress } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { toOutputLines } from "../framework/terminal-text.ts";
-import { readMemoryFlag } from "./serve-memory.ts";
+import { chooseMemoryLimit } from "./serve-memory.ts";
 import { readStorageLocations, readStoreRoot } from "./serve-settings.ts";
 
 /** How often the progress is logged if stderr is not a terminal, as in a nightly job. */
@@ -49,7 +49,7 @@ export async function withProgress<Result>(
   run: (deps: CopyDeps) => Promise<Result>,
 ): Promise<Result> {
   const { clock, random } = self;
-  const budgets = budgetsOf({ memoryLimit: readMemoryFlag(values) ?? self.readMemoryLimit?.() });
+  const budgets = budgetsOf({ memoryLimit: chooseMemoryLimit(values, self.readMemoryLimit?.()) });
   using _guard = new MemoryGuard(clock, systemMemory, budgets);
   const line = new ProgressLine(self);
   const progressLog = logToStderr(self, "info");

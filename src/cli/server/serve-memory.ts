@@ -15,12 +15,12 @@ export const MEMORY_LIMIT_FLAG: FlagDefinition = defineFlag(
   "the limit of the container or service, or else the machine's memory",
 );
 
-/** Returns null if the flag is not set. Throws `settings`. */
-export function readMemoryFlag(values: FlagValues): MemoryLimit | null {
+/** Returns the flag's limit, or else the one that was `found`. Throws `settings`. */
+export function chooseMemoryLimit(values: FlagValues, found: MemoryLimit | undefined): MemoryLimit | undefined {
   const given = values.text(MEMORY_LIMIT_FLAG.flag);
-  if (given === null) return null;
+  if (given === null) return found;
   const bytes = parseSize(given.text);
   if (bytes === null || bytes < GIVEN_BYTES_MIN)
     throw invalidFlagValue(given, "is not a size of 64MiB or more; write it as 512MiB or 1GiB");
-  return { bytes, source: "flag" };
+  return { bytes, source: "flag", found };
 }

@@ -61,10 +61,11 @@ import {
   parseOrigin,
   type RawValue,
 } from "../framework/flag-values.ts";
+import { readBytes } from "../framework/quantities.ts";
 import { findOwnUrl, type NetworkInterfaces } from "./own-address.ts";
 import { readAuthSettings } from "./serve-auth.ts";
 import { readKafkaSettings, readOffsetsRetention } from "./serve-kafka.ts";
-import { readMemoryFlag } from "./serve-memory.ts";
+import { chooseMemoryLimit } from "./serve-memory.ts";
 import { readOutboxSettings } from "./serve-outbox.ts";
 import { readRegistryConfig } from "./serve-registry.ts";
 import { readSqsSettings } from "./serve-sqs.ts";
@@ -102,7 +103,7 @@ export function readServeSettings(
   workingDirectory: string,
   { readInterfaces = networkInterfaces, readMemoryLimit }: Machine = {},
 ): Settings {
-  const memoryLimit = readMemoryFlag(values) ?? readMemoryLimit?.();
+  const memoryLimit = chooseMemoryLimit(values, readMemoryLimit?.());
   const settings = withAutomaticId(values, readGivenSettings(values, workingDirectory, memoryLimit), readInterfaces);
   const withKafka = { ...settings, kafka: readKafkaSettings(values, settings, readInterfaces) };
   const sqs = readSqsSettings(values, withKafka);
@@ -150,7 +151,9 @@ function readGivenSettings(values: FlagValues, workingDirectory: string, memoryL
   const budgets = budgetsOf({ ...locations, memoryLimit });
   const backlogBytes = backlogBytesOf({ ...locations, memoryLimit });
   const uploadInterval = values.number("--wal-upload-interval-ms", 0, INTERVAL_MS_MAX) ?? UPLOAD_INTERVAL_MS_DEFAULT;
-  const uploadBytes = values.number("--wal-upload-threshold", 1, CACHE_BYTES_MAX) ?? budgets.uploadBytes;
+  const uploadBytes = readBytes(values, "--wal-upload-threshold", 1, CACHE_BYTES_MAX) ?? budgets.uploadBytes;
+  // For this flag and `--max-request-size`, 0 selects the default.
+  const pageBytes = readBytes(values, "--max-chunk-size", 0, PAGE_BYTES_MAX) ?? 0;
   const allowedHosts = values.list("--allowed-host").map(parseHost);
   return {
     nodeId: readNodeId(values),
@@ -179,12 +182,12 @@ function readGivenSettings(values: FlagValues, workingDirectory: string, memoryL
     acceptQueueMax: values.number("--backlog", 1, ACCEPT_QUEUE_MAX) ?? 1024,
     longPollSeconds: values.number("--long-poll-timeout-sec", 0, SECONDS_MAX) ?? LONG_POLL_SECONDS_DEFAULT,
     sseSeconds: values.number("--sse-max-duration-sec", 1, SECONDS_MAX) ?? SSE_SECONDS_DEFAULT,
-    pageBytesDefault: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, PAGE_BYTES_DEFAULT),
-    catchUpBytes: values.numberOrDefault("--max-chunk-size", PAGE_BYTES_MAX, 0) === 0 ? CATCH_UP_BYTES : null,
+    pageBytesDefault: pageBytes || PAGE_BYTES_DEFAULT,
+    catchUpBytes: pageBytes === 0 ? CATCH_UP_BYTES : null,
     memoryLimit,
-    requestBytesMax: values.numberOrDefault("--max-request-size", REQUEST_BYTES_MAX, budgets.requestBytes),
-    logCacheBytes: values.number("--wal-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.logCacheBytes,
-    blockCacheBytes: values.number("--block-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.blockCacheBytes,
+    requestBytesMax: readBytes(values, "--max-request-size", 0, REQUEST_BYTES_MAX) || budgets.requestBytes,
+    logCacheBytes: readBytes(values, "--wal-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.logCacheBytes,
+    blockCacheBytes: readBytes(values, "--block-cache-size", 0, CACHE_BYTES_MAX) ?? budgets.blockCacheBytes,
     // An upload must finish before the backlog is full, or appends have to wait for it.
     uploadBytes: Math.min(uploadBytes, Math.max(1, Math.floor((backlogBytes * 2) / 5))),
     uploadIntervalMs: uploadInterval === 0 ? null : uploadInterval,

@@ -34,6 +34,11 @@ export function memoryWarning(settings: MemorySettings): string | null {
   if (memoryLimit.bytes < MEMORY_BYTES_MIN) {
     return `${limit}, and a node needs ${formatBytes(MEMORY_BYTES_MIN)}; under load the kernel may kill it. Give it more memory`;
   }
+  const { found } = memoryLimit;
+  if (found !== undefined && found.bytes < Math.min(memoryLimit.bytes, AMPLE_MEMORY_BYTES)) {
+    const actual = `${SOURCES[found.source]} is only ${formatBytes(found.bytes)}`;
+    return `${limit}, but ${actual}; under load the kernel may kill the node. Remove the flag, or lower it`;
+  }
   const raised = raisedSettings(settings);
   const addedBytes = raised.reduce((sum, { addedBytes }) => sum + addedBytes, 0);
   if (addedBytes <= memoryLimit.bytes * RAISED_SHARE_MAX + Math.max(0, memoryLimit.bytes - AMPLE_MEMORY_BYTES)) return null;

@@ -303,8 +303,8 @@ export class NodeCore {
       webhooks: context.webhooks,
       secret: context.secret,
     });
-    this.queues = new Queues({ ...shared, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
     const { budgets } = context;
+    this.queues = new Queues({ ...shared, budgets, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
     this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, budgets, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const checkedStore = withSpaceChecks(fileStore, context.space);

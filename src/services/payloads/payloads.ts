@@ -9,7 +9,8 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { encodeClaimCheck } from "../../lib/claim-check.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { invalidBody, isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { BATCH_PAYLOADS_MAX, PAYLOAD_TRANSFERS_MAX } from "../../lib/limits.ts";
+import { BATCH_PAYLOADS_MAX } from "../../lib/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
@@ -43,6 +44,8 @@ export interface PayloadsDeps {
   readonly sql: Pick<SqlStore, "clusterSecret">;
   readonly store: ObjectStore;
   readonly space: DiskSpace;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
   /** The store's origin for clients, `node` to send all payloads through the nodes, or null for the origin that the node uses. */
   readonly endpoint: string | null;
 }
@@ -202,12 +205,13 @@ export class Payloads implements PayloadService {
   }
 
   async locate(path: string): Promise<StoredPayload> {
-    const { clusterId, store } = this.#deps;
+    const { clusterId, store, budgets = AMPLE_BUDGETS } = this.#deps;
     const name = await this.#nameOf(path);
     const key = payloadKey(clusterId, name);
     const sizeBytes = await store.size(key);
     if (sizeBytes === null) throw noSuchPayload();
-    return { sizeBytes, sha256: name.sha256, open: (range, signal) => this.#stream(readChunks(store, key, range), signal) };
+    const reading = { chunkBytes: budgets.payloadChunkBytes, readsMax: 1 };
+    return { sizeBytes, sha256: name.sha256, open: (range, signal) => this.#stream(readChunks(store, key, range, reading), signal) };
   }
 
   async #nameOf(path: string): Promise<PayloadName> {
@@ -244,8 +248,9 @@ export class Payloads implements PayloadService {
 
   /** Returns an idempotent function that ends the transfer. */
   #beginTransfer(): () => void {
-    if (this.#transferCount >= PAYLOAD_TRANSFERS_MAX) {
-      throw unavailable(`this node has reached its limit of ${PAYLOAD_TRANSFERS_MAX} payload uploads and downloads`);
+    const { payloadTransfers } = this.#deps.budgets ?? AMPLE_BUDGETS;
+    if (this.#transferCount >= payloadTransfers) {
+      throw unavailable(`this node has reached its limit of ${payloadTransfers} payload uploads and downloads`);
     }
     this.#transferCount += 1;
     let isOver = false;

@@ -51,11 +51,11 @@ test("no budget shrinks as memory grows, and each limit leaves room for an uploa
 
 test("flags win over the limit, and --memory-limit wins over the container's", () => {
   const flags = {
-    PICO_WAL_CACHE_SIZE: String(70 * MIB),
+    PICO_WAL_CACHE_SIZE: "70MiB",
     PICO_BLOCK_CACHE_SIZE: "0",
     PICO_WAL_UPLOAD_THRESHOLD: String(60 * MIB),
     PICO_WAL: `1@file:///wal?maxUnflushedBytes=${300 * MIB}`,
-    PICO_MAX_REQUEST_SIZE: String(64 * MIB),
+    PICO_MAX_REQUEST_SIZE: "64m",
   };
   expect(mebibytesOf(256, flags)).toEqual([70, 0, 60, 300, 64, 64]);
   expect(mebibytesOf(256, { PICO_MEMORY_LIMIT: "2GiB" })).toEqual(mebibytesOf(2048));
@@ -73,6 +73,9 @@ test("the doctor shows the limit, and warns if it is too low or if flags claim t
   expect(checkMemory(read(512))).toMatchObject({ level: "ok", detail: expect.stringContaining(limit) });
   expect(checkMemory(read(256)).level).toBe("ok");
   expect(checkMemory(read(200))).toMatchObject({ level: "warn", detail: expect.stringContaining("a node needs 256.0 MiB") });
+  const stale = checkMemory(read(256, { PICO_MEMORY_LIMIT: "2GiB" }));
+  expect(stale).toMatchObject({ level: "warn", detail: expect.stringContaining("is only 256.0 MiB") });
+  expect(checkMemory(read(1900, { PICO_MEMORY_LIMIT: "2GiB" })).level).toBe("ok");
   const largeCache = { PICO_BLOCK_CACHE_SIZE: String(400 * MIB) };
   expect(checkMemory(read(512, largeCache))).toMatchObject({ level: "warn", detail: expect.stringContaining("--block-cache-size") });
   expect(checkMemory(read(2048, largeCache)).level).toBe("ok");

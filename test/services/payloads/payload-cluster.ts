@@ -8,6 +8,7 @@ import { listAll } from "../../../src/io/storage/object-store.ts";
 import type { ClaimCheck } from "../../../src/lib/claim-check.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
@@ -135,8 +136,9 @@ export class PayloadCluster {
   readonly unreachable = new Set<number>();
   /** While it is true, every call of the database fails. */
   isDatabaseDown = false;
-  /** Set it before a node starts. */
+  /** Set these before a node starts. */
   log = collectedLog;
+  budgets = AMPLE_BUDGETS;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
@@ -155,7 +157,7 @@ export class PayloadCluster {
       sql,
       store,
       wal: new ObjectWal(store, "c"),
-      settings: coreSettings({ nodeId }),
+      settings: coreSettings({ nodeId, budgets: this.budgets }),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
     });

@@ -1,6 +1,5 @@
 /** Finds the causes of two problems that a queue's counts do not explain. */
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { QUEUE_ENTRIES_MAX } from "../../../wire/queue-settings.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { BusiestKey, Held } from "../queue-service.ts";
 import { countOf } from "../state/delayed-blocks.ts";
@@ -39,7 +38,7 @@ export async function findHeld({ state, view, cluster, nowMs }: QueueContext): P
 /** Returns the key with the most waiting messages, if the queue has reached its limit of entries. */
 export async function findBusiestKey(
   { state, records }: Pick<QueueContext, "state" | "records">,
-  entriesMax = QUEUE_ENTRIES_MAX,
+  entriesMax = state.entriesMax,
 ): Promise<BusiestKey | null> {
   if (state.entries.size < entriesMax) return null;
   let busiest: Entry | null = null;

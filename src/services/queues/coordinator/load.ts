@@ -1,7 +1,9 @@
 /** Reads a queue's state from its hidden stream, and makes it fit to go on from. */
+
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
+import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { StateLog } from "../../coordination/state-log.ts";
 import { queueOfStream } from "../queue-service.ts";
@@ -18,7 +20,12 @@ const LEASE_GRACE_MS = 3000;
 /** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
 const SNAPSHOT_AFTER_BYTES = 2 * MIB;
 
-export type LoadDeps = RestoreRepairDeps & { readonly clock: Clock; readonly metadata: Metadata };
+export type LoadDeps = RestoreRepairDeps & {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+  /** @default AMPLE_BUDGETS */
+  readonly budgets?: MemoryBudgets | undefined;
+};
 
 export interface LoadedQueue {
   readonly log: StateLog<QueueRecord>;
@@ -31,7 +38,7 @@ export interface LoadedQueue {
 /** Resolves once the state is durable, with any repair that a restore has called for. */
 export async function loadQueue(deps: LoadDeps, streamName: string): Promise<LoadedQueue> {
   const { metadata, clock } = deps;
-  const state = new QueueState(streamLookupsOf(metadata.view, streamName));
+  const state = new QueueState(streamLookupsOf(metadata.view, streamName), deps.budgets);
   const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
   if (!state.hasConfig) throw settingsLost(streamName);
   log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;

@@ -10,7 +10,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/limits.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
-import { QUEUE_BLOCKS_MAX, QUEUE_ENTRIES_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
+import { QUEUE_BLOCKS_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import type { SourcePage } from "../../cluster/cluster-streams.ts";
 import { streamsOf, unitsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -86,9 +86,9 @@ export class Intake {
 
   /** Why no more messages are taken, or null. */
   get stall(): string | null {
-    const { entries, blocks } = this.context.state;
-    if (entries.size >= QUEUE_ENTRIES_MAX) {
-      return `${QUEUE_ENTRIES_MAX} messages are leased, or wait for a retry or for their key, which is the limit; settle or purge them`;
+    const { entries, entriesMax, blocks } = this.context.state;
+    if (entries.size >= entriesMax) {
+      return `${entriesMax} messages are leased, or wait for a retry or for their key, which is the limit; settle or purge them`;
     }
     return blocks.size >= QUEUE_BLOCKS_MAX ? "the queue has reached its limit of delayed messages; wait for them, or purge it" : null;
   }
@@ -115,7 +115,7 @@ export class Intake {
 
   get hasDueBlocks(): boolean {
     const { state, nowMs } = this.context;
-    return state.blocks.nextDueAtMs <= nowMs() && state.entries.size < QUEUE_ENTRIES_MAX;
+    return state.blocks.nextDueAtMs <= nowMs() && state.entries.size < state.entriesMax;
   }
 
   /** Runs a round that starts after this call, and then others until `isEnough` or until there is nothing left to take. */

@@ -1,6 +1,6 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
-import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
 import type { StoredId } from "./record-format.ts";
 
 const DIGEST_BYTES = 12;
@@ -68,6 +68,8 @@ export class MessageIds {
   /** The jobs whose ids are free, but have not been looked for yet. */
   readonly #endedJobs: PartialOrigin[] = [];
 
+  constructor(private readonly idsMax: number = AMPLE_BUDGETS.queueIds) {}
+
   get size(): number {
     return this.#rows.size;
   }
@@ -112,7 +114,7 @@ export class MessageIds {
     const [digest, timestampMs] = row;
     this.#rows.delete(digest);
     if (timestampMs !== 0) this.#rows.set(digest, row);
-    if (this.#rows.size <= QUEUE_IDS_MAX) return;
+    if (this.#rows.size <= this.idsMax) return;
     this.#oldest ??= this.#rows.keys();
     this.#rows.delete(this.#oldest.next().value ?? "");
   }

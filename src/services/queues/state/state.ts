@@ -6,6 +6,7 @@
  */
 
 import { assert } from "../../../lib/assert.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { ADDED_DEFAULTS } from "../../../wire/queue-settings.ts";
 import type { Removal } from "../output-streams.ts";
@@ -53,12 +54,14 @@ export class QueueState {
   readonly schedules = new ScheduleTable();
   readonly entries = new EntryTable();
   readonly blocks = new DelayedBlocks();
-  readonly ids = new MessageIds();
+  readonly ids: MessageIds;
   readonly marks = new Marks();
   readonly details = new Details();
-  readonly originals = new Originals(this.ids);
+  readonly originals: Originals;
   readonly history = new History(() => this.config.settings.historyMax ?? ADDED_DEFAULTS.historyMax);
-  readonly uniques = new UniqueNames(({ streamId, offset }) => this.#isUndelivered(streamId, offset));
+  readonly uniques: UniqueNames;
+  /** With this many entries, the queue takes no new messages. */
+  readonly entriesMax: number;
   /** The coordinator takes these. They are not stored. */
   readonly notices: Notice[] = [];
   /** Set when jobs have ended that may have output. A reader may be waiting for one that has no stream yet, and so gets no notice. */
@@ -85,7 +88,15 @@ export class QueueState {
   readonly #loaded = new Map<number, Map<number, StoredEntries>>();
   readonly #loadedDetails = new Map<string, StoredDetails>();
 
-  constructor(readonly lookups: StreamLookups) {}
+  constructor(
+    readonly lookups: StreamLookups,
+    { queueIds, queueEntries }: MemoryBudgets = AMPLE_BUDGETS,
+  ) {
+    this.ids = new MessageIds(queueIds);
+    this.originals = new Originals(this.ids);
+    this.uniques = new UniqueNames(({ streamId, offset }) => this.#isUndelivered(streamId, offset), queueIds);
+    this.entriesMax = queueEntries;
+  }
 
   get isWaitingForVersion2(): boolean {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);

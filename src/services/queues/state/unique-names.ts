@@ -4,7 +4,7 @@
  * The queue may take a record long after it was sent. So it remembers when each holder was first delivered, until it has taken all
  * records up to that time. A holder that has left the queue without a delivery needs no such care: it no longer waits, so its name is free.
  */
-import { QUEUE_IDS_MAX } from "../../../wire/queue-settings.ts";
+import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import { digestOf } from "./message-ids.ts";
 import type { StoredUnique, UniqueHolder } from "./record-format.ts";
 
@@ -21,7 +21,10 @@ export class UniqueNames {
   readonly #changed = new Set<string>();
 
   /** `isWaiting` tells whether the queue holds the job, and has never delivered it. */
-  constructor(private readonly isWaiting: (holder: UniqueHolder) => boolean) {}
+  constructor(
+    private readonly isWaiting: (holder: UniqueHolder) => boolean,
+    private readonly namesMax: number = AMPLE_BUDGETS.queueIds,
+  ) {}
 
   get changedCount(): number {
     return this.#changed.size;
@@ -80,7 +83,7 @@ export class UniqueNames {
     this.#delivered.delete(digest);
     if (holder === undefined) return;
     (holder.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, holder);
-    if (this.#undelivered.size + this.#delivered.size <= QUEUE_IDS_MAX) return;
+    if (this.#undelivered.size + this.#delivered.size <= this.namesMax) return;
     const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
     for (const oldest of larger.keys().take(EVICTED_NAMES)) larger.delete(oldest);
   }
