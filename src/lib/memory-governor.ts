@@ -7,10 +7,11 @@
  *
  * Known limit: the runtime offers only a blocking full collection. It takes 100 to 300 ms per million streams.
  */
-import type { MemoryGuard } from "./memory-guard.ts";
+
 import { fullGC, gcAndSweep } from "bun:jsc";
 import type { Clock, Timer } from "./clock.ts";
 import { MIB } from "./limits.ts";
+import type { MemoryGuard } from "./memory-guard.ts";
 
 const TRAFFIC_BYTES_MIN = 48 * MIB;
 /** A collection pauses the node for longer if it has many streams. This keeps the pauses to a quarter of a millisecond per MiB. */

@@ -47,7 +47,7 @@ import type { MessageStatus, QueueState } from "../state/state.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Limiter } from "./limiter.ts";
-import { type LoadedQueue, loadQueue } from "./load.ts";
+import { type LoadDeps, type LoadedQueue, loadQueue } from "./load.ts";
 import { purgeMessages } from "./purge.ts";
 import { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
@@ -61,7 +61,7 @@ const UPKEEP_MS = 10_000;
 /** While receives wait, due blocks and failed background work are tried again after this long. */
 const RETRY_MS = 1000;
 
-export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps {
+export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps, Pick<LoadDeps, "budgets"> {
   readonly log: Logger;
   readonly clock: Clock;
   readonly random: Random;
