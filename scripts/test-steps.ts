@@ -48,6 +48,7 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
 
 /** The second tier runs three of these at a time on two cores. */
 const processes: Stage = [
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 30),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 28, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 105, 20),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 20),
@@ -61,7 +62,6 @@ const processes: Stage = [
     15,
   ),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 20),
   secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 40, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
