@@ -1,5 +1,5 @@
 /**
- * Notices when a file or directory that this process has open is no longer at its path. Writes to a deleted file go on succeeding,
+ * Detects that a file or directory that this process has open was moved or deleted. Writes to a deleted file still succeed,
  * and so do their syncs, but nothing can read them once the process has ended. `mv` to another disk deletes the originals too.
  *
  * A path is compared by its device and inode. The file stays open meanwhile, so its inode cannot be given to another.
