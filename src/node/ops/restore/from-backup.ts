@@ -3,25 +3,21 @@ import { join } from "node:path";
 import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts";
 import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
-import type { ObjectStore, ReplacingStore } from "../../../io/storage/object-store.ts";
-import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { copyRefusal, describeAccepted, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
-import { countStillFrozen, describeFrozen } from "../backup/archive-bucket.ts";
-import { backupKey, backupRoot, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
-import { listSizes } from "../backup/contents.ts";
+import { backupKey } from "../backup/archive-format.ts";
 import { LoadedDump } from "../backup/dump.ts";
-import { checkSize, type Fault, forEachItem } from "../backup/item-copy.ts";
+import { forEachItem } from "../backup/item-copy.ts";
 import { describeSibling } from "../backup/lineage.ts";
 import { lostItem } from "../backup/obstacles.ts";
 import { assertOwnsDirectories } from "../backup/owner-check.ts";
-import { dataDirectoryAt, noBackup } from "../backup/place.ts";
+import { dataDirectoryAt } from "../backup/place.ts";
 import { type CopyReport, formatMoment, noteExportedFiles, reportOf } from "../backup/report.ts";
-import { type CopyDeps, DATABASE_FILE_NAME, directoriesOf, openStore, type Setup, setupIn, unusableLocation } from "../backup/setup.ts";
+import { type CopyDeps, DATABASE_FILE_NAME, directoriesOf, openStore, type Setup, setupIn } from "../backup/setup.ts";
 import { copySetup } from "./copy-setup.ts";
 import { EmptySetup } from "./empty-setup.ts";
-
-const OTHER_GENERATION = "choose another generation with --at (pico backup --list shows them)";
+import { findListedFaults, noGenerations, OTHER_GENERATION, readGeneration } from "./generation.ts";
 
 export interface FromBackupOptions {
   /** Selects the newest generation that is not later than this. Null for the newest of all. */
@@ -47,7 +43,7 @@ async function restoreDirectory(
   setup: Setup,
   { atMs, isForced }: FromBackupOptions,
 ): Promise<CopyReport> {
-  if (atMs !== null) throw unusableLocation(`${directory} is a data directory, which has no generations; leave out --at`);
+  if (atMs !== null) throw noGenerations(directory);
   // The backups of 0.4.0 and earlier releases have no tables. Only a directory that a node has run on has its marker.
   const isNodeDirectory = (await listDirectory(join(directory, "objects", deps.clusterId, "node"))).length > 0;
   const options = { isForced, isVerifying: false, requiresTables: isNodeDirectory };
@@ -80,14 +76,14 @@ async function restoreArchive(
   await using opened = new AsyncDisposableStack();
   const store = await openStore(deps, place, { isReadOnly: true }, opened);
   deps.onProgress({ step: "metadata" });
-  const image = await readGeneration(store, clusterId, atMs);
+  const image = await readGeneration(store, clusterId, atMs, "not restored");
   const copiedKeys = new Set(image.items.map(({ key }) => key));
   const losses = (image.losses ?? []).filter(({ key }) => !copiedKeys.has(key));
   const lacks = (message: string): Obstacle =>
     lostItem(`data is missing from the backup of ${formatMoment(image.atMs)}: ${message}`, OTHER_GENERATION);
   /** By the key of what is lost. */
   const lost = new Map(losses.filter(({ state }) => state === "lost").map(({ key, message }) => [key, lacks(message)]));
-  for (const [key, fault] of await findListedFaults(deps, store, image)) lost.set(key, lacks(fault.message));
+  for (const [key, fault] of await findListedFaults(deps, store, image, "not restored")) lost.set(key, lacks(fault.message));
 
   const copy = opened.use(await LoadedDump.open(deps, image.database));
   const destination = await EmptySetup.open(deps, setup, { isForced, isVerifying: false }, opened);
@@ -120,49 +116,4 @@ async function restoreArchive(
   }
   const report = reportOf(image, view, destination.copiedBytes, warnings);
   return { ...report, warnings: [...warnings, ...(await destination.finish(image, copy))] };
-}
-
-/** Returns the faults that a listing shows, by the item's key. Throws `settings` if copies must be thawed, which no flag replaces. */
-async function findListedFaults({ clusterId }: CopyDeps, store: ReplacingStore, { items }: Image): Promise<Map<string, Fault>> {
-  const frozenKeys = new Set<string>();
-  const sizes = await listSizes(store, `${backupRoot(clusterId)}/`, frozenKeys);
-  const frozenCount = await countStillFrozen(
-    store,
-    items.map((item) => backupKey(clusterId, item)).filter((key) => frozenKeys.has(key)),
-  );
-  if (frozenCount > 0) throw unusableLocation(`not restored: ${describeFrozen(frozenCount, store)}`);
-  const faults = new Map<string, Fault>();
-  for (const item of items) {
-    const key = backupKey(clusterId, item);
-    const fault = checkSize({ clusterId, item }, { store, key }, sizes.get(key) ?? null);
-    if (fault !== null) faults.set(item.key, fault);
-  }
-  return faults;
-}
-
-/** Never falls back to an earlier generation: only the operator can decide to lose more. */
-async function readGeneration(store: ObjectStore, clusterId: string, atMs: number | null): Promise<Image> {
-  const indexes = await listImages(store, clusterId);
-  const oldest = indexes.at(-1);
-  if (oldest === undefined) throw noBackup(store, clusterId, "--from");
-  for (const index of indexes) {
-    if (atMs !== null && index > atMs && (await timeOf(store, clusterId, index)) > atMs) continue;
-    try {
-      return await readImage(store, clusterId, index);
-    } catch (error) {
-      if (!isPicoError(error, "corrupt")) throw error;
-      throw new PicoError("corrupt", `not restored: ${messageOf(error)}; ${OTHER_GENERATION}`, { where: store.description }, error);
-    }
-  }
-  throw unusableLocation(`every generation in ${store.description} is later than --at; the oldest is that of ${formatMoment(oldest)}`);
-}
-
-/** An index is later than its generation's time if the clock was once set back. */
-async function timeOf(store: ObjectStore, clusterId: string, index: number): Promise<number> {
-  try {
-    return (await readOutline(store, clusterId, index)).atMs;
-  } catch (error) {
-    if (isPicoError(error, "corrupt")) return index;
-    throw error;
-  }
 }

@@ -1,0 +1,69 @@
+/** Chooses a generation of an archive by its time, and checks that the archive has its copies. */
+import type { ObjectStore, ReplacingStore } from "../../../io/storage/object-store.ts";
+import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { countStillFrozen, describeFrozen } from "../backup/archive-bucket.ts";
+import { backupKey, backupRoot, type Image, listImages, readImage, readOutline } from "../backup/archive-format.ts";
+import { listSizes } from "../backup/contents.ts";
+import { checkSize, type Fault } from "../backup/item-copy.ts";
+import { noBackup } from "../backup/place.ts";
+import { formatMoment } from "../backup/report.ts";
+import { type CopyDeps, unusableLocation } from "../backup/setup.ts";
+
+export const OTHER_GENERATION = "choose another generation with --at (pico backup --list shows them)";
+
+/** The first words of an error. */
+type Refusal = "not restored" | "not opened";
+
+export function noGenerations(directory: string): PicoError {
+  return unusableLocation(`${directory} is a data directory, which has no generations; leave out --at`);
+}
+
+/** Returns the faults that a listing shows, by the item's key. Throws `settings` if copies must be thawed, which no flag replaces. */
+export async function findListedFaults(
+  { clusterId }: CopyDeps,
+  store: ReplacingStore,
+  { items }: Image,
+  refusal: Refusal,
+): Promise<Map<string, Fault>> {
+  const frozenKeys = new Set<string>();
+  const sizes = await listSizes(store, `${backupRoot(clusterId)}/`, frozenKeys);
+  const frozenCount = await countStillFrozen(
+    store,
+    items.map((item) => backupKey(clusterId, item)).filter((key) => frozenKeys.has(key)),
+  );
+  if (frozenCount > 0) throw unusableLocation(`${refusal}: ${describeFrozen(frozenCount, store)}`);
+  const faults = new Map<string, Fault>();
+  for (const item of items) {
+    const key = backupKey(clusterId, item);
+    const fault = checkSize({ clusterId, item }, { store, key }, sizes.get(key) ?? null);
+    if (fault !== null) faults.set(item.key, fault);
+  }
+  return faults;
+}
+
+/** Never falls back to an earlier generation: only the operator can decide to lose more. */
+export async function readGeneration(store: ObjectStore, clusterId: string, atMs: number | null, refusal: Refusal): Promise<Image> {
+  const indexes = await listImages(store, clusterId);
+  const oldest = indexes.at(-1);
+  if (oldest === undefined) throw noBackup(store, clusterId, "--from");
+  for (const index of indexes) {
+    if (atMs !== null && index > atMs && (await timeOf(store, clusterId, index)) > atMs) continue;
+    try {
+      return await readImage(store, clusterId, index);
+    } catch (error) {
+      if (!isPicoError(error, "corrupt")) throw error;
+      throw new PicoError("corrupt", `${refusal}: ${messageOf(error)}; ${OTHER_GENERATION}`, { where: store.description }, error);
+    }
+  }
+  throw unusableLocation(`every generation in ${store.description} is later than --at; the oldest is that of ${formatMoment(oldest)}`);
+}
+
+/** An index is later than its generation's time if the clock was once set back. */
+async function timeOf(store: ObjectStore, clusterId: string, index: number): Promise<number> {
+  try {
+    return (await readOutline(store, clusterId, index)).atMs;
+  } catch (error) {
+    if (isPicoError(error, "corrupt")) return index;
+    throw error;
+  }
+}
