@@ -143,6 +143,7 @@ const FOLDER_ORDER: readonly string[] = [
   "node/admin",
   "node/ops/doctor",
   "node",
+  "node/ops/open",
   "cli/framework",
   "cli/profiles",
   "cli/connection",

@@ -15,11 +15,11 @@ let output = fileDescriptorDestination(1);
 /** Buffers both outputs once a server starts. */
 let logBuffer: LogBuffer | null = null;
 
-const startServer: StartNode = (settings, log, stopping) => {
+const startServer: StartNode = (settings, log, stopping, open) => {
   logBuffer = new LogBuffer(systemClock, (lines) => log.warn("log lines dropped: the output was not being read", { lines }));
   errors = logBuffer.to(standardOutput(2, systemClock));
   output = logBuffer.to(standardOutput(1, systemClock));
-  return startNode(settings, log, stopping);
+  return startNode(settings, log, stopping, open);
 };
 
 /** An unhandled error leaves the node in an unknown state, so exit. The next start recovers. */

@@ -38,6 +38,7 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     databaseMovedFrom: settings.databaseMovedFrom,
     bootstrapToken: settings.auth?.bootstrapToken ?? null,
     isRetentionPaused: settings.isRetentionPaused ?? false,
+    isOpenedBackup: settings.isOpenedBackup ?? false,
     kafkaOffsetsRetentionMs: settings.kafkaOffsetsRetentionMs,
     payloadEndpoint: settings.payloadEndpoint ?? null,
     isFilesRootGiven: isFilesRootGiven(settings),

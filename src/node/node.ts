@@ -49,7 +49,7 @@ import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
 import { createAdminService } from "./admin/service/admin-service.ts";
 import { awaitDatabase } from "./backends/await-database.ts";
 import type { LocalFiles } from "./backends/moved-files.ts";
-import { type OpenedBackends, openBackends } from "./backends/open.ts";
+import { type OpenBackends, type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
@@ -100,9 +100,9 @@ export interface RunningNode {
  * Resolves once the node is serving, which waits out a full disk or an unreachable database. If `stopping` aborts before the node
  * is ready, startup is aborted as in a crash and the promise rejects.
  */
-export type StartNode = (settings: Settings, log: Logger, stopping: AbortSignal) => Promise<RunningNode>;
+export type StartNode = (settings: Settings, log: Logger, stopping: AbortSignal, open?: OpenBackends) => Promise<RunningNode>;
 
-export const startNode: StartNode = async (settings, log, stopping) => {
+export const startNode: StartNode = async (settings, log, stopping, open = openBackends) => {
   assertLimitsAgree();
   const node = new Node(settings, log);
   const abort = () => void node.abortStartup();
@@ -110,7 +110,7 @@ export const startNode: StartNode = async (settings, log, stopping) => {
   const ended = new AbortController();
   void logSlowStart(systemClock, log, () => node.waitingFor, ended.signal);
   try {
-    await node.start();
+    await node.start(open);
   } catch (error) {
     await node.abort();
     throw error;
@@ -185,7 +185,7 @@ class Node implements RunningNode {
     return this.#core?.waitingFor ?? this.#waitingFor;
   }
 
-  async start(): Promise<void> {
+  async start(open: OpenBackends): Promise<void> {
     const settings = this.#settings;
     for (const warning of [
       unreachableAddressWarning(settings),
@@ -202,7 +202,7 @@ class Node implements RunningNode {
     this.#startGate.close();
     this.#startAdmin();
     this.#waitingFor = "the object store and the WAL to open";
-    this.#backends = await openBackends(settings, this.#log, this.#stopping.signal, () => {
+    this.#backends = await open(settings, this.#log, this.#stopping.signal, () => {
       this.#waitingFor = "the metadata to load from the database";
     });
     this.#assertNotStopping();

@@ -1,8 +1,8 @@
 /** A complete in-process node with in-memory stores and real listeners on free loopback ports. */
 
-import { CATCH_UP_BYTES } from "../../src/cli/server/serve-settings.ts";
 import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
+import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import { type Settings, schemeOf } from "../../src/node/config/settings.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";
 import { collectedLog } from "./node-logs.ts";

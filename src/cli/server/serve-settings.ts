@@ -21,6 +21,7 @@ import {
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../node/config/bucket-uri.ts";
 import {
+  CATCH_UP_BYTES,
   FAILOVER_TIMEOUT_MS_MIN,
   SCRUB_INTERVAL_SECONDS_DEFAULT,
   STOP_TIMEOUT_SECONDS_DEFAULT,
@@ -71,8 +72,6 @@ import { readRegistryConfig } from "./serve-registry.ts";
 import { readSqsSettings } from "./serve-sqs.ts";
 import { readTlsSettings } from "./serve-tls.ts";
 
-/** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
-export const CATCH_UP_BYTES = 16 * MIB;
 /** The largest value of `--scrub-interval-sec`. */
 const SCRUB_INTERVAL_SECONDS_MAX = 365 * 24 * 3600;
 /** The longest failover timeout that can be set. */

@@ -53,6 +53,8 @@ export interface OpenedBackends extends Backends {
   close(): Promise<void>;
 }
 
+export type OpenBackends = typeof openBackends;
+
 /**
  * Acquires the lock before touching any data, because it proves that no other process with this node id runs on this host.
  * Opens the database last, so that a missing one is not created if the stores already contain data.

@@ -1,5 +1,8 @@
 /** Limits and defaults of `config/`. */
+import { MIB } from "../../lib/limits.ts";
 
+/** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
+export const CATCH_UP_BYTES = 16 * MIB;
 export const UPLOAD_INTERVAL_MS_DEFAULT = 60_000;
 /** Time between scheduled scrubs (`--scrub-interval-sec`); 0 turns them off. */
 export const SCRUB_INTERVAL_SECONDS_DEFAULT = 24 * 3600;

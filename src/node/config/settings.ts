@@ -134,6 +134,8 @@ export interface Settings {
   readonly databaseMovedFrom?: string | undefined;
   /** `--pause-retention`. @default false */
   readonly isRetentionPaused?: boolean;
+  /** The node serves a backup for `pico open`, and starts no work of its own. @default false */
+  readonly isOpenedBackup?: boolean;
   /** `--kafka-offsets-retention`. It also applies without a Kafka listener, because any node may own a group. @default never */
   readonly kafkaOffsetsRetentionMs?: number | undefined;
   /** `--webhook-allow`: host names, addresses and address ranges. @default [] */

@@ -300,7 +300,8 @@ export class NodeCore {
       peers,
       isOwn,
       onFatal,
-      webhooks: context.webhooks,
+      // Stopping the loops is not enough: a request that describes a subscription loads it, and it then delivers.
+      webhooks: settings.isOpenedBackup === true ? undefined : context.webhooks,
       secret: context.secret,
     });
     const { budgets } = context;
@@ -317,7 +318,7 @@ export class NodeCore {
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, budgets, engine, router });
     this.tableCommitter = new TableCommitter({ ...writing, tableUpkeep, budgets });
     this.#fenceNoticeWatch = createFenceNoticeWatch(context);
-    this.#loops = [
+    const loops = [
       this.failover,
       createOwnershipCheckLoop(context, this.gate, this.streams),
       this.#fenceNoticeWatch,
@@ -338,6 +339,7 @@ export class NodeCore {
       ...this.transactions.loops,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
+    this.#loops = settings.isOpenedBackup === true ? this.transactions.loops : loops;
     this.#start = new NodeStartup(context, (name) => {
       if (!isOwn(name)) this.#own.push(name);
     });
@@ -424,6 +426,7 @@ export class NodeCore {
   async start(addresses: Addresses, onDegraded: () => void = () => {}): Promise<void> {
     try {
       await this.#start.run(addresses, (self) => this.#serve(self), onDegraded);
+      if (this.#context.settings.isOpenedBackup === true) await this.transactions.endAll();
     } catch (error) {
       if (this.#stopping.signal.reason != null) await this.failed;
       throw error;

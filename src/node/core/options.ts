@@ -48,6 +48,8 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly bootstrapToken?: Token | null;
   /** See `Metadata.isRetentionPaused`. @default false */
   readonly isRetentionPaused?: boolean;
+  /** The node serves a backup for `pico open`. It calls no webhook, and runs only the loops of transactions. @default false */
+  readonly isOpenedBackup?: boolean;
   /** @default from the budgets */
   readonly cleaning?: Partial<CleaningLimits>;
   /** A Kafka group is deleted with its offsets once it has been unused for this long. @default never */

@@ -120,9 +120,10 @@ export class NodeStartup {
 
   async #register(addresses: Addresses): Promise<RegistrationName> {
     this.#waitingFor = "the checks of the database and the stores";
-    const accepted = await checkStart(this.#deps);
-    this.#isHistoryLost = accepted.some(({ kind }) => kind === "lost_commands");
     const { metadata, settings } = this.#deps;
+    // A backup that lacks some objects must still serve the others, and opening it has already reported the loss.
+    const accepted = settings.isOpenedBackup === true ? [] : await checkStart(this.#deps);
+    this.#isHistoryLost = accepted.some(({ kind }) => kind === "lost_commands");
     const isPreviousLive = metadata.view.currentRegistration(settings.nodeId)?.state === "live";
     this.#waitingFor = isPreviousLive ? "the previous run of this node id to be fenced" : "the database to register this node";
     return registerNode(this.#deps, addresses, this.#isHistoryLost);

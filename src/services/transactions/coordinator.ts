@@ -184,6 +184,14 @@ export class Coordinator extends BaseCoordinator<TransactionRecord> {
     });
   }
 
+  /** Aborts every open transaction. Resolves once all decisions have reached their participants, or the coordinator has ended. */
+  async endAll(): Promise<void> {
+    await this.respond(() => {
+      for (const entry of this.unfinished()) if (entry.status === "open") this.#store(rules.interrupt(entry, this.#context));
+    });
+    await Promise.all(this.#endings.values());
+  }
+
   describe(id: string, caller: Caller): Promise<TransactionEntry | null> {
     return this.respond(() => this.#guarded(id, caller) ?? null);
   }

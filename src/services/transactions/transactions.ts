@@ -35,6 +35,8 @@ import { SeenCommits } from "./seen-commits.ts";
 const OVERDUE_INTERVAL_MS = 5000;
 const CONCURRENT_QUESTIONS_MAX = 16;
 const LIST_WAIT_MS = 5000;
+/** A marker for a stream that cannot be read is retried without end. */
+const END_ALL_WAIT_MS = 30_000;
 
 export interface TransactionsDeps extends MarkersDeps, PlacementDeps, Omit<EagerLoaderDeps, "metadata"> {
   readonly random: Random;
@@ -157,6 +159,26 @@ export class Transactions {
    */
   forceAbort(open: OpenTransactionInfo, clientGone?: AbortSignal): Promise<Outcome> {
     return this.#resolve(heldIn(open), true, clientGone);
+  }
+
+  /**
+   * For a node without peers whose producers will never return, as in an opened backup. An open transaction would hide the records behind
+   * it from committed reads, so it is aborted. One that was decided is completed. Failures are logged, because other streams can be read.
+   */
+  async endAll(): Promise<void> {
+    const { clock, log, metadata } = this.deps;
+    const consequence = "committed reads of their streams may end early";
+    const names = COORDINATOR_STREAMS.filter((name) => metadata.view.streamByName(name) !== null);
+    const ending = mapConcurrently(names, CONCURRENT_QUESTIONS_MAX, async (name) => {
+      try {
+        await (await this.#host.get(name)).endAll();
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        log.warn(`failed to end the transactions of a coordinator; ${consequence}`, { coordinator: name, error });
+      }
+    });
+    if (await settlesWithin(clock, ending, END_ALL_WAIT_MS)) await ending;
+    else log.warn(`some transactions have not ended yet; ${consequence}`);
   }
 
   get stats(): TransactionStats {

@@ -18,13 +18,14 @@ import { fenceAll, postNoticeAsRestore, propose, raiseIds } from "./registration
 
 /**
  * Returns the new data objects in memory, because an uploader would retry a store that is full or unreachable without end. `claimedRoot` is
- * a files root to which the copy may write, besides the default one.
+ * a files root to which the copy may write, besides the default one. `amend` can propose further commands under the restore's registration.
  */
 export async function recoverNodes(
   deps: CopyDeps,
   metadata: MetadataLog,
   segments: readonly CopiedSegment[],
   claimedRoot: string | null,
+  amend: () => Promise<void> = async () => {},
 ): Promise<MemoryObjectStore> {
   const { clusterId, clock, random, log } = deps;
   const { view } = metadata;
@@ -46,6 +47,7 @@ export async function recoverNodes(
     await propose(metadata, { type: "end", victim: entry.name, lastNumber, successor: null });
   }
   await propose(metadata, { type: "hold_removal", untilMs: null });
+  await amend();
   assert((await metadata.end(0)).applied, "the restore ends its own registration");
   return store;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { stream } from "@durable-streams/client";
-import { CATCH_UP_BYTES } from "../../../../src/cli/server/serve-settings.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { CATCH_UP_BYTES } from "../../../../src/node/config/limits.ts";
 import { useServedNodes } from "../../../support/served-node.ts";
 
 const serve = useServedNodes();
