@@ -33,7 +33,7 @@ export type {
   StreamSettings,
   StreamState,
 } from "./core/stream-handle.ts";
-export type { Compaction, RecordFormats, StreamOptions, StreamOptionsChanges } from "./core/stream-options.ts";
+export type { Compaction, Protection, RecordFormats, StreamOptions, StreamOptionsChanges } from "./core/stream-options.ts";
 export { DurableStreamsClient } from "./durable-streams/client.ts";
 export { DurablePage } from "./durable-streams/page.ts";
 export {

@@ -12,6 +12,7 @@ export type ErrorCode =
   | "not_found" // no such stream
   | "gone" // a deleted stream that forks still reference
   | "conflict" // the stream exists with different settings
+  | "protected" // the request would remove records from a protected stream, topic or queue
   | "closed" // append to a closed stream; detail `tail`
   | "sequence_gap" // producer sequence skips ahead; details `expected`, `received`, and `closedAt` (the tail) if the stream is closed
   | "stale_sequence" // an append to a topic that the producer has already gone past; details `expected`, `received`

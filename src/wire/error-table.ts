@@ -23,6 +23,7 @@ export const WIRE_ERRORS: Readonly<Record<ErrorCode, WireError>> = {
   not_found: exposed(404, "not_found"),
   gone: exposed(410, "gone"),
   conflict: exposed(409, "conflict"),
+  protected: exposed(409, "protected"),
   closed: exposed(409, "closed"),
   sequence_gap: exposed(409, "sequence_gap"),
   stale_sequence: exposed(409, "stale_sequence"),

@@ -81,6 +81,8 @@ export interface QueueSettings {
   readonly rateMax: number | null;
   readonly ratePeriodMs: number;
   readonly paused: boolean;
+  /** That of the source. Absent in a description by an earlier release. */
+  readonly protected?: boolean;
   readonly labels: Readonly<Record<string, string>>;
 }
 
@@ -197,6 +199,13 @@ export const QUEUE_SETTINGS = {
     default: false,
     description: "Delivers no messages. They can still be sent and settled",
     flag: { name: "--paused" },
+  },
+  protected: {
+    section: "protection",
+    type: { kind: "boolean" },
+    default: false,
+    description: "Refuses a delete, a purge and a shorter retention. It is a setting of the source, so it covers all queues of that",
+    flag: { name: "--protected" },
   },
   labels: {
     type: { kind: "labels" },

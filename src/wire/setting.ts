@@ -60,11 +60,13 @@ export interface Declaration {
   };
   /**
    * The topic config. `min` is the lowest number that Kafka accepts, `noLimit` is how it shows null if not as -1, and `broker` is the
-   * broker config that shows the default.
+   * broker config that shows the default. `isOwn` marks a config that Kafka lacks. It is described only while it is set, so that tools
+   * can copy the others to Kafka, and AlterConfigs keeps it if the request leaves it out, as a tool that does not know it would.
    */
   readonly kafka?: {
     readonly name: string;
     readonly text?: string;
+    readonly isOwn?: true;
     readonly min?: number;
     readonly noLimit?: string;
     readonly broker?: { readonly name: string; readonly text: string };

@@ -187,6 +187,15 @@ export const STREAM_SETTINGS = {
       "Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. With null, one that may is not decoded",
     flag: { name: "--avro-bytes", help: "whether a key or body that is only Avro bytes or a decimal is prefixed with its length" },
   },
+  protected: {
+    section: "protection",
+    type: { kind: "boolean" },
+    default: false,
+    description: "Refuses a delete, a trim, a shorter retention and turning on compaction. Turning it off takes the right to delete",
+    header: { name: "Protected", responseText: "`true` for a protected stream" },
+    flag: { name: "--protected", help: "refuse a delete, a trim, a shorter retention and turning on compaction" },
+    kafka: { name: "pico.protected", isOwn: true },
+  },
   minSegments: {
     section: "scaling",
     type: { kind: "number", min: 1, max: TOPIC_SEGMENTS_MAX },

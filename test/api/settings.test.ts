@@ -7,6 +7,7 @@ import { type KafkaNode, startKafkaNode } from "./kafka/support/nodes.ts";
 import type { RawKafkaClient } from "./kafka/support/raw-client.ts";
 
 const TOPIC_RESOURCE = 2;
+const DELETE_CONFIG = 1;
 let node: KafkaNode;
 let kafka: RawKafkaClient;
 let client: PicoClient;
@@ -71,6 +72,11 @@ for (const setting of COMMON_SETTINGS) {
         const { results } = await kafka.request("DescribeConfigs", 4, { resources: [{ ...resource, configurationKeys: [config.name] }] });
         expect(results).toMatchObject([{ configs: [config] }]);
         await kafka.request("AlterConfigs", 2, { resources: [{ ...resource, configs: [] }] });
+        if (setting.kafka?.isOwn) {
+          expect(await client.topic(name).settings()).toMatchObject(changed);
+          const deleted = { name: config.name, configOperation: DELETE_CONFIG, value: null };
+          await kafka.request("IncrementalAlterConfigs", 1, { resources: [{ ...resource, configs: [deleted] }] });
+        }
         expect(await client.topic(name).settings()).toMatchObject(unchanged);
       });
     }

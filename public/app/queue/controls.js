@@ -31,6 +31,28 @@ export function makePause(name, refresh) {
   return { node, show };
 }
 
+/** Like `makePause`. Turning the protection off asks first. The button is also hidden if the node does not know the setting. */
+export function makeProtection(name, refresh) {
+  let isProtected = false;
+  const change = (value) => updateQueue(name, { protected: value }).then(refresh);
+  const confirmOff = () =>
+    openDialog({
+      title: "Turn off the protection",
+      content: element("p", {}, "The queue, its source and any other queue of that source can then be purged and deleted."),
+      submitLabel: "Turn off",
+      isDanger: true,
+      submit: () => change(false),
+    });
+  const node = button("Protect", () => (isProtected ? confirmOff() : change(true).catch((error) => showToast(errorMessage(error)))));
+  node.hidden = true;
+  const show = (queue) => {
+    isProtected = queue?.protected === true;
+    node.hidden = queue?.protected === undefined;
+    setText(node, isProtected ? "Unprotect" : "Protect");
+  };
+  return { node, show };
+}
+
 /** Returns `{ node, show(queue) }`. */
 export function makeLimits(name, refresh) {
   let shown = null;

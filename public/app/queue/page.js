@@ -8,7 +8,7 @@ import { statTile } from "../pages/page-parts.js";
 import { errorMessage } from "../requests.js";
 import { queuesHref, streamHref } from "../routes.js";
 import { describeQueue, purgeQueue } from "./api.js";
-import { makeLimits, makePause, makeSchedules } from "./controls.js";
+import { makeLimits, makePause, makeProtection, makeSchedules } from "./controls.js";
 import { makeJobs } from "./jobs.js";
 import { formatOldest } from "./list-page.js";
 import { makeOutcomeRates } from "./outcomes.js";
@@ -24,6 +24,7 @@ export function showQueue(root, { name }, { feed, signal }) {
   const charts = makeCharts(signal);
   const jobs = makeJobs(name, () => refresh(), signal);
   const pause = makePause(name, () => refresh());
+  const protection = makeProtection(name, () => refresh());
   const limits = makeLimits(name, () => refresh());
   const schedules = makeSchedules(name, jobs.find, signal);
   const purge = purgePanel(name, () => refresh());
@@ -34,15 +35,16 @@ export function showQueue(root, { name }, { feed, signal }) {
   );
   const present = element("div", { class: "panel-column" }, warnings, tiles, chartRow, jobs.node, schedules.node, limits.node, purge);
   const missing = missingPanel();
-  root.append(queueHead(name, tags, pause.node), problem, present, missing);
+  root.append(queueHead(name, tags, [protection.node, pause.node]), problem, present, missing);
 
   const plot = plotHistory({ kind: "queue", name }, HISTORY_FIELDS, charts, { feed, signal });
   const ratesOf = makeOutcomeRates();
   const show = (queue) => {
     present.hidden = queue === null;
     pause.show(queue);
+    protection.show(queue);
     missing.hidden = queue !== null;
-    renderWhenChanged(tags, queue?.updatedAtMs ?? null, () => (queue === null ? [] : settingTags(queue)));
+    renderWhenChanged(tags, [queue?.updatedAtMs, queue?.protected], () => (queue === null ? [] : settingTags(queue)));
     plot(queue && { ...queue, ...ratesOf(queue, performance.now()) });
     if (queue === null) return;
     limits.show(queue);
@@ -89,15 +91,16 @@ function makeCharts(signal) {
   ];
 }
 
-function queueHead(name, tags, button) {
+function queueHead(name, tags, buttons) {
   const crumbs = element("nav", { class: "crumbs", "aria-label": "Path" }, element("a", { href: queuesHref() }, "Queues"));
   const title = element("h1", { tabindex: "-1", class: "mono" }, name);
   const heading = element("div", { class: "stream-title" }, crumbs, title, tags);
-  return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, button));
+  return element("div", { class: "page-head with-action" }, heading, element("div", { class: "acts" }, buttons));
 }
 
-function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax }) {
+function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoffMaxMs, delayMs, historyMax, protected: isProtected }) {
   const texts = [
+    isProtected && "protected",
     ordered && "ordered by key",
     `lease ${formatDuration(leaseMs)}`,
     attemptsMax === null ? "unlimited attempts" : formatNumberOf(attemptsMax, "attempt"),

@@ -16,6 +16,7 @@ const ERROR_NAMES: ErrorOverrides = {
   not_found: "UNKNOWN_TOPIC_OR_PARTITION",
   gone: "UNKNOWN_TOPIC_OR_PARTITION",
   conflict: "TOPIC_ALREADY_EXISTS",
+  protected: "POLICY_VIOLATION",
   closed: "POLICY_VIOLATION",
   capacity_exceeded: "POLICY_VIOLATION",
   sequence_gap: "OUT_OF_ORDER_SEQUENCE_NUMBER",

@@ -35,7 +35,7 @@ export interface SqsContext {
   readonly holds: Pick<RequestHolds, "begin">;
   /** Checks no token. */
   readonly queues: QueueService;
-  readonly topics: Pick<TopicService, "changeStream" | "configure" | "lookUp">;
+  readonly topics: Pick<TopicService, "changeStream" | "configure" | "lookUp" | "reviewChange">;
   readonly metadata: Pick<Metadata, "view" | "databaseNowMs">;
   /** By the stored name of the queue. */
   readonly recentSettings: LruMap<string, { readonly info: QueueInfo; readonly readAtMs: number }>;

@@ -29,7 +29,11 @@ export function readQueueSettings(values: FlagValues): QueueSettingsInput {
 /** Returns words such as `lease=30s` and `ordered=off`. */
 export function describeQueueSettings(settings: QueueSettings): string {
   const shown = Object.entries(settings).map(([name, value]) => [name, typeof value === "boolean" ? (value ? "on" : "off") : value]);
-  const isShown: Record<string, boolean> = { limits: hasLimits(settings), history: hasOwnHistoryMax(settings) };
+  const isShown: Record<string, boolean> = {
+    limits: hasLimits(settings),
+    history: hasOwnHistoryMax(settings),
+    protection: settings.protected === true,
+  };
   const inUse = SETTINGS.filter(({ section }) => isShown[section] !== false);
   return describeSettings(inUse, Object.fromEntries(shown)).join(" ");
 }

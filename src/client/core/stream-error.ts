@@ -14,6 +14,7 @@ export type StreamErrorCode =
   | "not_found"
   | "gone"
   | "conflict"
+  | "protected"
   | "closed" // facts: `tail`
   | "sequence_gap" // facts: `expectedSeq`, `receivedSeq`
   | "stale_sequence" // facts: `expectedSeq`, `receivedSeq`

@@ -8,7 +8,7 @@ import type { FilesChanges, FilesCreateOptions, FilesSettings, FilesStatus } fro
 import type { BytesInput } from "./input.ts";
 import type { CallOptions } from "./options.ts";
 import type { RetryOptions } from "./retry.ts";
-import type { Compaction, RecordFormats, StreamOptions, StreamOptionsChanges } from "./stream-options.ts";
+import type { Compaction, Protection, RecordFormats, StreamOptions, StreamOptionsChanges } from "./stream-options.ts";
 
 /**
  * Where a read starts: at a position returned by the server, at the first readable record (`"start"`), after the last (`"tail"`), or
@@ -44,7 +44,7 @@ export interface StreamSettings extends ContentTypeSetting, Retention, StreamOpt
 /** An absent member keeps its value, and null removes a limit. */
 export type SettingsChanges = ContentTypeSetting & Partial<Retention> & StreamOptionsChanges & FilesChanges;
 
-export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats> {
+export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats>, Protection {
   /**
    * The stream's media type, stored verbatim: at most 1,024 printable ASCII characters.
    * @default "application/octet-stream"; a fork inherits its source's type
@@ -69,7 +69,7 @@ export interface CreateOptions extends CallOptions, FilesCreateOptions, Partial<
   readonly body?: BytesInput;
 }
 
-export interface StreamState<Position> extends Retention, Compaction, RecordFormats {
+export interface StreamState<Position> extends Retention, Compaction, RecordFormats, Protection {
   readonly contentType: string;
   /** The position after the last durable record. */
   readonly tail: Position;

@@ -12,7 +12,15 @@ export interface RecordFormats {
   readonly keyFormat: "registry" | null;
 }
 
-export interface StreamOptions extends Compaction, RecordFormats {
+export interface Protection {
+  /**
+   * Whether the server refuses a delete, a trim, a shorter retention and turning on compaction. False by default, and absent from the
+   * settings if the server is older.
+   */
+  readonly protected?: boolean;
+}
+
+export interface StreamOptions extends Compaction, RecordFormats, Protection {
   /** The context of the schema registry from which the records have their ids, or `.` for its default. Null by default, and absent if the server is older. */
   readonly schemaContext?: string | null;
   /** Whether a key or body whose whole Avro schema is `bytes` or a decimal has its length first. Null or absent in the same way. */

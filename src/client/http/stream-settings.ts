@@ -4,7 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
 import { byName, isNumberType, parseText } from "../../wire/setting.ts";
-import { COMMON_SETTINGS, type CommonValues, DECODING_SETTINGS, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
+import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import type { FilesCreateOptions } from "../core/files.ts";
 import { malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { ContentTypeSetting, SettingsChanges, StreamSettings } from "../core/stream-handle.ts";
@@ -16,6 +16,8 @@ import { checkSetting, readFilesSettings, readSetting, type SettingsDocument } f
 import type { HttpRequest, HttpResponse, Transport } from "./transport.ts";
 
 type CreateSettings = Partial<HeaderValues> & FilesCreateOptions;
+
+const LATER_SECTIONS = ["decoding", "protection"];
 
 /** Returns the headers of a create. Throws `bad_request` for an invalid value. */
 export function settingHeaders(names: ProtocolHeaders, options: CreateSettings): Record<string, string | undefined> {
@@ -34,7 +36,7 @@ export function readSettingHeaders(names: ProtocolHeaders, headers: Headers): He
 }
 
 /** Throws `unsupported` if the response to a create shows that the server ignored the header of a setting. */
-export function checkSettingsApplied(name: string, requested: CreateSettings, reported: HeaderValues): void {
+export function checkSettingsApplied(name: string, requested: CreateSettings, reported: Partial<HeaderValues>): void {
   for (const { name: field, section, default: fallback } of HEADER_SETTINGS) {
     if ((Reflect.get(requested, field) ?? fallback) === fallback || Reflect.get(reported, field) !== fallback) continue;
     throw new StreamError("unsupported", `the server does not support ${section}, so stream ${name} exists without it; upgrade the server`);
@@ -82,11 +84,11 @@ export function toStreamSettings(document: SettingsDocument): StreamSettings {
 
 /**
  * An older server does not report the content type, nor the settings that it lacks. Those have their defaults, except that the ones for
- * decoding are left out, so that the result can be sent back to that server.
+ * decoding and the protection are left out, so that the result can be sent back to that server.
  */
 export function readCommonSettings(document: SettingsDocument): ContentTypeSetting & CommonValues {
   const { contentType } = document;
-  const reported = COMMON_SETTINGS.filter((setting) => setting.name in document || !DECODING_SETTINGS.includes(setting));
+  const reported = COMMON_SETTINGS.filter((setting) => setting.name in document || !LATER_SECTIONS.includes(setting.section));
   const values = byName(reported, (setting) => readSetting(document, setting) ?? setting.default) as CommonValues;
   return typeof contentType === "string" ? { contentType, ...values } : values;
 }

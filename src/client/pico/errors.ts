@@ -15,6 +15,7 @@ const WIRE_CODES: readonly string[] = [
   "not_found",
   "gone",
   "conflict",
+  "protected",
   "closed",
   "sequence_gap",
   "stale_sequence",

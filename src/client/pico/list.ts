@@ -6,12 +6,12 @@ import { byName, isNumberType, listField } from "../../wire/setting.ts";
 import { HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
-import type { Compaction, RecordFormats } from "../core/stream-options.ts";
+import type { Compaction, Protection, RecordFormats } from "../core/stream-options.ts";
 import { parseJson, readInteger, readOptionalInteger } from "../core/values.ts";
 import { readSetting } from "../http/setting-fields.ts";
 import { shapeOf, type TopicShape } from "../topic/settings.ts";
 
-export interface PicoListItem extends Retention, Compaction, RecordFormats {
+export interface PicoListItem extends Retention, Compaction, RecordFormats, Protection {
   readonly name: string;
   readonly contentType: string;
   /** True if the stream is closed. A close appears in the list only after the stream's records have been uploaded. */

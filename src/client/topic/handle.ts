@@ -9,7 +9,7 @@ import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";
 import type { Retention } from "../core/stream-handle.ts";
-import type { Compaction, RecordFormats } from "../core/stream-options.ts";
+import type { Compaction, Protection, RecordFormats } from "../core/stream-options.ts";
 import { pathOf, withQuery } from "../core/stream-path.ts";
 import { deleteStream } from "../http/delete-stream.ts";
 import { checkFilesApplied, flushFiles } from "../http/files-requests.ts";
@@ -21,7 +21,7 @@ import { readLayout, type TopicLayout } from "./layout.ts";
 import { shapeOf, type TopicSettings, type TopicSettingsChanges, type TopicShape, toTopicSettings } from "./settings.ts";
 
 /** Give either `partitions` or `segments`. */
-export interface TopicCreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats> {
+export interface TopicCreateOptions extends CallOptions, FilesCreateOptions, Partial<RecordFormats>, Protection {
   /** Creates a partitioned topic with 2 to 1,024 partitions, or a plain stream for 1. */
   readonly partitions?: number;
   /** Creates an elastic topic that splits and merges within these bounds, 1 to 256. A number sets both. */
@@ -36,7 +36,7 @@ export interface TopicCreateOptions extends CallOptions, FilesCreateOptions, Par
   readonly compact?: boolean;
 }
 
-export interface TopicState extends TopicShape, Retention, Compaction, RecordFormats {
+export interface TopicState extends TopicShape, Retention, Compaction, RecordFormats, Protection {
   readonly contentType: string;
   readonly isClosed: boolean;
   /** The version of the layout, or null for a plain stream. */

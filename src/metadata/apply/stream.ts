@@ -17,7 +17,7 @@ import { sameRegistration } from "../../lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
-import { isCompacted } from "../commands/stream-options.ts";
+import { isCompacted, isProtected } from "../commands/stream-options.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
@@ -78,6 +78,7 @@ export function applyDelete(context: ApplyContext, command: CommandOf<"delete_st
   const entry = ownedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
   if (entry.segment !== undefined) return rejected("topic_state");
+  if (isProtected(entry.settings)) return rejected("protected");
   dropStream(context.state, entry);
   return done();
 }

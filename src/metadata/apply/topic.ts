@@ -13,7 +13,7 @@ import { HASH_SPACE, type HashRange } from "../../lib/key-hash.ts";
 import type { Outcome, StreamSettings } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, withRetention } from "../commands/retention.ts";
-import { isCompacted, withOptions } from "../commands/stream-options.ts";
+import { isCompacted, isProtected, withOptions } from "../commands/stream-options.ts";
 import type { Placement } from "../commands/topic-commands.ts";
 import type { SegmentEntry, StreamEntry } from "../state/entries.ts";
 import { firstNeededOffset, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
@@ -97,6 +97,7 @@ export function applyConfigureTopic({ state }: ApplyContext, command: CommandOf<
 export function applyMarkTopic({ state }: ApplyContext, command: CommandOf<"mark_topic">): Outcome {
   const topic = state.topics.byId(command.topicId);
   if (topic === null || (topic.status === "deleting" && command.mark === "close")) return rejected("unknown_stream");
+  if (command.mark === "delete" && isProtected(topic.settings)) return rejected("protected");
   if (command.mark === "delete") state.putTopic({ ...topic, status: "deleting" });
   else if (topic.status === "open") state.putTopic({ ...topic, status: "closing" });
   return done();

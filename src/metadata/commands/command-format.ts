@@ -91,6 +91,13 @@ const WITH_DECODING: typeof WITH_REGISTRY = {
   create_stream: { ...CREATE_WITH_OPTIONS, number: 202, feature: "decodingOptions" },
 };
 
+/** Likewise the protection, in spite of which an older node would delete. */
+const WITH_PROTECTION: typeof WITH_REGISTRY = {
+  set_options: { ...FORMATS.set_options, number: 210, feature: "protection" },
+  create_topic_with_options: { ...FORMATS.create_topic_with_options, number: 211, feature: "protection" },
+  create_stream: { ...CREATE_WITH_OPTIONS, number: 212, feature: "protection" },
+};
+
 const FORMATS_BY_NUMBER: CommandFormat[] = [];
 for (const format of [
   ...Object.values(FORMATS),
@@ -100,6 +107,7 @@ for (const format of [
   SET_EXACT_COLUMNS,
   ...Object.values(WITH_REGISTRY),
   ...Object.values(WITH_DECODING),
+  ...Object.values(WITH_PROTECTION),
 ]) {
   assert(FORMATS_BY_NUMBER[format.number] === undefined, `one command has the number ${format.number}`);
   FORMATS_BY_NUMBER[format.number] = format;
@@ -118,6 +126,7 @@ function storedFormatOf(command: Command): CommandFormat {
   if (command.type === "set_columns" && !command.columns.every(({ type }) => type in FIRST_TYPE_CODES)) return SET_EXACT_COLUMNS;
   if (command.type === "set_options" || command.type === "create_topic_with_options" || command.type === "create_stream") {
     const { options } = command.type === "create_stream" ? command.settings : command;
+    if (options?.protected) return WITH_PROTECTION[command.type];
     if (options?.schemaContext || options?.avroBytes) return WITH_DECODING[command.type];
     if (options?.valueFormat || options?.keyFormat) return WITH_REGISTRY[command.type];
   }

@@ -268,6 +268,7 @@ export const REJECTION_NUMBERS = {
   gc_held: 29, // layouts do not change during a GC hold
   unknown_token: 30,
   token_limit: 31,
+  protected: 32, // delete: the stream or topic is protected
 } as const;
 
 export type RejectionCode = keyof typeof REJECTION_NUMBERS;

@@ -67,6 +67,7 @@ const FEATURES = {
   outboxStatus: { version: 11, label: "asking another node about the outbox" },
   fourthFileLayout: { version: 12, label: "the fourth layout of Parquet files" },
   decodingOptions: { version: 12, label: "the settings schemaContext and avroBytes" },
+  protection: { version: 12, label: "the setting protected" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
   version12: { version: 12, label: "the features of command version 12" },

@@ -66,6 +66,11 @@ export function isCompacted({ options }: { readonly options?: StreamOptions | un
   return options?.compact === true;
 }
 
+/** Whether requests that would remove the records of the stream or topic are refused. */
+export function isProtected({ options }: { readonly options?: StreamOptions | undefined }): boolean {
+  return options?.protected === true;
+}
+
 /** Returns the limits that trim the stream. With Kafka's policy `compact` alone, its limits are stored but have no effect. */
 export function retentionInForce(settings: { readonly retention?: Retention; readonly options?: StreamOptions }): Retention | undefined {
   return isCompacted(settings) && settings.options?.compactRetention === "ignore" ? undefined : settings.retention;

@@ -32,6 +32,13 @@ export interface QueueInfo {
   readonly updatedAtMs: number;
 }
 
+export interface ChangedQueue extends QueueInfo {
+  /** Whether the request has turned the protection of the source on or off. */
+  readonly hasChangedProtection: boolean;
+  /** Whether the queue now trims a source that was there before it did. */
+  readonly hasBegunTrimming: boolean;
+}
+
 /** `wire/schemas/queues.ts` explains the fields. */
 export interface QueueCounts {
   readonly ready: number;
@@ -252,9 +259,9 @@ export interface QueueService {
    */
   forClient(clientGone: AbortSignal): QueueService;
   /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`, unless it `updates` them. */
-  create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<QueueInfo & { readonly isNew: boolean }>;
+  create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<ChangedQueue & { readonly isNew: boolean }>;
   /** Throws `conflict` for a change of a fixed setting. */
-  update(queue: string, settings: QueueSettingsInput): Promise<QueueInfo>;
+  update(queue: string, settings: QueueSettingsInput): Promise<ChangedQueue>;
   /** Throws `permission_denied` if it would take the token's schedules together above its limit. */
   putSchedule(queue: string, schedule: ScheduleInput): Promise<Schedule & { readonly isNew: boolean }>;
   /** Returns false if there is no such schedule. */

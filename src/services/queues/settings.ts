@@ -12,7 +12,8 @@ import { quoteInput } from "../../wire/quote-input.ts";
 import type { Declaration } from "../../wire/setting.ts";
 import { checkStreamName, reservedSegmentOf, SUBSCRIPTIONS_PATH } from "../../wire/stream-name.ts";
 
-const DECLARED = Object.entries(QUEUE_SETTINGS) as [keyof QueueSettings, Declaration][];
+/** A queue does not store `protected`, which belongs to its source. */
+const DECLARED = Object.entries(QUEUE_SETTINGS).filter(([name]) => name !== "protected") as [keyof QueueSettings, Declaration][];
 
 export function newSettings(source: string, isSourceNew: boolean, input: QueueSettingsInput): QueueSettings {
   const defaults = Object.fromEntries(DECLARED.map(([name, setting]) => [name, setting.default]));
@@ -42,7 +43,7 @@ export function checkSameSettings(queue: string, current: QueueSettings, input: 
 }
 
 function withInput(base: QueueSettings, input: QueueSettingsInput): QueueSettings {
-  const named = Object.fromEntries(Object.entries(input).filter(([, value]) => value !== undefined));
+  const named = Object.fromEntries(Object.entries(input).filter(([name, value]) => value !== undefined && name !== "protected"));
   const labels = Object.entries({ ...base.labels, ...input.labels }).filter((label): label is [string, string] => label[1] !== null);
   const source = input.source ?? base.source;
   const deadLetters = input.deadLetters === null ? defaultDeadLetters(source) : (input.deadLetters ?? base.deadLetters);

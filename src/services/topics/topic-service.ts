@@ -18,6 +18,7 @@ import type { SegmentEntry } from "../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import type { ListenerKind, RouteElsewhere } from "../ownership/router.ts";
+import type { ChangeEffects, SettingsUpdate } from "../streams/protection.ts";
 import type { LastPosition, SincePosition } from "../streams/read-position.ts";
 import type { AppendResult, PayloadTerms } from "../streams/stream-service.ts";
 
@@ -136,6 +137,11 @@ export interface TopicService {
   configure(name: string, change: TopicChange): Promise<TopicEntry>;
   /** Also for a plain stream. Does nothing if it has this MIME type, and throws `conflict` if it has another than the default. */
   setContentType(name: string, contentType: string): Promise<void>;
+  /**
+   * Returns what the change would do to a plain stream or a topic, and throws if its protection forbids that. A request that makes
+   * several changes calls it first, so that a refusal leaves none of them behind.
+   */
+  reviewChange(name: string, change: SettingsUpdate): Promise<ChangeEffects>;
   /**
    * Changes the options and the retention of a plain stream or a topic atomically, and returns the new settings. Returns null and does
    * nothing if no option can change, so that the caller can change the retention in a way that older nodes understand.

@@ -233,6 +233,7 @@ describe("settings", () => {
       compact: false,
       valueFormat: null,
       keyFormat: null,
+      protected: false,
     };
     expect(parseLines(heads)).toEqual([
       { ...common, name: "/listed/a", ttlSeconds: 5400, retentionBytes: null },

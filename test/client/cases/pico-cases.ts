@@ -36,6 +36,7 @@ export const picoCases: readonly ClientCase[] = [
           compact: false,
           valueFormat: null,
           keyFormat: null,
+          protected: false,
         },
         "created",
       );
@@ -62,6 +63,7 @@ export const picoCases: readonly ClientCase[] = [
           compact: false,
           valueFormat: null,
           keyFormat: null,
+          protected: false,
         },
         "head",
       );
@@ -267,6 +269,7 @@ export const picoCases: readonly ClientCase[] = [
           compact: false,
           valueFormat: null,
           keyFormat: null,
+          protected: false,
           start: 0,
           tail: 1,
         },

@@ -169,6 +169,30 @@ const golden: readonly (readonly [Command, string])[] = [
     },
     "b107012f01740000000000" + "01096b6579466f726d6174050178",
   ],
+  [{ type: "set_options", scopeId: 7, options: { protected: true }, retention: {} }, "d207010970726f746563746564020000"],
+  [
+    {
+      type: "create_topic_with_options",
+      name: "/",
+      contentType: "t",
+      retention: null,
+      scaling: null,
+      segments: [],
+      options: { protected: true },
+    },
+    "d3012f0174000000" + "010970726f74656374656402",
+  ],
+  [
+    {
+      type: "create_stream",
+      streamId: 7,
+      name: "/",
+      settings: { contentType: "t", ttlSeconds: null, expiresAtMs: null, options: { protected: true } },
+      isClosed: false,
+      fork: null,
+    },
+    "d407012f01740000000000" + "010970726f74656374656402",
+  ],
   [{ type: "set_options", scopeId: 7, options: { avroBytes: "x" }, retention: {} }, "c80701096176726f42797465730501780000"],
   [
     {
@@ -290,7 +314,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [10, 120, 121, 122, 123, 127, 132, 140, 150, 151, 152, 153, 154, 155, 156],
     [160, 170, 171, 172, 173, 174, 175, 176, 177],
     [192],
-    [193, 194, 200, 201, 202],
+    [193, 194, 200, 201, 202, 210, 211, 212],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -36,6 +36,7 @@ const REJECTIONS: Readonly<Record<RejectionCode, string>> = {
   gc_held: "1d",
   unknown_token: "1e",
   token_limit: "1f",
+  protected: "20",
 };
 const WAL_KINDS: Readonly<Record<WalLocation["kind"], string>> = { local: "01", object: "02", postgres: "03" };
 

@@ -170,6 +170,7 @@ function newerFeatureOf(exchange: Exchange, listener: ListenerKind): Feature | n
   if (method !== "PUT") return null;
   const names = listener === "pico" ? PICO_HEADERS : DURABLE_STREAMS_HEADERS;
   const given = HEADER_SETTINGS.filter((setting) => headers[settingHeader(names, setting)]);
+  if (given.some(({ section }) => section === "protection")) return "protection";
   if (given.some(({ section }) => section === "schemas")) return "schemaRegistry";
   if (given.some(({ section }) => section !== "retention")) return "streamOptions";
   if (readShape(headers, names) !== null) return "topics";

@@ -84,7 +84,7 @@ const patch = route({
     200: { description: "The new configuration, which is durable", schema: StreamConfig, example: CONFIG_EXAMPLE },
     400: invalid("retentionMs must be a whole number from 0 to 2^53-1, or null for no limit; it is -1"),
     409: failure(
-      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change; or it is a fork or has forks, so it cannot be compacted; or a column would change its type",
+      "The topic or stream is closed, so it cannot grow; or its content type is not the default, so it cannot change; or it is a fork or has forks, so it cannot be compacted; or a column would change its type; or it is protected, and the change would remove records (`protected`)",
       "conflict",
       "topic /orders is closed and cannot grow",
     ),
@@ -131,9 +131,21 @@ async function serveConfig(call: ConfigCall): Promise<Response> {
   const isTopic = findTopic(context, exchange, params.name) !== null;
   const change = await readChange(call, params.name);
   await checkTypePaths(call, params.name, change);
-  if (isTopic) return serveTopicConfig(call, params.name, change);
+  if (isTopic) return reviewed(call, change, () => serveTopicConfig(call, params.name, change));
   exchange.gate = context.gate ?? null;
-  return protocol.routing.route(exchange, params.name, () => serveStreamConfig(call, params.name, change));
+  return protocol.routing.route(exchange, params.name, () => reviewed(call, change, () => serveStreamConfig(call, params.name, change)));
+}
+
+/** Serves the request unless the protection, or the token's lack of the right to end it, forbids the change. */
+async function reviewed(
+  { context, exchange, params }: ConfigCall,
+  change: ConfigChange,
+  serve: () => Promise<Response>,
+): Promise<Response> {
+  if (exchange.method !== "PATCH") return serve();
+  const effects = await context.topics.reviewChange(params.name, change);
+  if (effects.protection === "off") exchange.grant?.require("delete", params.name);
+  return serve();
 }
 
 /** The node that receives the request checks this, because an owner of 0.4.0 would accept the column and leave it null. */

@@ -5,6 +5,7 @@ import type { SettingValue } from "../../../wire/setting.ts";
 import { optionOf, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
 import { produceBytesMaxOf } from "../limits.ts";
+import { authorizeTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
 import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
@@ -61,6 +62,8 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const values = { ...(isImplied && { compactRetention }), ...read(settings) };
     const change = toChange(values);
     const table = readTableChange(values);
+    const effects = await context.topics.reviewChange(topic.name, change);
+    if (effects.protection === "off") authorizeTopic(resource.resourceName, grant, "delete");
     // First, so that a shorter retention removes no record that the table needs.
     if (!isDryRun && table !== null) await admin.configureTable(topic.name, table);
     if (!isDryRun) await admin.configure(topic, { ...change, options: { ...change.options, ...inertOptionsOf(values) } });

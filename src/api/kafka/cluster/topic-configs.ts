@@ -87,9 +87,9 @@ export function readTopicConfigs(configs: readonly GivenConfig[]): Record<string
   return values;
 }
 
-/** The defaults of the settings that are topic configs, by name, except for `TABLE_CONFIGS`. */
+/** The defaults of the settings that are topic configs, by name, except for `TABLE_CONFIGS` and the others that Kafka lacks. */
 export const CONFIG_DEFAULTS = {
-  ...byName(STORED_CONFIGS, (setting) => setting.default),
+  ...byName(STORED_CONFIGS, (setting) => (setting.kafka.isOwn ? undefined : setting.default)),
   ...readCleanupPolicy(null),
   ...readTopicConfigs(INERT_CONFIGS.map(([name]) => ({ name, value: null }))),
 };
@@ -163,8 +163,9 @@ export function describeTopicConfigs(stored: Partial<StoredSections>): ConfigEnt
       if (value === undefined) return [];
       return { ...defaultConfig(name, value, "string", "Like the flag of pico topic set."), configSource: CONFIG_SOURCES.topic };
     }),
-    ...STORED_CONFIGS.map((setting) => {
+    ...STORED_CONFIGS.flatMap((setting) => {
       const value = storedValue(setting, stored);
+      if (setting.kafka.isOwn && value === setting.default) return [];
       const entry = settingConfig(setting.kafka.name, setting, value, setting.kafka.text ?? `${setting.description}.`);
       return value === setting.default ? entry : { ...entry, configSource: CONFIG_SOURCES.topic };
     }),

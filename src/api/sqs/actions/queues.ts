@@ -1,6 +1,7 @@
 /** The actions that create, describe, change and delete a queue. */
 
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { type ChangeEffects, NO_EFFECTS } from "../../../services/streams/protection.ts";
 import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
 import {
@@ -70,9 +71,19 @@ async function create(call: Call, name: string, isFifo: boolean, { settings }: A
 }
 
 /** A stream that the queue did not create, or does not trim, has other readers. The retention period never removes its records. */
+function ownsSource({ hasCreatedSource, settings }: Queue): boolean {
+  return hasCreatedSource && settings.trim;
+}
+
+/** Throws if the queue is protected and the period is shorter. It comes before any attribute is stored. */
+async function reviewRetention({ context }: Call, queue: Queue, seconds: string | undefined): Promise<ChangeEffects> {
+  if (seconds === undefined || !ownsSource(queue)) return NO_EFFECTS;
+  return context.topics.reviewChange(queue.settings.source, { retention: { ms: Number(seconds) * 1000 } });
+}
+
 async function applyRetention({ context: { topics, metadata }, detachedQueues }: Call, queue: Queue): Promise<void> {
-  const { source, trim } = queue.settings;
-  if (!queue.hasCreatedSource || !trim || !hasAttribute(queue, RETENTION)) return;
+  const { source } = queue.settings;
+  if (!ownsSource(queue) || !hasAttribute(queue, RETENTION)) return;
   const retention = { ms: Number(attributeOf(queue, RETENTION)) * 1000 };
   if ((await topics.lookUp(source)) !== null) {
     await topics.configure(source, { retention, scaling: {}, partitions: null });
@@ -115,6 +126,7 @@ export const setQueueAttributes: Action = async (call) => {
   if (given.size === 0) throw missingParameter("Attributes");
   const { settings, values } = await readQueueAttributes(call, queue, given);
   if (values.has(RETENTION)) call.grant?.require("trim");
+  await reviewRetention(call, queue, values.get(RETENTION));
   const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));
   if (values.has(RETENTION)) await applyRetention(call, { ...queue, ...changed });
   return null;

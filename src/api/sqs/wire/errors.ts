@@ -94,6 +94,7 @@ export function toSqsError(error: unknown): SqsError {
   if (errorCode === "not_found" || errorCode === "gone") return queueDoesNotExist();
   if (errorCode === "unauthenticated") return new SqsError("InvalidClientTokenId", message);
   if (errorCode === "capacity_exceeded") return new SqsError("OverLimit", message);
+  if (errorCode === "protected") return new SqsError("UnsupportedOperation", message);
   if (status === 429) return new SqsError("RequestThrottled", message);
   if (status === 403) return new SqsError("AccessDeniedException", message);
   if (status === 503) return new SqsError("ServiceUnavailable", message);

@@ -23,7 +23,7 @@ export type ClusterQueuesDeps = OwnerCallsDeps &
   ScheduleLimitsDeps &
   Omit<CoordinatorDeps, "queues" | "scheduleLimits"> & {
     readonly streams: StreamService;
-    readonly topics: Pick<TopicService, "changeStream">;
+    readonly topics: Pick<TopicService, "changeStream" | "setOptions">;
   };
 
 /** Each call takes the queue's id, and resolves with null if the queue is gone. */

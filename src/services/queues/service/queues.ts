@@ -29,6 +29,7 @@ import { textHeader } from "../message-format.ts";
 import { listOutputs, outputName } from "../output-streams.ts";
 import { QueueAccess, type QueueAction } from "../queue-access.ts";
 import {
+  type ChangedQueue,
   type DeadLetterPage,
   type QueueDescription,
   type QueueInfo,
@@ -46,6 +47,7 @@ import { type QueueRecord, versionOfRecord } from "../state/record-format.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 import { QueueJobs } from "./job-service.ts";
 import { deleteOutputs, endOutputs } from "./output-cleanup.ts";
+import { QueueProtection } from "./queue-protection.ts";
 
 /** The time that live readers get for the last event of an output stream, before it is deleted. */
 const LAST_EVENT_MS = 1000;
@@ -63,6 +65,10 @@ export class Queues implements QueueService {
     return this.calls.loop;
   }
 
+  get #protection(): QueueProtection {
+    return new QueueProtection(this.deps, this.access);
+  }
+
   authorizedBy(grant: Grant | null): QueueService {
     return grant === null ? this : new Queues(this.deps, this.calls, new QueueAccess(grant), this.clientGone);
   }
@@ -71,32 +77,43 @@ export class Queues implements QueueService {
     return new Queues(this.deps, this.calls, this.access, clientGone);
   }
 
-  async create(queue: string, input: QueueSettingsInput, updates = false): Promise<QueueInfo & { readonly isNew: boolean }> {
+  async create(queue: string, input: QueueSettingsInput, updates = false): Promise<ChangedQueue & { readonly isNew: boolean }> {
     const { cluster } = this.deps;
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
-    const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input));
+    const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input, updates));
     // A queue must get its source even if the client leaves now.
     const detached = new Queues(this.deps, this.calls, this.access);
     let info = await (isNew ? detached : this).#call(queue, "consume", this.calls.info, []);
     // A queue that an older version created lacks the later settings.
     const current = { ...ADDED_DEFAULTS, ...info.settings };
-    if (updates && !Bun.deepEquals(changedSettings(queue, current, input), current)) info = await this.update(queue, input);
+    if (!isNew) this.#checkProtection(current.source, input, updates);
+    const isChanged = updates && !Bun.deepEquals(changedSettings(queue, current, input), current);
+    if (isChanged) info = await this.#updateStored(queue, input);
     if (!isNew) checkSameSettings(queue, info.settings, input);
+    const hasBegunTrimming = info.settings.trim && (isNew ? !info.hasCreatedSource : !current.trim);
     // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
     const { source } = info.settings;
     if (!cluster.exists(source)) this.access.require("create", source);
     const sourceId = await cluster.ensure(source);
-    return { ...(sourceId === null ? info : await detached.#call(queue, "consume", this.calls.adoptSource, [sourceId])), isNew };
+    if (sourceId !== null) info = await detached.#call(queue, "consume", this.calls.adoptSource, [sourceId]);
+    return { ...info, isNew, hasBegunTrimming, hasChangedProtection: await this.#protection.change(source, input.protected) };
+  }
+
+  #checkProtection(source: string, input: QueueSettingsInput, updates: boolean): void {
+    if (!updates) this.#protection.checkSame(source, input.protected);
+    this.#protection.checkChange(source, input.protected);
   }
 
   /** Returns false if another request has created the queue first. */
-  async #createStream(queue: string, input: QueueSettingsInput): Promise<boolean> {
+  async #createStream(queue: string, input: QueueSettingsInput, updates: boolean): Promise<boolean> {
     const { clock, metadata, streams, cluster } = this.deps;
     const source = input.source ?? defaultSource(queue);
     const hasCreatedSource = !cluster.exists(source);
     const settings = newSettings(source, hasCreatedSource, input);
     this.access.checkSettings(null, settings, (name) => cluster.exists(name));
+    this.#checkProtection(source, input, updates);
+    if (settings.trim) this.#protection.checkNewTrimming(source, input.protected);
     const name = queueStreamName(queue);
     // An older node could be given the queue's stream, and would not coordinate it.
     requireFeature(metadata.view, "queues");
@@ -119,13 +136,23 @@ export class Queues implements QueueService {
     }
   }
 
-  async update(queue: string, input: QueueSettingsInput): Promise<QueueInfo> {
+  async update(queue: string, input: QueueSettingsInput): Promise<ChangedQueue> {
+    const info = await this.#updateStored(queue, input);
+    return { ...info, hasChangedProtection: await this.#protection.change(info.settings.source, input.protected) };
+  }
+
+  async #updateStored(queue: string, input: QueueSettingsInput): Promise<Omit<ChangedQueue, "hasChangedProtection">> {
     const { queueId, settings } = await this.#call(queue, "configure", this.calls.info, []);
     this.access.checkSettings(settings, changedSettings(queue, settings, input), (name) => this.deps.cluster.exists(name));
+    const { protected: wantsProtection, ...stored } = input;
+    const hasBegunTrimming = stored.trim === true && !settings.trim;
+    if (hasBegunTrimming || wantsProtection !== undefined) await refreshView(this.deps.metadata);
+    this.#protection.checkChange(settings.source, wantsProtection);
+    if (hasBegunTrimming) this.#protection.checkNewTrimming(settings.source, wantsProtection);
     await this.#enableSettings(input);
-    const done = await this.calls.update(queueId, [input], undefined, this.clientGone);
+    const done = await this.calls.update(queueId, [stored], undefined, this.clientGone);
     if (done === null) throw noSuchQueue(queue);
-    return done.result;
+    return { ...done.result, hasBegunTrimming };
   }
 
   /** An older coordinator would store these settings, and ignore them. */
@@ -155,7 +182,8 @@ export class Queues implements QueueService {
   }
 
   async describe(queue: string): Promise<QueueDescription> {
-    const { busiestKey, ...description } = await this.#call(queue, "inspect", this.calls.describe, []);
+    const { busiestKey, settings, ...counts } = await this.#call(queue, "inspect", this.calls.describe, []);
+    const description = { ...counts, settings: { ...settings, protected: this.#protection.isOn(settings.source) } };
     if (!busiestKey || description.stalled === null) return description;
     const key = this.access.maySeeMessages ? `the key ${JSON.stringify(busiestKey.key)}` : "one key";
     return { ...description, stalled: `${description.stalled}. ${busiestKey.count} of them have ${key}` };
@@ -222,7 +250,13 @@ export class Queues implements QueueService {
     return this.#call(queue, "redrive", this.calls.redrive, []);
   }
 
-  purge(queue: string, what: "messages" | "dead"): Promise<number> {
+  async purge(queue: string, what: "messages" | "dead"): Promise<number> {
+    await refreshView(this.deps.metadata);
+    this.#protection.checkQueue(queue, sourceOfQueue(await this.#find(queue, "purge")), "be purged");
+    if (what === "dead") {
+      const { settings } = await this.#call(queue, "purge", this.calls.info, []);
+      this.#protection.checkStream(settings.deadLetters, "be purged");
+    }
     return this.#call(queue, "purge", this.calls.purge, [what]);
   }
 
@@ -232,8 +266,10 @@ export class Queues implements QueueService {
     const entry = await this.#find(queue, "delete");
     const { streamId } = entry;
     const source = sourceOfQueue(entry);
+    this.#protection.checkQueue(queue, source, "be deleted");
     const owned = keepsSource ? [] : await noneIfCorrupt(this.#call(queue, "consume", this.calls.ownedStreams, []));
     for (const name of owned) this.access.require("delete", name);
+    for (const name of owned) this.#protection.checkStream(name, "be deleted with its queue");
     const followed = await this.#followedOutputs(queue, source, streamId);
     requireClient(this.clientGone);
     // The streams come first, so that a delete that is repeated after a crash still finds them. The source may then be gone already.

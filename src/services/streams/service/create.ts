@@ -22,6 +22,7 @@ import { withRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted, withOptions } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { checkLifetime } from "../protection.ts";
 import { checkKeys } from "../sessions/key-rule.ts";
 import { StreamSession } from "../sessions/session.ts";
 import { forkTailState, type SessionTable } from "../sessions/session-table.ts";
@@ -94,6 +95,7 @@ export class StreamCreator {
     // A group's first commit creates a hidden stream. Other streams must not use up the space that deletes need.
     if (request.name.startsWith("/")) this.#engine.space.check({ content: "metadata", purpose: "progress", bytes: request.name.length });
     const plan = await this.#plan(request, records);
+    checkLifetime(plan.name, plan.settings);
     return { info: infoOf(plan), outcome: this.#execute(plan) };
   }
 

@@ -10,12 +10,14 @@ import type { Logger } from "../../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import type { Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import type { RetentionChange } from "../../../metadata/commands/retention.ts";
-import { isCompacted } from "../../../metadata/commands/stream-options.ts";
+import { isCompacted, isProtected } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
+import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { StreamLister } from "../listing/list.ts";
 import { OPEN_GATE, type OwnershipGate } from "../ownership-gate.ts";
+import { checkSettingsChange, protectedError } from "../protection.ts";
 import { type RetentionStats, RetentionTrimmer } from "../retention/trimmer.ts";
 import { checkPrecondition } from "../sessions/append-decision.ts";
 import { SESSION_BYTES, SessionTable, type SessionTableEvents } from "../sessions/session-table.ts";
@@ -333,9 +335,10 @@ export class Streams implements StreamService {
 
   async trim(name: string, offset: bigint, precondition?: Precondition): Promise<{ readonly startOffset: number }> {
     this.#engine.space.checkStart();
+    await refreshView(this.#metadata);
     const { session, change } = await this.#access.use(name, (session) => {
       this.#deadlines.touch(session);
-      const rejection = checkPrecondition(session, precondition);
+      const rejection = checkPrecondition(session, precondition) ?? this.#checkTrim(session.streamId);
       if (rejection !== null) return session.reject(rejection);
       const { stableOffset } = session;
       const startOffset = offset < BigInt(stableOffset) ? Number(offset) : stableOffset;
@@ -346,6 +349,15 @@ export class Streams implements StreamService {
     const outcome = await change;
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be trimmed now`);
     return { startOffset: outcome.details.startOffset ?? session.entry.startOffset };
+  }
+
+  /** A partition is protected with its topic, so the error names that. */
+  #checkTrim(streamId: number): PicoError | null {
+    const { view } = this.#metadata;
+    const entry = view.streamById(streamId);
+    if (entry === null || !isProtected(entry.settings)) return null;
+    const topic = entry.segment === undefined ? null : view.topics.byId(entry.segment.topicId);
+    return protectedError((topic ?? entry).name, "be trimmed");
   }
 
   /** The retention trimmer updates the session when the command is applied, as it does for its own trims. */
@@ -360,7 +372,10 @@ export class Streams implements StreamService {
   /** The stream is not frozen: until the change is applied, the old settings hold. */
   async setRetention(name: string, change: RetentionChange): Promise<StreamSettings> {
     this.#engine.space.checkStart();
+    await refreshView(this.#metadata);
     const { streamId, outcome } = await this.#access.use(name, async ({ streamId }) => {
+      const settings = this.#metadata.view.streamById(streamId)?.settings;
+      if (settings !== undefined) checkSettingsChange(name, settings, { retention: change });
       const proposal = this.#metadata.propose({ type: "set_retention", streamId, change });
       return { streamId, outcome: await awaitOutcome(this.#clock, proposal, name) };
     });
@@ -383,6 +398,7 @@ export class Streams implements StreamService {
       if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
       outcome = await this.#deleteCorrupt(name, error);
     }
+    if (!outcome.applied && outcome.code === "protected") throw protectedError(name, "be deleted");
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be deleted now`);
   }
 

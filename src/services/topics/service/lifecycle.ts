@@ -18,6 +18,14 @@ import { differingOptions, SCALING_SETTINGS } from "../../../wire/stream-setting
 import { effectiveSlots } from "../../ownership/balance/balance-node.ts";
 import { servesClientsOf } from "../../ownership/failover-plan.ts";
 import type { OwnerLiveness } from "../../ownership/owner-liveness.ts";
+import {
+  type ChangeEffects,
+  checkSettingsChange,
+  NO_EFFECTS,
+  protectedError,
+  type SettingsUpdate,
+  settingsOfName,
+} from "../../streams/protection.ts";
 import type { StreamIdAllocator } from "../../streams/service/id-allocator.ts";
 import type { SegmentChanges } from "../../streams/service/segment-changes.ts";
 import { describeRetention, matchesType } from "../../streams/service/settings-match.ts";
@@ -83,6 +91,7 @@ export class TopicLifecycle {
     if (metadata.view.topics.byName(name) === null && partitions !== null) await this.#growStream(name, partitions);
     const topic = requireTopic(metadata.view, name);
     checkScaling(topic, scaling);
+    checkSettingsChange(name, topic.settings, change);
     if (partitions !== null) await this.#grow(topic, partitions);
     const retention = (await this.setOptions(name, change)) === null ? change.retention : {};
     if (Object.keys(retention).length + Object.keys(scaling).length > 0) {
@@ -93,12 +102,19 @@ export class TopicLifecycle {
     return currentTopic(metadata.view, topic);
   }
 
+  async reviewChange(name: string, change: SettingsUpdate): Promise<ChangeEffects> {
+    const { metadata } = this.deps;
+    await refreshView(metadata);
+    const settings = settingsOfName(metadata.view, name);
+    return settings === null ? NO_EFFECTS : checkSettingsChange(name, settings, change);
+  }
+
   async setOptions(name: string, { options = {}, retention }: Pick<TopicChange, "options" | "retention">): Promise<StreamSettings | null> {
     const { metadata } = this.deps;
     const values = Object.values(options);
     // While an older node runs, every option has its default.
     if (values.length === 0 || (values.every((value) => value === null) && !hasFeature(metadata.view, "streamOptions"))) return null;
-    await refreshView(metadata);
+    await this.reviewChange(name, { options, retention });
     const outcome = await this.#propose({ type: "set_options", scopeId: this.#scopeOf(name).scopeId, options, retention }, name);
     if (outcome.applied) return this.#scopeOf(name).settings;
     if (outcome.code === "topic_state") throw elasticNotCompacted();
@@ -175,6 +191,7 @@ export class TopicLifecycle {
     const { topicId, status } = topic;
     if (status === "open" || (mark === "delete" && status !== "deleting")) {
       const outcome = await this.#propose({ type: "mark_topic", topicId, mark }, name);
+      if (!outcome.applied && outcome.code === "protected") throw protectedError(name, "be deleted");
       if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`topic ${name} cannot be changed now`);
     }
     if (await watch.until(() => isDone(topicId), OWNERS_WAIT_MS, stopping)) return topic;

@@ -63,6 +63,7 @@ export class Topics implements TopicService {
   readonly create: TopicService["create"];
   readonly configure: TopicService["configure"];
   readonly setContentType: TopicService["setContentType"];
+  readonly reviewChange: TopicService["reviewChange"];
   readonly setOptions: TopicService["setOptions"];
   readonly reshape: TopicService["reshape"];
   readonly close: TopicService["close"];
@@ -93,6 +94,7 @@ export class Topics implements TopicService {
     this.create = (request) => lifecycle.create(request);
     this.configure = (name, change) => lifecycle.configure(name, change);
     this.setContentType = (name, contentType) => lifecycle.setContentType(name, contentType);
+    this.reviewChange = (name, change) => lifecycle.reviewChange(name, change);
     this.setOptions = (name, change) => lifecycle.setOptions(name, change);
     this.reshape = (name, segmentIds) => reshapeByHand({ ...deps, watch }, name, segmentIds);
     this.close = (name) => lifecycle.close(name);

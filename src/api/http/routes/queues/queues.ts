@@ -76,6 +76,7 @@ const QUEUE = {
   delayMs: 0,
   deduplicationMs: 300_000,
   ...ADDED_DEFAULTS,
+  protected: false,
   labels: {},
 };
 
@@ -246,7 +247,11 @@ const update = route({
   responses: {
     ...WITH_BODY,
     200: THE_QUEUE,
-    409: failure("`source`, `start` and `ordered` are fixed", "conflict", 'ordered of queue "emails" is false and cannot be changed'),
+    409: failure(
+      "`source`, `start` and `ordered` are fixed, and a protected queue cannot begin to trim (`protected`)",
+      "conflict",
+      'ordered of queue "emails" is false and cannot be changed',
+    ),
   },
   async handle(call) {
     const { queue } = call.params;
@@ -274,7 +279,11 @@ const remove = route({
   query: {
     keepSource: { description: "`true` keeps both streams.", schema: TrueOrFalse },
   },
-  responses: { ...OF_QUEUE, 204: { description: "Deleted" } },
+  responses: {
+    ...OF_QUEUE,
+    204: { description: "Deleted" },
+    409: failure("The queue is protected", "protected", 'queue "emails" is protected, so it cannot be deleted'),
+  },
   handle: (call) => queuesOf(call).delete(call.params.queue, call.query().keepSource === "true"),
 });
 
@@ -392,7 +401,11 @@ const purge = route({
   responses: {
     ...WITH_BODY,
     200: { description: "They are discarded", schema: Purged, example: { purged: 4 } },
-    409: failure("A redrive is in progress", "conflict", "the queue is still taking the dead letters of a redrive"),
+    409: failure(
+      "A redrive is in progress, or the queue is protected (`protected`)",
+      "conflict",
+      "the queue is still taking the dead letters of a redrive",
+    ),
   },
   handle: async (call) => ({ purged: await queuesOf(call).purge(call.params.queue, (await call.body()).dead ? "dead" : "messages") }),
 });
