@@ -1,5 +1,6 @@
 /** Compares all that a queue shows with the model: its counts, its lists, each job's lookup, and what a job's followers see. */
 import { expectEqual, fail } from "./difference.ts";
+import { checkSteps, checkWait } from "./job-steps.ts";
 import { ENDS } from "./rules.ts";
 
 const LISTED = ["ready", "leased", "delayed", "dead"];
@@ -24,6 +25,7 @@ export async function checkLookup(api, queue, job) {
   const state = queue.stateOf(job);
   expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcomeOf(job)]);
   if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
+  checkWait(queue, job, found);
   if (job.duplicateOf !== undefined) expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
 }
 
@@ -67,6 +69,7 @@ export async function checkEverything(api, queue) {
   for (const state of [...LISTED, "done"]) await checkList(api, queue, state);
   for (const job of queue.jobs) {
     await checkLookup(api, queue, job);
+    await checkSteps(api, queue, job);
     if (job.hasOutput) await checkWaiter(api, queue, job);
   }
 }

@@ -99,6 +99,16 @@ export class ModelNode {
     return `${this.#edges} ${this.#core.metadata.view.appliedIndex}`;
   }
 
+  /** The hidden streams of all jobs' steps, which no route lists. */
+  get stepStreams() {
+    return this.#core.metadata.view.listStreams("steps ", null, Number.POSITIVE_INFINITY).map(({ name }) => name);
+  }
+
+  stepStreamOf(queue, ref) {
+    const { streamId } = this.#core.metadata.view.streamByName(`queue ${queue}`);
+    return `steps ${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
+  }
+
   async stop() {
     this.#stopping.abort();
     await this.#finish(this.#core.stop());

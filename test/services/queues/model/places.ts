@@ -1,7 +1,7 @@
 /**
  * Every place in which a job can be, with every way to end it. Random steps seldom reach a rare place, and this table misses none.
  *
- * The job is "j", which has an id, a unique name, a key and output. The end of each sequence checks all that the queue shows, sends the id
+ * The job is "j", which has an id, a unique name, a key, output and, once it has been delivered, a step. The end of each sequence checks all that the queue shows, sends the id
  * again, and finishes the jobs that are left.
  */
 import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
@@ -9,17 +9,21 @@ import { LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 const job = "j";
 const SEND = { do: "send", name: job, id: "x", unique: "u", key: "a", output: true };
 const RECEIVE = { do: "receive", leaseMs: LONG_MS };
-const DIE = [SEND, RECEIVE, { do: "reject", job }];
+const STEP = { do: "exchange", job, type: "step", name: "charge", value: 1 };
+const WAIT = { do: "exchange", job, type: "wait", name: "approval" };
+const SIGNAL = { do: "signal", job, name: "approval", value: 1 };
+const DIE = [SEND, RECEIVE, STEP, { do: "reject", job }];
 
 /** `job` is the name of the job in that place, if it is not "j". */
 export const PLACES = {
   backlog: { steps: [SEND] },
-  ready: { steps: [SEND, { do: "describe" }] },
-  delayed: { steps: [{ ...SEND, delayMs: LONG_MS }, { do: "describe" }] },
-  leased: { steps: [SEND, RECEIVE] },
-  "leased, with a result": { steps: [SEND, RECEIVE, { do: "result", job }] },
-  "leased, with its record trimmed": { steps: [SEND, RECEIVE, { do: "trim", job }, { do: "describe" }] },
-  "in backoff": { steps: [SEND, RECEIVE, { do: "retry", job, forMs: LONG_MS }] },
+  ready: { steps: [SEND, SIGNAL] },
+  delayed: { steps: [{ ...SEND, delayMs: LONG_MS }, SIGNAL] },
+  leased: { steps: [SEND, RECEIVE, STEP] },
+  "leased, with a result": { steps: [SEND, RECEIVE, STEP, { do: "result", job }] },
+  "leased, with its record trimmed": { steps: [SEND, RECEIVE, STEP, { do: "trim", job }, { do: "describe" }] },
+  "in backoff": { steps: [SEND, RECEIVE, STEP, { do: "retry", job, forMs: LONG_MS }] },
+  "waiting for a signal": { steps: [SEND, RECEIVE, STEP, WAIT, { do: "snooze", job, forMs: LONG_MS }] },
   dead: { steps: DIE },
   "dead, in the previous stream": { steps: [...DIE, { do: "set", settings: { deadLetters: "/other-dead" } }] },
   redriven: { steps: [...DIE, { do: "redrive" }] },
@@ -35,6 +39,7 @@ export const ENDINGS = {
   retry: (job) => [RECEIVE, { do: "retry", job, forMs: SHORT_MS }],
   "long snooze": (job) => [RECEIVE, { do: "snooze", job, forMs: VERY_LONG_MS }],
   "expired leases": () => [RECEIVE, { do: "wait" }, { do: "wait" }, { do: "receive" }, { do: "wait" }],
+  "a signal just before the snooze": (name) => [RECEIVE, { ...WAIT, job: name }, SIGNAL, { do: "snooze", job: name, forMs: LONG_MS }],
   cancel: (job) => [{ do: "cancel", job }],
   purge: () => [{ do: "purge" }],
   "purge of the dead": () => [{ do: "purgeDead" }],

@@ -11,10 +11,12 @@ const WEIGHTS = {
   reject: 10,
   retry: 4,
   release: 1,
-  snooze: 2,
+  snooze: 5,
   extend: 1,
   report: 1,
   result: 3,
+  exchange: 12,
+  signal: 7,
   follow: 5,
   cancel: 4,
   runNow: 4,
@@ -36,6 +38,7 @@ const WEIGHTS = {
   lookUp: 1,
   await: 1,
   check: 1,
+  checkStoredSteps: 1,
 };
 const WEIGHTS_SUM = Object.values(WEIGHTS).reduce((sum, weight) => sum + weight);
 
@@ -45,9 +48,22 @@ const BAD_HEADERS = [
   ["pico-attempts-max", "many"],
 ];
 
-const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "report", "result"];
-const OF_JOBS = ["follow", "cancel", "runNow", "trim", "lookUp", "await"];
-const MAY_CRASH = ["send", "receive", ...OF_DELIVERIES, "follow", "cancel", "runNow", "redrive", "purge", "purgeDead", "trim", "set"];
+const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "report", "result", "exchange"];
+const OF_JOBS = ["signal", "follow", "cancel", "runNow", "trim", "lookUp", "await"];
+const MAY_CRASH = [
+  "send",
+  "receive",
+  ...OF_DELIVERIES,
+  "signal",
+  "follow",
+  "cancel",
+  "runNow",
+  "redrive",
+  "purge",
+  "purgeDead",
+  "trim",
+  "set",
+];
 
 export class RandomSteps {
   #sent = 0;
@@ -93,10 +109,12 @@ export class RandomSteps {
   #membersOf(kind, queue) {
     const { random } = this;
     const via = queue.settings.ordered ? undefined : this.#sometimes(8, "sqs");
+    if (kind === "exchange") return this.#exchange(queue);
     if (OF_DELIVERIES.includes(kind)) return this.#settlement(kind, queue);
     if (OF_JOBS.includes(kind)) {
       const jobs = queue.jobs.filter((job) => (job.state !== "done" || this.#oneIn(4)) && (job.hasOutput || kind !== "follow"));
-      return jobs.length === 0 ? null : { job: random.pick(jobs).name };
+      if (jobs.length === 0) return null;
+      return { job: random.pick(jobs).name, ...(kind === "signal" && this.#nameAndValue()) };
     }
     switch (kind) {
       case "send":
@@ -145,6 +163,16 @@ export class RandomSteps {
       attemptsMax: header === undefined ? this.#sometimes(5, 1, 3) : undefined,
       output: this.#sometimes(2, true),
     };
+  }
+
+  #exchange(queue) {
+    const delivery = this.#settlement("exchange", queue);
+    const type = this.#oneIn(5) ? undefined : this.random.pick(["step", "step", "wait", "wait", "sleep", "elapsed"]);
+    return delivery && { ...delivery, type, ...this.#nameAndValue(), isBehind: this.#sometimes(6, true) };
+  }
+
+  #nameAndValue() {
+    return { name: this.random.pick(["a", "a", "b"]), value: this.random.pick([1, 1, 2]) };
   }
 
   #settlement(kind, queue) {

@@ -3,6 +3,7 @@
  * jobs, and it has always read every record of its source.
  */
 import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
+import { StepModel } from "./step-rules.ts";
 
 const DELAY_MS_MAX = 30 * 86_400_000;
 /** How much longer the id of a job with `pico-created-at` is remembered. */
@@ -30,6 +31,7 @@ export class QueueModel {
   totals = { lost: 0, succeeded: 0, failed: 0 };
   /** For each id, the job that has it. */
   ids = new Map();
+  steps = new StepModel(this);
 
   /** `world` has the time, the streams and the other queues. */
   constructor(
@@ -108,6 +110,10 @@ export class QueueModel {
     return job.state === "dead" && !this.#isListed(job) ? "done" : job.state;
   }
 
+  isSnoozed(job) {
+    return this.stateOf(job) === "delayed" && job.delivery?.isSnoozed === true;
+  }
+
   inState(state) {
     return this.jobs.filter((job) => this.stateOf(job) === state);
   }
@@ -148,7 +154,8 @@ export class QueueModel {
       this.#die(job);
     } else {
       job.attempts -= 1;
-      this.#wait(job, action === "snooze" ? durationMs : 0);
+      delivery.isSnoozed = action === "snooze";
+      this.#wait(job, action === "snooze" && !delivery.isWoken ? durationMs : 0);
     }
     return true;
   }
@@ -192,6 +199,7 @@ export class QueueModel {
   }
 
   runNow(job) {
+    if (this.isSnoozed(job)) this.steps.endWaits(job);
     if (this.stateOf(job) === "delayed") job.dueAtMs = this.world.nowMs;
     else if (this.stateOf(job) === "dead") this.#redrive(job);
   }

@@ -59,7 +59,7 @@ export async function shorten(failure) {
   for (const name of Object.keys(without(shortest.setUp, "source"))) await attempt(without(shortest.setUp, name), shortest.steps);
   for (let index = 0; index < shortest.steps.length; index++) {
     const options = Object.keys(shortest.steps[index]).filter(
-      (name) => !["do", "name", "job", "settings", "state", "forMs"].includes(name),
+      (name) => !["do", "name", "job", "settings", "state", "forMs", "value"].includes(name),
     );
     for (const name of options) {
       if (index < shortest.steps.length) await attempt(shortest.setUp, shortest.steps.with(index, without(shortest.steps[index], name)));

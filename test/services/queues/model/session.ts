@@ -2,6 +2,7 @@
 import { QueueApi } from "./api.ts";
 import { checkEverything } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
+import { checkStoredSteps } from "./job-steps.ts";
 import { Crashed, ModelNode } from "./node.ts";
 import { arrange, HOUR_MS } from "./set-ups.ts";
 import { STEPS } from "./steps.ts";
@@ -80,6 +81,7 @@ export class Session {
     const queues = [...this.world.queues.values()];
     await this.#readInvalidJobs();
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
+    await checkStoredSteps(this);
     for (const queue of queues) {
       await this.#sendEachIdAgain(queue);
       await this.#sendEachNameAgain(queue);
@@ -95,6 +97,7 @@ export class Session {
       await this.run({ do: "receive", queue: queue.name });
       await this.run({ do: "describe", queue: queue.name });
     }
+    await checkStoredSteps(this);
   }
 
   async #sendEachIdAgain(queue) {

@@ -7,6 +7,7 @@
 import { succeeded } from "./api.ts";
 import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
 import { expectEqual, fail } from "./difference.ts";
+import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
 import { createQueue, HOUR_MS } from "./set-ups.ts";
 
 /** A queue does its upkeep, such as trimming, every 10 s. */
@@ -80,6 +81,9 @@ export const STEPS = {
 
   report: reporting({ progress: [50] }),
   result: reporting({ result: "done" }),
+
+  ...JOB_STEPS,
+  checkStoredSteps,
 
   async follow(session, { api, job }) {
     if (!job.hasOutput) return;

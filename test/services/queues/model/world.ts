@@ -32,6 +32,8 @@ export class World {
     this.watch(settings.deadLetters);
     if (settings.start === "now") return queue;
     for (const record of this.streams.get(settings.source).records) if (!record.isRemoved) queue.add(record);
+    // A queue that is created again may get both a job and its copy from before, or only the copy. The model leaves out their steps.
+    queue.hasOldCopies = queue.jobs.some(({ origin }) => "pico-first-ref" in origin.headers);
     return queue;
   }
 
