@@ -84,6 +84,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/messages",
   "services/queues/letters",
   "services/queues/jobs",
+  "services/queues/steps",
   "services/queues/coordinator",
   "services/queues/service",
   "services/transactions",

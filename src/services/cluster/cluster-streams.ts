@@ -280,10 +280,15 @@ export class ClusterStreams {
   }
 
   /** Creates a plain stream, unless there is a stream or topic of this name. Returns its id if it is new. */
-  async ensure(name: string, contentType: string = OCTET_STREAM, ttlSeconds: bigint | null = null): Promise<number | null> {
+  async ensure(
+    name: string,
+    contentType: string = OCTET_STREAM,
+    ttlSeconds: bigint | null = null,
+    terms: Pick<AppendTerms, "isSettlement"> = {},
+  ): Promise<number | null> {
     if (this.exists(name)) return null;
     try {
-      const { isNew, info } = await this.deps.streams.create({ ...STATE_STREAM, name, contentType, ttlSeconds, records: [] });
+      const { isNew, info } = await this.deps.streams.create({ ...STATE_STREAM, ...terms, name, contentType, ttlSeconds, records: [] });
       return isNew ? info.streamId : null;
     } catch (error) {
       if (!isPicoError(error) || !this.exists(name)) throw error;
@@ -407,6 +412,15 @@ export class ClusterStreams {
 
   async trim(streamId: number, offset: number): Promise<void> {
     await this.#trimAtOwner(streamId, offset);
+  }
+
+  /** Deletes a plain stream, which may be a hidden one. Does nothing if it is gone. */
+  async deleteById(streamId: number): Promise<void> {
+    try {
+      await this.deps.topics.changeStream(streamId, { kind: "delete" });
+    } catch (error) {
+      if (!isPicoError(error) || liveEntry(this.deps.metadata.view, streamId) !== null) throw error;
+    }
   }
 
   /** Does nothing if there is no stream or topic of this name. */

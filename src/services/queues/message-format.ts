@@ -172,6 +172,10 @@ export function withMoveHeaders(letter: StoredRecord): readonly RecordHeader[] {
   ];
 }
 
+export function hasMoveHeaders(record: NewRecord): boolean {
+  return headerValue(record, MOVE_HEADERS.firstRef) !== null;
+}
+
 /** Returns the job of this queue that the record says it is the moved copy of, or null. Any sender can set that header. */
 export function previousOriginOf(queue: string, record: NewRecord): JobOrigin | null {
   return originInHeader(queue, record, MOVE_HEADERS.previousRef);

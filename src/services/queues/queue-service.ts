@@ -6,7 +6,7 @@
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import type { JobOrigin, JobOutcome, JobState, ListedState } from "../../wire/jobs.ts";
+import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
@@ -184,6 +184,10 @@ export interface Job extends SentMessage {
   readonly error: string | null;
   /** The end of its delay or lease. */
   readonly dueAtMs?: number;
+  /** Set if it is delayed because its worker has snoozed it, as a sleep or a wait does. */
+  readonly isSnoozed?: true;
+  /** Only if it is snoozed. */
+  readonly wait?: JobWait;
   /** Only once its dead letter is stored. */
   readonly deadAtMs?: number;
   /** That of its latest delivery. It must not be shown, because it settles the job. */
@@ -232,6 +236,34 @@ export interface OutputPage {
   readonly end: string | null;
 }
 
+/** `value` is JSON text, or null if there is none. */
+export interface NewStep {
+  readonly type: JobStep["type"];
+  readonly name: string;
+  readonly value: string | null;
+  readonly ms: number | null;
+}
+
+/** `routes/queues/job-steps.ts` explains the fields of these three. */
+export interface StepRequest {
+  readonly receipt: string;
+  readonly from: number;
+  readonly step: NewStep | null;
+}
+
+/** Each step is the JSON text of a `JobStep`. */
+export interface StepPage {
+  readonly steps: readonly string[];
+  readonly next: number;
+  readonly more: boolean;
+}
+
+export interface StepExchange extends StepPage {
+  readonly status: "running" | "stale";
+  readonly stored: boolean;
+  readonly nowMs: number;
+}
+
 export interface JobService {
   list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage>;
   /** Lists the jobs whose ends the queue remembers, latest end first. Purged jobs are not listed. */
@@ -244,6 +276,10 @@ export interface JobService {
   report(ref: string, report: Report): Promise<ReportStatus>;
   /** Returns the JSON text of the response. */
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
+  exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange>;
+  listSteps(ref: string, from: number): Promise<StepPage>;
+  /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
+  signal(ref: string, name: string, value: string): Promise<boolean>;
   locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;
 }
 

@@ -74,6 +74,8 @@ export interface CreateRequest {
   } | null;
   /** If true, an existing stream matches whatever its fork origin is. @default false */
   readonly mayBeFork?: boolean;
+  /** Makes a hidden stream need disk space as a client's stream does, because there may be one for each job. @default false */
+  readonly isSettlement?: boolean;
 }
 
 export interface CreateResult {

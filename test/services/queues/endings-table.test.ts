@@ -14,13 +14,14 @@ function documentedRows() {
 }
 
 test("the reference has the same table of endings as the code", () => {
-  const rows = Object.entries(ENDINGS).map(([cause, { outcome, freesId, event, total, resultWins }]) => [
+  const rows = Object.entries(ENDINGS).map(([cause, { outcome, freesId, event, total, resultWins, keepsSteps }]) => [
     cause,
     outcome ?? "",
     freesId ? "yes" : "no",
     event === "dead" ? "dead" : "removed",
     total ?? "",
     resultWins ? "yes" : "",
+    keepsSteps ? "yes" : "",
   ]);
   expect(documentedRows()).toEqual(rows);
 });

@@ -44,6 +44,10 @@ import {
 } from "../queue-service.ts";
 import type { QueueRecord } from "../state/record-format.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
+import { StepCleaner } from "../steps/step-cleaner.ts";
+import { StepOwners } from "../steps/step-owners.ts";
+import { StepStreams } from "../steps/step-streams.ts";
+import { Steps } from "../steps/steps.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Limiter } from "./limiter.ts";
@@ -74,6 +78,7 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
 export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly jobs: Jobs;
   readonly outputs: Outputs;
+  readonly steps: Steps;
   readonly scheduler: Scheduler;
   private readonly state: QueueState;
   readonly #context: QueueContext;
@@ -83,6 +88,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
   readonly #delivery: Delivery;
+  readonly #stepCleaner: StepCleaner;
   #timer: Timer | null = null;
   /** Monotonic times. */
   #timerAtMs = Number.POSITIVE_INFINITY;
@@ -130,6 +136,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#delivery = new Delivery(this.#context, { ...parts, log, versions, random: deps.random, write: () => this.#write() });
     this.jobs = new Jobs(this.#context, metadata, this.#intake, this.#deadLetters);
     this.outputs = new Outputs(this.#context, this.jobs);
+    const streams = new StepStreams(this.#context);
+    const letters = this.#deadLetters.reader;
+    const owners = new StepOwners(this.#context, { jobs: this.jobs, intake: this.#intake, letters, streams });
+    this.steps = new Steps(this.#context, owners, streams);
+    this.#stepCleaner = new StepCleaner(this.#context, { streams, intake: this.#intake, letters: letters.index });
     this.#loggedLost = state.totals.lost;
     this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
   }
@@ -299,7 +310,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
 
   /** Delayed messages and schedules count although they have the timer, because only a tick notices a step of the cluster's clock. */
   get #needsUpkeep(): boolean {
-    return !this.state.isEmpty || !this.scheduler.isUnused || mayNeedTrim(this.#context);
+    return !this.state.isEmpty || this.state.stepEnds.isTracking || !this.scheduler.isUnused || mayNeedTrim(this.#context);
   }
 
   #wakeWithin(dueInMs: number): void {
@@ -340,7 +351,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const { state, records, queue, inBackground } = this.#context;
     const { leased, reserved, dead } = state.entries.counts;
     const isBusy = this.#isTrimming || this.#deadLetters.taker.isBusy || leased + reserved + dead + this.#receivers.size > 0;
-    if (isBusy || state.schedules.byName.size > 0) this.markUsed();
+    if (isBusy || this.#stepCleaner.isBusy || state.schedules.byName.size > 0) this.markUsed();
     this.#intake.followView();
     this.#write();
     if (monotonicMs >= this.idleAtMs) {
@@ -350,6 +361,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     records.clear();
     this.#intake.duplicates.index.prune();
     inBackground(this.scheduler.keepUp());
+    inBackground(this.#stepCleaner.keepUp());
     this.#deadLetters.mark.setInBackground();
     const takenUntilMs = this.#intake.horizonMs - UPKEEP_MS;
     state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);

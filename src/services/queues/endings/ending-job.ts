@@ -82,6 +82,11 @@ export function originOfEntry(state: QueueState, entry: Entry): JobOrigin | null
   return isComplete(origin) ? origin : null;
 }
 
+/** Returns where the entry's job was first sent, before any move, or null if that is not known in full. */
+export function firstOriginOfEntry(state: QueueState, entry: Entry): JobOrigin | null {
+  return entry.traits?.firstOrigin ?? originOfEntry(state, entry);
+}
+
 export function isComplete(origin: PartialOrigin | null): origin is JobOrigin {
   return origin !== null && origin.segmentId !== null && origin.timestampMs !== null;
 }

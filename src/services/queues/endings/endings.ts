@@ -2,7 +2,7 @@
  * The one way out of a queue. Whatever ends a job names the cause, and `ENDINGS` says what follows from that. No other file removes an
  * entry, frees an id, adds to the history or leaves a notice, which `test/source-rules.test.ts` enforces. Pure.
  *
- * All but the notice go into the record that settles the job, so a crash cannot separate an end from its outcome.
+ * All but the notice and the deletion of steps go into the record that settles the job, so a crash cannot separate an end from its outcome.
  *
  * A job's unique name and its key need nothing here. They are taken only for as long as the job waits.
  */
@@ -28,21 +28,47 @@ export interface Ending {
   readonly total: "succeeded" | "lost" | null;
   /** Whether a job whose result is stored succeeds instead. The caller must have looked for that result (`learnResults`). */
   readonly resultWins: boolean;
+  /** Whether the job's steps and signals stay, because it can still run. */
+  readonly keepsSteps: boolean;
 }
 
 /** `docs/reference/queues.md` has the same table, with an explanation of each cause. */
 export const ENDINGS = {
-  succeeded: { outcome: "succeeded", freesId: false, event: "succeeded", createsOutput: true, total: "succeeded", resultWins: false },
-  duplicate: { outcome: "duplicate", freesId: true, event: "duplicate", createsOutput: false, total: null, resultWins: false },
-  dead: { outcome: null, freesId: false, event: "dead", createsOutput: false, total: null, resultWins: true },
-  invalid: { outcome: null, freesId: true, event: "dead", createsOutput: false, total: null, resultWins: false },
-  cancelled: { outcome: "cancelled", freesId: true, event: "cancelled", createsOutput: true, total: null, resultWins: true },
-  purged: { outcome: "purged", freesId: true, event: "purged", createsOutput: false, total: null, resultWins: true },
-  lost: { outcome: null, freesId: true, event: "lost", createsOutput: false, total: "lost", resultWins: true },
-  compacted: { outcome: null, freesId: false, event: "lost", createsOutput: false, total: null, resultWins: true },
-  discarded: { outcome: null, freesId: true, event: "purged", createsOutput: false, total: null, resultWins: false },
-  moved: { outcome: null, freesId: false, event: "moved", createsOutput: true, total: null, resultWins: false },
-  withdrawn: { outcome: null, freesId: false, event: "withdrawn", createsOutput: false, total: null, resultWins: false },
+  succeeded: {
+    outcome: "succeeded",
+    freesId: false,
+    event: "succeeded",
+    createsOutput: true,
+    total: "succeeded",
+    resultWins: false,
+    keepsSteps: false,
+  },
+  duplicate: {
+    outcome: "duplicate",
+    freesId: true,
+    event: "duplicate",
+    createsOutput: false,
+    total: null,
+    resultWins: false,
+    keepsSteps: false,
+  },
+  dead: { outcome: null, freesId: false, event: "dead", createsOutput: false, total: null, resultWins: true, keepsSteps: true },
+  invalid: { outcome: null, freesId: true, event: "dead", createsOutput: false, total: null, resultWins: false, keepsSteps: true },
+  cancelled: {
+    outcome: "cancelled",
+    freesId: true,
+    event: "cancelled",
+    createsOutput: true,
+    total: null,
+    resultWins: true,
+    keepsSteps: false,
+  },
+  purged: { outcome: "purged", freesId: true, event: "purged", createsOutput: false, total: null, resultWins: true, keepsSteps: false },
+  lost: { outcome: null, freesId: true, event: "lost", createsOutput: false, total: "lost", resultWins: true, keepsSteps: false },
+  compacted: { outcome: null, freesId: false, event: "lost", createsOutput: false, total: null, resultWins: true, keepsSteps: false },
+  discarded: { outcome: null, freesId: true, event: "purged", createsOutput: false, total: null, resultWins: false, keepsSteps: false },
+  moved: { outcome: null, freesId: false, event: "moved", createsOutput: true, total: null, resultWins: false, keepsSteps: true },
+  withdrawn: { outcome: null, freesId: false, event: "withdrawn", createsOutput: false, total: null, resultWins: false, keepsSteps: false },
 } as const satisfies Record<string, Ending>;
 
 export type Cause = keyof typeof ENDINGS;
@@ -137,6 +163,7 @@ class Exit {
       if (ending.outcome === "succeeded") this.#noteRun(entry, "succeeded");
     }
     this.#count(ending, 1);
+    if (state.stepEnds.isTracking) this.#noteSteps(job, entry, ending);
     if (job.origin === null) return;
     const owesEvent = job.hasOutput === true && entry?.result !== "stored";
     this.#remember(job, job.origin, ending, owesEvent);
@@ -151,6 +178,7 @@ class Exit {
     const isBounded = Number.isFinite(to);
     const count = isBounded ? state.marks.countLeft(streamId, from, to) : 0;
     this.#count(ending, count);
+    state.stepEnds.end(null);
     // Only the records of redriven jobs say where these were sent.
     if (!state.isSource(streamId)) return count;
     const segmentId = state.segmentIdOf(streamId);
@@ -197,6 +225,14 @@ class Exit {
     if (name === undefined || !state.canStoreVersion3 || !state.schedules.byName.has(name)) return;
     const origin = originOfEntry(state, entry);
     if (origin !== null) state.schedules.change({ ran: { name, run: { origin, outcome, endedAtMs: this.nowMs } } });
+  }
+
+  #noteSteps({ origin, ids }: EndingJob, entry: Entry | undefined, ending: Ending): void {
+    // A move that is repeated leaves a duplicate with the first origin of the copy that runs.
+    const beforeMove = ending.outcome === "duplicate" ? null : (ids?.firstOrigin ?? entry?.traits?.firstOrigin);
+    const first = beforeMove ?? (isComplete(origin) ? origin : null);
+    if (!ending.keepsSteps) this.state.stepEnds.end(first);
+    else if (first !== null) this.state.stepEnds.keep(first);
   }
 
   #freeIds({ ids }: EndingJob, origin: PartialOrigin): void {

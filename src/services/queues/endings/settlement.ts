@@ -76,9 +76,10 @@ export function applySettlement(
   for (const receipt of release) plan(receipt, isLeased, (entry) => releaseLease(state, entry, nowMs));
   for (const { receipt, delayMs } of snooze) {
     plan(receipt, isLeased, (entry) => {
+      const waitMs = entry.traits?.isWoken === true ? 0 : delayMs;
       // The worker has chosen this wait, so it does not count towards the age of the backlog.
-      if (delayMs > 0) entry.sinceMs = nowMs + delayMs;
-      releaseLease(state, entry, nowMs, delayMs);
+      if (waitMs > 0) entry.sinceMs = nowMs + waitMs;
+      releaseLease(state, entry, nowMs, waitMs);
     });
   }
   const isExtendable = (entry: Entry, leaseId: number) =>
@@ -116,7 +117,14 @@ export function advance(state: QueueState, nowMs: number): void {
 /** Ends a lease without counting its attempt. */
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   entry.attempts -= 1;
-  putBack(state, entry, nowMs, delayMs, "the job was snoozed");
+  const wait = entry.traits?.wait;
+  putBack(
+    state,
+    entry,
+    nowMs,
+    delayMs,
+    wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`,
+  );
 }
 
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
@@ -165,8 +173,8 @@ function cut(error: string): string {
   return error.slice(0, QUEUE_ERROR_CHARACTERS_MAX).toWellFormed();
 }
 
-function unknownReceipt(text: string, isWellFormed: boolean): PicoError {
+export function unknownReceipt(text: string, isWellFormed: boolean, action: "settled" | "stored" = "settled"): PicoError {
   const problem = isWellFormed ? "belongs to another queue" : "is malformed";
-  const message = `receipt ${quoteInput(text)} ${problem}, so nothing was settled; send receipts as a receive returned them`;
+  const message = `receipt ${quoteInput(text)} ${problem}, so nothing was ${action}; send receipts as a receive returned them`;
   return new PicoError("bad_request", message, { what: "receipt" });
 }

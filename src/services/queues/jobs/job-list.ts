@@ -11,7 +11,7 @@ import { type Located, messageOfEntry, parsePageCursor, type QueueContext } from
 import { delaysOf } from "../messages/delays.ts";
 import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { type Entry, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
+import { type Entry, isSnoozed, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 
@@ -20,7 +20,7 @@ const PAGE_BYTES = 4 * MIB;
 const MISSES_MAX = 2000;
 
 /** What the queue knows about a job without its record. */
-export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "dueAtMs" | "receipt">;
+export type JobSummary = Pick<Job, "state" | "attempts" | "error" | "dueAtMs" | "receipt" | "isSnoozed" | "wait">;
 
 export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSummary {
   const { streamId, offset, leaseId, attempts } = entry;
@@ -28,7 +28,9 @@ export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSu
   const error = entry.error ?? (entry.isSuspect ? LEASE_EXPIRED : (state.details.of(entry)?.error ?? null));
   const receipt = formatReceipt({ queueId, streamId, offset, leaseId });
   const isTimed = shown === "leased" || shown === "delayed";
-  return { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
+  const summary = { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
+  const wait = entry.traits?.wait;
+  return isSnoozed(entry) ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
 }
 
 /** Returns null if the queue no longer holds this record, which is one of the source or a dead letter. */

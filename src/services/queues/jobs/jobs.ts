@@ -18,10 +18,11 @@ import { type Located, noteOrigin, type QueueContext } from "../messages/context
 import type { Intake } from "../messages/intake.ts";
 import { learnResults } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
+import { type Entry, isSnoozed } from "../state/entries.ts";
 import type { Mark } from "../state/record-format.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 
-interface Found extends Located {
+export interface Found extends Located {
   readonly job: Job;
 }
 
@@ -46,16 +47,25 @@ export class Jobs {
   }
 
   /** Finds a job that has output and an entry in the source, without a read. Returns null for any other, which `findLatest` then finds. */
-  summaryOfOutputJob({ segmentId, offset, timestampMs }: JobOrigin): JobSummary | null {
+  summaryOfOutputJob(origin: JobOrigin): JobSummary | null {
+    const entry = this.entryInSource(origin);
+    return entry?.traits?.hasOutput === true ? summaryOf(this.context, entry) : null;
+  }
+
+  /** Returns the job's entry if it has one at the place where it was sent. */
+  entryInSource({ segmentId, offset, timestampMs }: JobOrigin): Entry | undefined {
     const { state } = this.context;
     this.intake.followView();
     const streamId = this.#streamIdOf(segmentId);
     const entry = streamId === undefined ? undefined : state.entries.find(streamId, offset);
-    return entry?.sentAtMs === timestampMs && entry.traits?.hasOutput === true ? summaryOf(this.context, entry) : null;
+    return entry?.sentAtMs === timestampMs ? entry : undefined;
   }
 
-  /** Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. */
-  async change(origin: JobOrigin, action: "cancel" | "retry"): Promise<Job | null> {
+  /**
+   * Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. `endWaits` is called before
+   * a retry ends a snooze.
+   */
+  async change(origin: JobOrigin, action: "cancel" | "retry", endWaits: (entry: Entry) => Promise<void>): Promise<Job | null> {
     const { state, clock } = this.context;
     const { appender, taker } = this.deadLetters;
     await enableFeature(this.metadata, "secondQueueRecord", clock);
@@ -71,7 +81,7 @@ export class Jobs {
       if (action === "cancel") {
         await this.intake.duplicates.dropOf(origin, found.job.record);
         await learnResults(this.context, entry === undefined ? [] : [entry]);
-      }
+      } else if (entry !== undefined && isSnoozed(entry)) await endWaits(entry);
       const job = jobAt(this.context, found);
       if (job?.state !== found.job.state) continue;
       if (job.state === "dead") {
@@ -98,7 +108,7 @@ export class Jobs {
     const { state, nowMs } = this.context;
     const entry = state.entries.find(streamId, offset);
     const block = state.blocks.find(streamId, offset);
-    if (entry !== undefined) state.entries.reschedule(entry, Math.min(entry.sinceMs, nowMs()), 0, nowMs());
+    if (entry !== undefined) state.entries.endDelay(entry, nowMs());
     else if (block === undefined) this.#mark(streamId, offset, "now");
     else if (record !== null) {
       state.blocks.retain(block, (each) => each !== offset);

@@ -1,11 +1,11 @@
 /**
  * Finds a job's latest dead letter. The index is not stored: the first lookup reads the dead letters, and later ones read only what is new.
- * It keeps a hash of four bytes for each.
+ * It keeps two hashes of four bytes for each: of its origin, and of where it was first sent, which differ only after a move.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
+import { firstOriginOf, fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
 import type { Located, QueueContext } from "../messages/context.ts";
 import type { Range } from "../state/letter-ledger.ts";
 
@@ -16,6 +16,7 @@ interface Page {
   readonly from: number;
   readonly next: number;
   readonly hashes: Uint32Array;
+  readonly firstHashes: Uint32Array;
 }
 
 export class LetterIndex {
@@ -25,16 +26,43 @@ export class LetterIndex {
   constructor(private readonly context: QueueContext) {}
 
   /** Also looks in the streams that the queue has used before. */
-  async find(origin: JobOrigin): Promise<Located | null> {
+  find(origin: JobOrigin): Promise<Located | null> {
+    return this.#find(origin, "hashes");
+  }
+
+  findByFirstOrigin(first: JobOrigin): Promise<Located | null> {
+    return this.#find(first, "firstHashes");
+  }
+
+  /**
+   * The returned function tells whether the job that was first sent there is a dead letter, or has been redriven and not taken yet. It
+   * compares only hashes, so it says yes for about one in four billion other jobs for each letter.
+   */
+  async remainingJobs(): Promise<(first: JobOrigin) => boolean> {
+    const { state } = this.context;
+    await this.#inTurn(() => this.#readAll());
+    const remaining = new Set<number>();
+    for (const [streamId, pages] of this.#pages) {
+      const start = state.lookups.startOffsetOf(streamId);
+      for (const { from, firstHashes } of pages) {
+        for (const [at, hash] of firstHashes.entries()) {
+          if (from + at >= start && state.statusOf(streamId, from + at) !== "settled") remaining.add(hash);
+        }
+      }
+    }
+    return (first) => remaining.has(hashOf(formatRef("", first)));
+  }
+
+  async #find(origin: JobOrigin, by: "hashes" | "firstHashes"): Promise<Located | null> {
     await this.#inTurn(() => this.#readAll());
     const key = formatRef("", origin);
     const hash = hashOf(key);
     let latest: Located | null = null;
     for (const [streamId, pages] of this.#pages) {
-      for (const { from, hashes } of pages) {
+      for (const { from, [by]: hashes } of pages) {
         for (let at = hashes.indexOf(hash); at >= 0; at = hashes.indexOf(hash, at + 1)) {
           const [record] = (await this.context.cluster.readRange(streamId, from + at, from + at + 1)).records;
-          if (record === undefined || this.#keyOf(record) !== key) continue;
+          if (record === undefined || this.#keysOf(record)[by] !== key) continue;
           if (record.timestampMs >= (latest?.record?.timestampMs ?? 0)) latest = { streamId, offset: record.offset, record };
         }
       }
@@ -54,8 +82,14 @@ export class LetterIndex {
     return offsets;
   }
 
-  #keyOf(letter: StoredRecord): string {
-    return isDeadLetterOf(this.context.queueId, letter) ? formatRef("", originOf(fromDeadLetter(letter))) : "";
+  /** Returns the texts from which each kind of hash is made. */
+  #keysOf(record: StoredRecord): Record<"hashes" | "firstHashes", string> {
+    const { queue, queueId } = this.context;
+    if (!isDeadLetterOf(queueId, record)) return { hashes: "", firstHashes: "" };
+    const letter = fromDeadLetter(record);
+    const key = formatRef("", originOf(letter));
+    const first = firstOriginOf(queue, letter.record);
+    return { hashes: key, firstHashes: first === null ? key : formatRef("", first) };
   }
 
   #inTurn(read: () => Promise<void>): Promise<void> {
@@ -84,8 +118,13 @@ export class LetterIndex {
     for (let from = pages.at(-1)?.next ?? Math.max(start, state.floorOf(streamId)); from < end; ) {
       const page = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
       const hashes = new Uint32Array(Math.min(page.next - from, PAGE_RECORDS));
-      for (const record of page.records) hashes[record.offset - from] = hashOf(this.#keyOf(record));
-      pages.push({ from, next: from + hashes.length, hashes });
+      const firstHashes = new Uint32Array(hashes.length);
+      for (const record of page.records) {
+        const keys = this.#keysOf(record);
+        hashes[record.offset - from] = hashOf(keys.hashes);
+        firstHashes[record.offset - from] = hashOf(keys.firstHashes);
+      }
+      pages.push({ from, next: from + hashes.length, hashes, firstHashes });
       from += hashes.length;
       // Reads from the cache never wait for I/O, so the loop would block other requests.
       if (from < end) await new Promise<void>((resolve) => clock.soon(resolve));

@@ -7,7 +7,7 @@ import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { jobAtPosition } from "../endings/ending-job.ts";
 import { endWithoutRecords } from "../endings/endings.ts";
-import { fromDeadLetter, scheduleOf, wantsOutput } from "../message-format.ts";
+import { firstOriginOf, fromDeadLetter, hasMoveHeaders, scheduleOf, wantsOutput } from "../message-format.ts";
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
 import type { Entry, Position } from "../state/entries.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
@@ -75,8 +75,20 @@ export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick
  * Notes on the entry what the queue must know when its job ends. `stored` is the record at the entry's position. Call it for a new entry,
  * and whenever the record of another is at hand, because an older release may have stored that entry without these.
  */
-export function noteOrigin({ state, queueId }: QueueContext, entry: Entry, stored: StoredRecord): void {
-  if (entry.sentAtMs !== 0) return;
+export function noteOrigin(context: QueueContext, entry: Entry, stored: StoredRecord): void {
+  if (entry.sentAtMs === 0) noteSend(context, entry, stored);
+  if (stored.headers.length > 0 && entry.traits?.firstOrigin === undefined) noteMove(context, entry, stored);
+}
+
+function noteMove({ state, queue }: QueueContext, entry: Entry, stored: StoredRecord): void {
+  if (!state.canStoreVersion4 || !hasMoveHeaders(stored)) return;
+  const firstOrigin = firstOriginOf(queue, state.isSource(entry.streamId) ? stored : fromDeadLetter(stored).record);
+  if (firstOrigin === null) return;
+  const { segmentId, offset, timestampMs } = firstOrigin;
+  state.entries.changeTraits(entry, { firstOrigin: { segmentId, offset, timestampMs } });
+}
+
+function noteSend({ state, queueId }: QueueContext, entry: Entry, stored: StoredRecord): void {
   entry.sentAtMs = stored.timestampMs;
   // Most jobs end here. A dead letter always has headers.
   if (stored.headers.length === 0) return;

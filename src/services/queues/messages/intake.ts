@@ -140,6 +140,14 @@ export class Intake {
     await settlesWithin(this.context.clock, reading, LOOKAHEAD_WAIT_MS);
   }
 
+  /** Whether the queue has taken the records of its source below these tails, which are by stream id. A stream that is gone has none. */
+  hasTaken(tails: ReadonlyMap<number, number>): boolean {
+    const { state } = this.context;
+    const takenBelow = (streamId: number): number =>
+      Math.max(state.cursors.get(streamId)?.position ?? 0, state.lookups.startOffsetOf(streamId));
+    return tails.entries().every(([streamId, tail]) => takenBelow(streamId) >= tail);
+  }
+
   async #readAhead(): Promise<void> {
     const { counts } = this.context.state.entries;
     const bytesMax = this.#takenBytes + LOOKAHEAD_BYTES;

@@ -3,7 +3,15 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, isDeadLetterOf, previousOriginOf, wantsOutput } from "../message-format.ts";
+import {
+  attemptsMaxOf,
+  checkRetention,
+  dueTimeOf,
+  hasMoveHeaders,
+  isDeadLetterOf,
+  previousOriginOf,
+  wantsOutput,
+} from "../message-format.ts";
 import { Entry } from "../state/entries.ts";
 import { keyHashOf } from "../state/key-slots.ts";
 import { messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
@@ -32,8 +40,7 @@ export function takeSent(context: QueueContext, streamId: number, records: reado
     const attemptsMax = attemptsMaxOf(record);
     if (typeof due === "string") addInvalid(context, streamId, record, due, nowMs);
     else if (typeof attemptsMax === "string") addInvalid(context, streamId, record, attemptsMax, nowMs);
-    // A delayed message holds up the later ones of its key, so it needs its place in the chain now.
-    else if (due > nowMs + SOON_MS && chainOf(context, record) === 0) state.blocks.add(streamId, record.offset, due);
+    else if (due > nowMs + SOON_MS && !needsEntry(context, record)) state.blocks.add(streamId, record.offset, due);
     else addEntry(context, streamId, record, due, nowMs);
   }
 }
@@ -69,6 +76,14 @@ export function addEntry(context: QueueContext, streamId: number, record: Stored
 function endIfMovedHere({ state, queue }: QueueContext, copy: StoredRecord, nowMs: number): void {
   const origin = previousOriginOf(queue, copy);
   if (origin !== null) endJobs(state, [{ position: null, origin, attempts: 0, hasOutput: wantsOutput(copy), ids: null }], "moved", nowMs);
+}
+
+/**
+ * Whether a delayed message cannot wait as a bit. One that holds up the later ones of its key needs its place in the chain now. And only the
+ * entry of a moved job shows whose steps it has.
+ */
+function needsEntry(context: QueueContext, record: StoredRecord): boolean {
+  return chainOf(context, record) !== 0 || hasMoveHeaders(record);
 }
 
 /** Returns the hash of the key whose order the message must keep, or 0. */

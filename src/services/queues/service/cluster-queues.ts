@@ -16,6 +16,7 @@ import { hasSchedules, queuesOf } from "../directory.ts";
 import type { Floors, OtherQueues } from "../messages/context.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
 import { defineJobCalls } from "./job-service.ts";
+import { OrphanedSteps } from "./orphaned-steps.ts";
 import { followRemovals } from "./source-removals.ts";
 
 export type ClusterQueuesDeps = OwnerCallsDeps &
@@ -33,8 +34,9 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     limit: { max: QUEUES_IN_MEMORY_MAX, noun: "queues" },
     onRemoved: ({ log }) => hasSchedules(deps.metadata.view.streamById(log.streamId)) && loader.searchAgain(),
   });
+  const orphanedSteps = new OrphanedSteps(deps);
   const scheduled = { name: "schedules", streamPrefix: queueStreamName(""), listener: "pico", isWanted: hasSchedules } as const;
-  const loader: EagerLoader = new EagerLoader(deps, host, scheduled);
+  const loader: EagerLoader = new EagerLoader(deps, host, { ...scheduled, afterRound: () => orphanedSteps.deleteSome() });
   // Receives that wait must also watch a new partition.
   onOwnershipEvent(deps.metadata, (event) => {
     if (event.type !== "layout_changed") return;

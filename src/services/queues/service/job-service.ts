@@ -5,6 +5,7 @@ import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { hashKey, hashKeyless, partitionOf } from "../../../lib/key-hash.ts";
 import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { JobState, ListedState } from "../../../wire/jobs.ts";
@@ -21,7 +22,17 @@ import { listEnded, listJobs } from "../jobs/job-list.ts";
 import { wantsOutput } from "../message-format.ts";
 import { decodeNamedPage, decodeReport, encodeNamedPage, encodeReport, outputName } from "../output-streams.ts";
 import type { QueueAccess, QueueAction } from "../queue-access.ts";
-import type { EndedPage, FoundJob, JobPage, JobService, Report, ReportStatus } from "../queue-service.ts";
+import type {
+  EndedPage,
+  FoundJob,
+  JobPage,
+  JobService,
+  Report,
+  ReportStatus,
+  StepExchange,
+  StepPage,
+  StepRequest,
+} from "../queue-service.ts";
 
 export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
   return {
@@ -40,7 +51,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
     ),
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
       queue.withJobs(async (): Promise<JobState> => {
-        const job = await queue.jobs.change(origin, action);
+        const job = await queue.jobs.change(origin, action, (entry) => queue.steps.endWaits(entry));
         if (job !== null && wantsOutput(job.record)) await queue.outputs.catchUp();
         return job?.state ?? "done";
       }),
@@ -58,12 +69,18 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
         return encodeNamedPage(name, page);
       }, mayBeDuplicate);
     }),
+    // These look ahead themselves, and only if their job has no entry.
+    exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest]) =>
+      queue.withJobs(() => queue.steps.exchange(...values), false),
+    ),
+    listSteps: define("listSteps", (queue, values: [JobOrigin, number]) => queue.withJobs(() => queue.steps.list(...values), false)),
+    signal: define("signalJob", (queue, values: [JobOrigin, string, string]) => queue.withJobs(() => queue.steps.signal(...values), false)),
   };
 }
 
 export class QueueJobs implements JobService {
   constructor(
-    private readonly deps: Pick<CoordinatorDeps, "metadata" | "cluster">,
+    private readonly deps: Pick<CoordinatorDeps, "clock" | "metadata" | "cluster">,
     private readonly calls: ReturnType<typeof defineJobCalls>,
     private readonly access: QueueAccess,
     private readonly queue: string,
@@ -106,6 +123,29 @@ export class QueueJobs implements JobService {
     const { name, document } = decodeNamedPage(await this.#call("view", this.calls.read, [this.#parse(ref), from, waitMs], signal));
     this.access.require("view", name);
     return document;
+  }
+
+  async exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange> {
+    await this.#enableSteps("consume");
+    return this.#call("consume", this.calls.exchangeSteps, [this.#parse(ref), request]);
+  }
+
+  async listSteps(ref: string, from: number): Promise<StepPage> {
+    await this.findQueue("view");
+    // No job can have steps yet, and an older coordinator does not know the call.
+    if (!hasFeature(this.deps.metadata.view, "steps")) return { steps: [], next: 0, more: false };
+    return this.#call("view", this.calls.listSteps, [this.#parse(ref), from]);
+  }
+
+  async signal(ref: string, name: string, value: string): Promise<boolean> {
+    await this.#enableSteps("send");
+    return this.#call("send", this.calls.signal, [this.#parse(ref), name, value]);
+  }
+
+  /** An older node could be given the queue, and would neither wake its jobs nor delete their steps. */
+  async #enableSteps(action: QueueAction): Promise<void> {
+    await this.findQueue(action);
+    await enableFeature(this.deps.metadata, "steps", this.deps.clock);
   }
 
   /** Finds the records of a producer's last request. Each stream knows when it stored its part, and the digests tell them from others of that time. */

@@ -3,6 +3,7 @@
  * workers is not in memory.
  *
  * - If any of its jobs has an output stream, a page would otherwise wait for a job that is gone.
+ * - If any has steps, those would stay.
  * - If its dead letters are deleted, it would take them for ones that a restore has lost after the next crash, and append them again.
  */
 import { isPicoError } from "../../../lib/errors.ts";
@@ -16,6 +17,7 @@ import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { letterSendersOf, queuesOf, sourceOfQueue } from "../directory.ts";
 import { listOutputs } from "../output-streams.ts";
+import { stepStreamPrefix } from "../steps/step-format.ts";
 
 type RemovalDeps = Pick<CoordinatorDeps, "metadata" | "clock" | "log" | "onFatal">;
 
@@ -46,13 +48,20 @@ export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, f
     for (const queue of affectedQueues(view, event)) {
       const { streamId } = queue;
       if (due.has(streamId) || !isResponsibleFor(queue)) continue;
-      if (!isDelete && listOutputs(view, sourceOfQueue(queue), streamId, 1).length === 0) continue;
+      if (!isDelete && !hasOutputOrSteps(view, queue)) continue;
       // An older coordinator does not know the call.
       if (!hasFeature(view, "thirdQueueRecord")) return;
       due.add(streamId);
       clock.soon(() => void tell(streamId));
     }
   });
+}
+
+function hasOutputOrSteps(view: View, queue: StreamEntry): boolean {
+  const { streamId } = queue;
+  return (
+    listOutputs(view, sourceOfQueue(queue), streamId, 1).length > 0 || view.listStreams(stepStreamPrefix(streamId), null, 1).length > 0
+  );
 }
 
 /** A delete of a source is among the changes of a layout. Only the deleted entry names the queues that have sent dead letters to it. */

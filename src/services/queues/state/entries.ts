@@ -231,6 +231,7 @@ export class EntryTable {
     entry.attempts += 1;
     entry.leaseId = leaseId;
     entry.firstReceivedAtMs ||= nowMs;
+    if (entry.traits?.isWoken === true) this.changeTraits(entry, { isWoken: undefined });
     this.extend(entry, nowMs + leaseMs);
   }
 
@@ -263,6 +264,7 @@ export class EntryTable {
   shiftTimers(byMs: number): void {
     for (const entry of this.all()) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
+      if (isSnoozed(entry)) entry.sinceMs += byMs;
       this.#move(entry, entry.state, entry.dueAtMs + byMs);
       this.#noteChange(entry);
     }
@@ -281,6 +283,25 @@ export class EntryTable {
     entry.sinceMs = Math.max(sentAtMs, dueAtMs);
     this.#move(entry, "delayed", dueAtMs);
     this.#move(entry, this.#waitingState(entry, nowMs));
+    this.#noteChange(entry);
+  }
+
+  endDelay(entry: Entry, nowMs: number): void {
+    this.reschedule(entry, Math.min(entry.sinceMs, nowMs), 0, nowMs);
+  }
+
+  /** Forgets the failures of a job that has got further, so that the latest attempt is its first. */
+  countAsFirstAttempt(entry: Entry): void {
+    entry.attempts = Math.min(entry.attempts, 1);
+    // A suspect that waits is filed as one, and stays so until its next failure.
+    if (entry.state === "leased") entry.isSuspect = false;
+    this.#noteChange(entry);
+  }
+
+  /** Entries share their traits, so this makes new ones. A member that is undefined is removed. */
+  changeTraits(entry: Entry, changes: JobTraits): void {
+    const members = Object.entries({ ...entry.traits, ...changes }).filter(([, value]) => value !== undefined);
+    entry.traits = members.length === 0 ? null : Object.fromEntries(members);
     this.#noteChange(entry);
   }
 
@@ -412,6 +433,11 @@ export class EntryTable {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }
+}
+
+/** A snooze moves `sinceMs` to its end, which neither a backoff does nor anything else after the first delivery. */
+export function isSnoozed({ state, leaseId, sinceMs, dueAtMs }: Entry): boolean {
+  return state === "delayed" && leaseId !== 0 && sinceMs === dueAtMs;
 }
 
 function isRetry({ attempts }: Entry): boolean {

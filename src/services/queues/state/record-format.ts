@@ -4,7 +4,7 @@
  * is harmless too.
  */
 
-import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
+import type { JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
 import { hasLimits, hasOwnHistoryMax, type QueueSettings } from "../../../wire/queue-settings.ts";
 import type { LastRun } from "../queue-service.ts";
 import type { Timing } from "../schedule-timing.ts";
@@ -13,10 +13,10 @@ export const QUEUE_RECORD_VERSION = 4;
 
 /**
  * Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, 3 `thirdQueueRecord`, and 4
- * `creationTimes`.
+ * `creationTimes` or `steps`, which come together.
  */
 export function versionOfRecord(record: QueueRecord): number {
-  if (record.ids?.some(hasCreationTime)) return 4;
+  if (record.ids?.some(hasCreationTime) || record.entries?.some(hasTraitsOfSteps)) return 4;
   if (needsVersion3(record)) return 3;
   return needsVersion2(record) ? 2 : 1;
 }
@@ -47,6 +47,11 @@ function hasSlotKey([, , , , , , , , , storedKey]: StoredEntries): boolean {
 
 function hasSentTime([, , , , , , , , , , , sentAtMs]: StoredEntries): boolean {
   return sentAtMs !== undefined;
+}
+
+function hasTraitsOfSteps(row: StoredEntries): boolean {
+  const [, , , , , , , , , , , , traits] = row;
+  return traits !== undefined && (traits.firstOrigin !== undefined || traits.wait !== undefined || traits.isWoken !== undefined);
 }
 
 function hasPosition([, , segmentId]: StoredId): boolean {
@@ -130,13 +135,19 @@ export const STORED_WAITING = 0;
 export const STORED_LEASED = 1;
 export const STORED_DEAD = 2;
 
-/** What the queue must know about a job when it ends, and could otherwise learn only from its record. Most jobs have none of these. */
+/** What the queue must know about a job, and could otherwise learn only from its record or its steps. Most jobs have none of these. */
 export interface JobTraits {
   readonly hasOutput?: true;
   /** The name of this queue's schedule that has sent it. */
   readonly schedule?: string;
   /** Where a redriven job was sent. Its entry has the position of its dead letter. */
   readonly sentTo?: readonly [segmentId: number, offset: number];
+  /** Where a job that a redrive has moved was first sent. This and the next two are since version 4. */
+  readonly firstOrigin?: JobOrigin | undefined;
+  /** One of the sleeps or waits that the job has started and not ended. */
+  readonly wait?: JobWait | undefined;
+  /** A signal has come during the latest lease, so a snooze of that lease does not wait. */
+  readonly isWoken?: true | undefined;
 }
 
 /**

@@ -22,6 +22,7 @@ import { MessageIds } from "./message-ids.ts";
 import { Originals } from "./originals.ts";
 import type { AttemptCounts, QueueConfig, QueueRecord, StoredCursor, StoredDetails, StoredEntries, Totals } from "./record-format.ts";
 import { ScheduleTable } from "./schedule-table.ts";
+import { StepEnds } from "./step-ends.ts";
 import { UniqueNames } from "./unique-names.ts";
 
 /** The rows in one record of a snapshot. */
@@ -64,6 +65,7 @@ export class QueueState {
   readonly entriesMax: number;
   /** The coordinator takes these. They are not stored. */
   readonly notices: Notice[] = [];
+  readonly stepEnds = new StepEnds();
   /** Set when jobs have ended that may have output. A reader may be waiting for one that has no stream yet, and so gets no notice. */
   hasEndedUnknownJobs = false;
   /** Set when a job has lost its record, and has been made dead so that its result is looked for. */
@@ -72,7 +74,7 @@ export class QueueState {
   canStoreVersion2 = false;
   /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */
   canStoreVersion3 = false;
-  /** Likewise. Until then, an id's window counts from the append of its record. */
+  /** Likewise. Until then, an id's window counts from the append of its record, and jobs have no steps. */
   canStoreVersion4 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;

@@ -93,7 +93,8 @@ export class StreamCreator {
     await this.#ids.whenStocked(this.#clock);
     this.#table.assertMayOwn();
     // A group's first commit creates a hidden stream. Other streams must not use up the space that deletes need.
-    if (request.name.startsWith("/")) this.#engine.space.check({ content: "metadata", purpose: "progress", bytes: request.name.length });
+    const isState = !request.name.startsWith("/") && request.isSettlement !== true;
+    if (!isState) this.#engine.space.check({ content: "metadata", purpose: "progress", bytes: request.name.length });
     const plan = await this.#plan(request, records);
     checkLifetime(plan.name, plan.settings);
     return { info: infoOf(plan), outcome: this.#execute(plan) };

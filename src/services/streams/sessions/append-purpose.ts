@@ -4,6 +4,7 @@ import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entrie
 import type { AppendRequest } from "../stream-service.ts";
 
 export function appendPurposeOf(entry: StreamEntry, { isSettlement }: Pick<AppendRequest, "isSettlement">): WritePurpose {
-  if (isHiddenStream(entry)) return "state";
-  return isSettlement === true ? "progress" : "data";
+  // The steps of a job are in a hidden stream too, but they are the user's values, and must not take what coordinators need.
+  if (isSettlement === true) return "progress";
+  return isHiddenStream(entry) ? "state" : "data";
 }

@@ -13,16 +13,27 @@ import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { OUTPUT_ROUTES } from "./job-output.ts";
 import { send } from "./job-send.ts";
+import { STEP_ROUTES } from "./job-steps.ts";
 import { FAMILY, jobsOf, messagesResponse, OF_QUEUE, queuesOf, REF, WITH_BODY } from "./queues.ts";
 
 const CLOSED = { additionalProperties: false };
 const State = OneOf([...LISTED_STATES, "done"], "`done` means that the queue no longer holds the job; `outcome` says why");
+const Wait = t.Object(
+  {
+    type: OneOf(["wait", "sleep"], "`wait` if it waits for a signal of this name"),
+    name: t.String(),
+    untilMs: Timestamp("When it ends at the latest"),
+  },
+  { $id: "JobWait", description: "What a snoozed job waits for. Of several, a wait for a signal comes first" },
+);
 const JobDocument = t.Object(
   {
     ref: Ref,
     state: State,
     attempts: t.Optional(Count("The attempts so far, including one that is running")),
     dueAt: t.Optional(Timestamp("When the delay or the lease ends")),
+    snoozed: t.Optional(t.Boolean({ description: "It is delayed because its worker has snoozed it, as a sleep or a wait does" })),
+    wait: t.Optional(Wait),
     deadAt: t.Optional(Timestamp("When it died")),
     error: t.Optional(t.String({ description: "The last error" })),
     outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
@@ -48,8 +59,8 @@ const OF_CHANGE = {
 
 const route = routeOf(FAMILY);
 
-function membersOf({ state, attempts, dueAtMs, deadAtMs, error }: Job): object {
-  return { state, attempts, dueAt: dueAtMs, deadAt: deadAtMs, error: error ?? undefined };
+function membersOf({ state, attempts, dueAtMs, isSnoozed, wait, deadAtMs, error }: Job): object {
+  return { state, attempts, dueAt: dueAtMs, snoozed: isSnoozed, wait, deadAt: deadAtMs, error: error ?? undefined };
 }
 
 function endedDocument(queue: string, { origin, outcome, endedAtMs, attempts, duplicateOf }: EndedJob): Document<typeof JobDocument> {
@@ -168,7 +179,7 @@ const retry = route({
   permission: requireConsume,
   isDestructive: true,
   summary: "Run a job now",
-  description: "Makes a delayed job ready, or redrives one dead letter.",
+  description: "Makes a delayed job ready, and ends its sleeps and waits, or redrives one dead letter.",
   responses: OF_CHANGE,
   async handle(call) {
     const previousState = await jobsOf(call).change(call.params.ref, "retry");
@@ -176,4 +187,4 @@ const retry = route({
   },
 });
 
-export const JOB_ROUTES: RouteFamily["routes"] = [send, locate, list, find, cancel, retry, ...OUTPUT_ROUTES];
+export const JOB_ROUTES: RouteFamily["routes"] = [send, locate, list, find, cancel, retry, ...OUTPUT_ROUTES, ...STEP_ROUTES];

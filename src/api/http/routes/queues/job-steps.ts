@@ -1,0 +1,159 @@
+/** The routes for a job's steps and signals. */
+import { type Static, Type as t } from "@sinclair/typebox";
+import { PicoError } from "../../../../lib/errors.ts";
+import { membersOf } from "../../../../lib/json-text.ts";
+import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
+import type { NewStep, StepPage } from "../../../../services/queues/queue-service.ts";
+import { STEP_NAME_CHARACTERS_MAX, STEP_TYPES, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
+import { quoteInput } from "../../../../wire/quote-input.ts";
+import { Count, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { failure } from "../framework/operation-spec.ts";
+import { type RouteFamily, routeOf } from "../framework/route.ts";
+import { FAMILY, jobsOf, OF_QUEUE, WITH_BODY } from "./queues.ts";
+
+const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "Identifies the step or the wait within its job" });
+const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB, which is stored as it is written" }));
+const WaitMs = t.Optional(t.Integer({ minimum: 0, maximum: STEP_WAIT_MS_MAX, description: "How long a `wait` or a `sleep` lasts" }));
+
+const NewStepDocument = t.Object(
+  {
+    type: OneOf(["step", "wait", "sleep", "elapsed"], "A function's value, the start of a wait or a sleep, or its end without a signal"),
+    name: Name,
+    value: Value,
+    ms: WaitMs,
+  },
+  { $id: "JobNewStep", additionalProperties: false },
+);
+const Step = t.Object(
+  { type: OneOf(STEP_TYPES, "What has happened"), name: Name, value: Value, ms: WaitMs, atMs: Timestamp("When it was stored") },
+  { $id: "JobStep" },
+);
+const pageFields = {
+  steps: t.Array(Step, { description: "Oldest first" }),
+  next: Count("The `from` of the next request"),
+  more: t.Boolean({ description: "The page has ended early because of its size" }),
+};
+const PAGE = { steps: [{ type: "step" as const, name: "charge", value: 7, atMs: 1_790_000_000_000 }], next: 1, more: false };
+const AT_LIMITS = {
+  409: failure("The job has too many records", "conflict", "the job has 1000 records of steps, waits and signals, which is the limit"),
+  413: failure("The value is larger than 1 MiB", "internal", 'the value of "charge" has 1048577 bytes, and the limit is 1048576'),
+};
+
+const route = routeOf(FAMILY);
+
+const exchange = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/messages/{ref}/steps",
+  permission: requireConsume,
+  traffic: "append",
+  summary: "Read a job's steps, or store one",
+  description: "`step` is stored only if the job has no records from `from` on. Otherwise the response has those records.",
+  body: {
+    description: "A worker first sends `from: 0` without a step, to learn what earlier deliveries have stored.",
+    schema: t.Object(
+      {
+        receipt: t.String({ description: "As the receive returned it" }),
+        from: Count("0, or the previous `next`"),
+        step: t.Optional(NewStepDocument),
+      },
+      { $id: "JobStepRequest", additionalProperties: false },
+    ),
+    example: { receipt: "12-11-0-1", from: 0, step: { type: "step", name: "charge", value: 7 } },
+  },
+  responses: {
+    ...WITH_BODY,
+    ...AT_LIMITS,
+    200: {
+      description: "A step that was stored is durable",
+      schema: t.Object(
+        {
+          status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
+          stored: t.Boolean({ description: "Whether this request has stored its step" }),
+          nowMs: Timestamp("The time by which waits are measured"),
+          ...pageFields,
+        },
+        { $id: "JobStepResponse" },
+      ),
+      example: { status: "running", stored: false, nowMs: 1_790_000_000_000, ...PAGE },
+    },
+  },
+  async handle(call) {
+    const { body, text } = await call.bodyWithText();
+    const step = body.step === undefined ? null : toNewStep(body.step, membersOf(text).get("step") ?? "{}");
+    const response = formatPage(await jobsOf(call).exchangeSteps(call.params.ref, { receipt: body.receipt, from: body.from, step }));
+    // The request counts as an append, but a job that starts again reads all of its steps with it.
+    call.exchange.grant?.account.charge("read", Buffer.byteLength(response));
+    return call.respondWithText(response);
+  },
+});
+
+const list = route({
+  method: "GET",
+  path: "/_sys/queues/{queue}/messages/{ref}/steps",
+  permission: requireViewOfConsumers,
+  traffic: "read",
+  summary: "List a job's steps",
+  description: "Returns one page of its steps, waits and signals. A job that has ended has none, but a dead letter keeps them.",
+  query: { from: { description: "0 by default, or the previous `next`.", schema: Count("A position") } },
+  responses: { ...OF_QUEUE, 200: { description: "A page", schema: t.Object(pageFields, { $id: "JobSteps" }), example: PAGE } },
+  handle: async (call) => call.respondWithText(formatPage(await jobsOf(call).listSteps(call.params.ref, call.query().from ?? 0))),
+});
+
+const signal = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/messages/{ref}/signals",
+  permission: (grant) => grant.require("append"),
+  traffic: "append",
+  summary: "Send a signal to a job",
+  description: "Ends the job's wait of this name, now or when the job gets there. The first signal of a name counts.",
+  body: {
+    description: "Without a value, the wait returns null.",
+    schema: t.Object({ name: Name, value: Value }, { $id: "JobSignal", additionalProperties: false }),
+    example: { name: "approval", value: true },
+  },
+  responses: {
+    ...WITH_BODY,
+    ...AT_LIMITS,
+    200: {
+      description: "A signal that was accepted is durable",
+      schema: t.Object(
+        { accepted: t.Boolean({ description: "False if the job has ended, or if the wait has timed out or got another value" }) },
+        { $id: "JobSignalled" },
+      ),
+      example: { accepted: true },
+    },
+  },
+  async handle(call) {
+    const { body, text } = await call.bodyWithText();
+    return { accepted: await jobsOf(call).signal(call.params.ref, body.name, valueTextOf(body.name, text) ?? "null") };
+  },
+});
+
+/** `text` is the JSON text of the same document. */
+function toNewStep({ type, name, ms }: Static<typeof NewStepDocument>, text: string): NewStep {
+  const value = valueTextOf(name, text);
+  const isWait = type === "wait" || type === "sleep";
+  if (value !== null && type !== "step") throw invalidStep(type, name, "has a value; leave it out, since only the type step has one");
+  if (isWait && ms === undefined) throw invalidStep(type, name, "has no ms; say how many milliseconds it lasts");
+  if (!isWait && ms !== undefined) throw invalidStep(type, name, "has ms; leave it out, since only the types wait and sleep have that");
+  return { type, name, value, ms: ms ?? null };
+}
+
+function invalidStep(type: string, name: string, problem: string): PicoError {
+  return new PicoError("bad_request", `the ${type} record ${quoteInput(name)} ${problem}`, { what: "step" });
+}
+
+/** Returns the JSON text of the member `value` in a document's text, or null if it has none. */
+function valueTextOf(name: string, text: string): string | null {
+  const value = membersOf(text).get("value") ?? null;
+  const sizeBytes = Buffer.byteLength(value ?? "");
+  if (sizeBytes <= STEP_VALUE_BYTES_MAX) return value;
+  const problem = `the value of ${quoteInput(name)} has ${sizeBytes} bytes, and the limit is ${STEP_VALUE_BYTES_MAX}`;
+  throw new PicoError("payload_too_large", `${problem}; store it elsewhere, and pass a reference to it`);
+}
+
+function formatPage<Page extends StepPage>({ steps, ...others }: Page): string {
+  return `${JSON.stringify(others).slice(0, -1)},"steps":[${steps.join(",")}]}`;
+}
+
+export const STEP_ROUTES: RouteFamily["routes"] = [exchange, list, signal];

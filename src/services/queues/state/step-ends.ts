@@ -1,0 +1,54 @@
+/**
+ * What the ends of jobs mean for their steps, until `StepCleaner` acts on it. Jobs are known by where they were first sent. None of this is
+ * stored, because a new coordinator begins with a sweep. Pure.
+ */
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
+
+/** Beyond this many ends, a sweep is cheaper than remembering them. */
+const ENDED_MAX = 100_000;
+
+export class StepEnds {
+  /** False while no job of the queue has steps. Ends then cost nothing here. */
+  isTracking = false;
+  /** Set if jobs have ended that are not among the remembered ones. */
+  needsSweep = false;
+  #ended: JobOrigin[] = [];
+  /** The jobs that have steps, and that the sweep in progress has not found yet. */
+  readonly #doubted = new Map<string, JobOrigin>();
+
+  get hasDoubted(): boolean {
+    return this.#doubted.size > 0;
+  }
+
+  /** Notes that a job's steps must go. Pass null if it is not known which job has ended. */
+  end(first: JobOrigin | null): void {
+    if (!this.isTracking) return;
+    if (first === null || this.#ended.length >= ENDED_MAX) this.needsSweep = true;
+    else this.#ended.push(first);
+  }
+
+  takeEnded(): JobOrigin[] {
+    const ended = this.#ended;
+    this.#ended = [];
+    return ended;
+  }
+
+  doubt(first: JobOrigin): void {
+    this.#doubted.set(formatRef("", first), first);
+  }
+
+  /** Notes that the job can still run. */
+  keep(first: JobOrigin): void {
+    if (this.hasDoubted) this.#doubted.delete(formatRef("", first));
+  }
+
+  keepDoubted(canRun: (first: JobOrigin) => boolean): void {
+    for (const [key, first] of this.#doubted) if (canRun(first)) this.#doubted.delete(key);
+  }
+
+  takeDoubted(): JobOrigin[] {
+    const doubted = [...this.#doubted.values()];
+    this.#doubted.clear();
+    return doubted;
+  }
+}

@@ -1,0 +1,151 @@
+/**
+ * Deletes the steps of the jobs that can no longer run, during the queue's upkeep. It never opens a stream of steps to decide that.
+ *
+ * Most ends name their job. The others do not: a purge of the backlog, a trim of the dead letters, or any end just before a crash. These
+ * call for a *sweep*, which looks for the job of each stream. A job moves from an entry to a dead letter, from there to a copy in the source,
+ * and then to an entry again. Each is stored before the previous one is given up, so the sweep looks in that order:
+ *
+ * 1. It doubts each stream whose job has no entry.
+ * 2. It clears those whose job is a dead letter.
+ * 3. It waits until the queue has taken all that the source has by then, which may be long if there is a backlog.
+ * 4. It clears those whose job has an entry now. A job that has died meanwhile has cleared itself (`StepEnds.keep`).
+ */
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { streamsOf } from "../../cluster/units.ts";
+import { firstOriginOfEntry } from "../endings/ending-job.ts";
+import type { LetterIndex } from "../letters/letter-index.ts";
+import type { Tails } from "../letters/letter-reader.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { Intake } from "../messages/intake.ts";
+import { parseStepStreamName } from "./step-format.ts";
+import type { StepStreams } from "./step-streams.ts";
+
+/** A sweep lets other requests run after this many streams. */
+const SLICE_STREAMS = 2000;
+
+interface StepCleanerDeps {
+  readonly streams: StepStreams;
+  readonly intake: Intake;
+  readonly letters: LetterIndex;
+}
+
+export class StepCleaner {
+  isBusy = false;
+  /** The tails for which a sweep waits in its third phase. */
+  #awaitedTails: Tails | null = null;
+  /** What `#lettersVersion` was at the last upkeep. It is null at first, because a new coordinator has not seen the earlier ends. */
+  #seenLetters: string | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: StepCleanerDeps,
+  ) {}
+
+  async keepUp(): Promise<void> {
+    const { stepEnds } = this.context.state;
+    if (this.isBusy || !stepEnds.isTracking) return;
+    this.isBusy = true;
+    try {
+      await this.#delete(stepEnds.takeEnded());
+      await this.#sweep();
+      stepEnds.isTracking = this.deps.streams.areInUse;
+    } catch (error) {
+      this.#awaitedTails = null;
+      stepEnds.needsSweep = true;
+      throw error;
+    } finally {
+      this.isBusy = false;
+    }
+  }
+
+  async #sweep(): Promise<void> {
+    const { state } = this.context;
+    const { intake } = this.deps;
+    const letters = this.#lettersVersion;
+    state.stepEnds.needsSweep ||= letters !== this.#seenLetters;
+    this.#seenLetters = letters;
+    for (;;) {
+      if (this.#awaitedTails === null && state.stepEnds.needsSweep) this.#awaitedTails = await this.#beginSweep();
+      if (this.#awaitedTails === null) return;
+      await intake.lookAhead();
+      if (!intake.hasTaken(this.#awaitedTails)) return;
+      this.#awaitedTails = null;
+      this.#clearThoseInQueue();
+      await this.#delete(state.stepEnds.takeDoubted());
+    }
+  }
+
+  /** Runs the first two phases. Returns null if no stream is left in doubt. */
+  async #beginSweep(): Promise<Tails | null> {
+    const { state, cluster, clock } = this.context;
+    const { streams, letters } = this.deps;
+    const { stepEnds } = state;
+    stepEnds.needsSweep = false;
+    stepEnds.takeDoubted();
+    this.#doubt(streams.busyNames);
+    for (let names = streams.list(null, SLICE_STREAMS); names.length > 0; names = streams.list(names.at(-1) ?? null, SLICE_STREAMS)) {
+      this.#doubt(names);
+      await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+    this.#clearThoseInQueue();
+    if (!stepEnds.hasDoubted) return null;
+    stepEnds.keepDoubted(await letters.remainingJobs());
+    return stepEnds.hasDoubted ? cluster.requireTails(state.config.settings.source) : null;
+  }
+
+  #doubt(names: readonly string[]): void {
+    const isInSource = this.#takenInSource();
+    for (const name of names) {
+      const first = parseStepStreamName(name)?.first;
+      if (first !== undefined && !isInSource(first)) this.context.state.stepEnds.doubt(first);
+    }
+  }
+
+  #clearThoseInQueue(): void {
+    const { state } = this.context;
+    if (!state.stepEnds.hasDoubted) return;
+    state.stepEnds.keepDoubted(this.#takenInSource());
+    for (const entry of state.entries.all()) {
+      const isElsewhere = entry.traits?.sentTo !== undefined || entry.traits?.firstOrigin !== undefined;
+      const first = isElsewhere ? firstOriginOfEntry(state, entry) : null;
+      if (first !== null) state.stepEnds.keep(first);
+    }
+  }
+
+  /** The returned function tells whether a job has an entry, or a bit in a delayed block, at the place where it was sent. */
+  #takenInSource(): (origin: JobOrigin) => boolean {
+    const { state, view } = this.context;
+    const streamIds = new Map(streamsOf(view, state.config.settings.source).map((each) => [each.segment?.segmentId ?? 0, each.streamId]));
+    return ({ segmentId, offset, timestampMs }) => {
+      const streamId = streamIds.get(segmentId);
+      if (streamId === undefined) return false;
+      const sentAtMs = state.entries.find(streamId, offset)?.sentAtMs;
+      // An entry that an older release has stored has no time.
+      return sentAtMs === timestampMs || sentAtMs === 0 || state.blocks.find(streamId, offset) !== undefined;
+    };
+  }
+
+  /** Changes whenever dead letters may have left, whether by a trim, a delete, a purge or a redrive. */
+  get #lettersVersion(): string {
+    const { state, view, ledger } = this.context;
+    const current = streamsOf(view, state.config.settings.deadLetters).map(({ streamId }) => streamId);
+    const known = [...state.cursors].filter(([, { kind }]) => kind === "letters").map(([streamId]) => streamId);
+    const [lastAppendedTo = 0] = state.totals.appended ?? [];
+    return [...current, ...known, lastAppendedTo].map((id) => `${id} ${ledger.firstOffset(id)} ${state.marks.of(id)?.size ?? 0}`).join();
+  }
+
+  /** Concurrent deletes share a write to the database. */
+  async #delete(jobs: readonly JobOrigin[]): Promise<void> {
+    const { store, ended } = this.context;
+    const { streams } = this.deps;
+    const names = jobs.map((first) => streams.nameOf(first)).filter((name) => streams.mayExistSoon(name));
+    if (names.length === 0) return;
+    // A job whose end is not durable may run again.
+    await store();
+    await mapConcurrently(names, COMMANDS_PER_BATCH_MAX, async (name) => {
+      if (!ended.aborted) await streams.inTurn(name, () => streams.delete(name));
+    });
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * The hidden streams that hold the steps of jobs: their names and records. Pure.
+ *
+ * A job has one stream, `steps {queue id}-{segment}-{offset}-{timestamp}`, named after where it was first sent. So a job that a redrive has
+ * moved finds its steps again, and a queue that is created again finds none. Each record is a JSON object, in version 1 of this format:
+ *
+ *   {"type":"step","name":"charge","value":{"id":7}}    a function's value; without `value` if it returned nothing
+ *   {"type":"wait","name":"approval","ms":86400000}     the start of a wait for a signal, which counts from the record's time
+ *   {"type":"sleep","name":"cool off","ms":60000}       the same, if no signal is expected
+ *   {"type":"signal","name":"approval","value":true}    ends the wait of that name, even one that starts later
+ *   {"type":"elapsed","name":"cool off"}                ends it without a value
+ *
+ * The first value, the first start and the first end of a name count. Values stay JSON text, because parsing them would round their numbers.
+ */
+import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
+import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { membersOf, toJsonLine } from "../../../lib/json-text.ts";
+import { formatRef, type JobOrigin, parseRef } from "../../../wire/jobs.ts";
+import type { NewStep } from "../queue-service.ts";
+
+export const STEP_STREAM_PREFIX = "steps ";
+
+export interface StoredStep extends NewStep {
+  readonly atMs: number;
+}
+
+export function stepStreamPrefix(queueId: number): string {
+  return `${STEP_STREAM_PREFIX}${queueId.toString(36)}-`;
+}
+
+export function stepStreamName(queueId: number, first: JobOrigin): string {
+  return STEP_STREAM_PREFIX + formatRef(queueId.toString(36), first);
+}
+
+/** Returns null if the name is not that of a stream of steps. */
+export function parseStepStreamName(name: string): { readonly queueId: number; readonly first: JobOrigin } | null {
+  const dashAt = name.startsWith(STEP_STREAM_PREFIX) ? name.indexOf("-") : -1;
+  const first = dashAt < 0 ? null : parseRef(`0${name.slice(dashAt)}`);
+  return first === null ? null : { queueId: Number.parseInt(name.slice(STEP_STREAM_PREFIX.length, dashAt), 36), first };
+}
+
+export function toStepRecord(step: NewStep): NewRecord {
+  const value = step.value === null ? null : toJsonLine(step.value);
+  return { key: null, headers: [], body: utf8Encoder.encode(`{${formatMembers({ ...step, value })}}`) };
+}
+
+export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep {
+  const members = membersOf(utf8Decoder.decode(body ?? undefined));
+  const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
+  return { type: parse("type"), name: parse("name"), value: members.get("value") ?? null, ms: parse("ms"), atMs: timestampMs };
+}
+
+/** Returns the JSON text of a `JobStep`. */
+export function formatStep(step: StoredStep): string {
+  return `{${formatMembers(step)},"atMs":${step.atMs}}`;
+}
+
+function formatMembers({ type, name, value, ms }: NewStep): string {
+  const members = [`"type":"${type}"`, `"name":${JSON.stringify(name)}`];
+  if (value !== null) members.push(`"value":${value}`);
+  if (ms !== null) members.push(`"ms":${ms}`);
+  return members.join(",");
+}
+
+/** Compares two JSON texts. Spaces and the order of members do not matter, but every digit of a large integer does. */
+export function isSameValue(left: string, right: string): boolean {
+  return left === right || Bun.deepEquals(JSON.parse(left, withExactIntegers), JSON.parse(right, withExactIntegers));
+}
+
+function withExactIntegers(_name: string, value: unknown, context?: { readonly source?: string }): unknown {
+  const source = context?.source ?? "";
+  return /^-?\d{16,}$/.test(source) ? BigInt(source) : value;
+}

@@ -1,0 +1,98 @@
+/**
+ * Finds the job whose steps a reference means, if that job can still run.
+ *
+ * A sender keeps the reference that it got, and a child job keeps the one that its parent had. So the reference of a duplicate leads to the
+ * earlier job, and the first reference of a job that a redrive has moved leads to its copy.
+ */
+import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
+import { firstOriginOfEntry } from "../endings/ending-job.ts";
+import type { Found, Jobs } from "../jobs/jobs.ts";
+import type { LetterReader } from "../letters/letter-reader.ts";
+import { firstOriginOf, fromDeadLetter, originOf } from "../message-format.ts";
+import { noteOrigin, type QueueContext } from "../messages/context.ts";
+import type { Intake } from "../messages/intake.ts";
+import type { Entry, Position } from "../state/entries.ts";
+import type { StepStreams } from "./step-streams.ts";
+
+export interface StepOwner {
+  /** Where the job was first sent, which names the stream of its steps. */
+  readonly first: JobOrigin;
+  /** Where its record is now. Null if it is a copy that the queue has not read yet. */
+  readonly position: Position | null;
+}
+
+interface StepOwnersDeps {
+  readonly jobs: Jobs;
+  readonly intake: Intake;
+  readonly letters: LetterReader;
+  readonly streams: StepStreams;
+}
+
+export class StepOwners {
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: StepOwnersDeps,
+  ) {}
+
+  /** Returns null if the job has ended. */
+  async find(origin: JobOrigin): Promise<StepOwner | null> {
+    const { jobs, intake } = this.deps;
+    const entry = jobs.entryInSource(origin);
+    // The record of a job that sleeps may be days old, and need not be fetched from the store.
+    if (entry?.traits?.wait !== undefined && entry.state !== "dead") return this.ofEntry(entry);
+    if (entry === undefined) await intake.lookAhead();
+    const found = await jobs.findLatest(origin);
+    if (found !== null && found.job.state !== "dead") return this.#ofFound(found);
+    const ended = found === null ? this.context.state.history.find(origin) : null;
+    if (ended !== null) return ended.duplicateOf === null ? null : this.find(ended.duplicateOf);
+    // The letter of a job that is being moved is still there while its copy may already run.
+    return (await this.#findCopy(origin)) ?? this.#unlessFinished(found);
+  }
+
+  ofEntry(entry: Entry): StepOwner | null {
+    const first = firstOriginOfEntry(this.context.state, entry);
+    return first === null ? null : { first, position: entry };
+  }
+
+  entryOf({ position }: StepOwner): Entry | undefined {
+    return position === null ? undefined : this.context.state.entries.find(position.streamId, position.offset);
+  }
+
+  #ofFound(found: Found): StepOwner | null {
+    const { context } = this;
+    const entry = context.state.entries.find(found.streamId, found.offset);
+    if (found.record === null) return entry === undefined ? null : this.ofEntry(entry);
+    if (entry !== undefined) noteOrigin(context, entry, found.record);
+    return { first: firstOriginOf(context.queue, found.job.record) ?? originOf(found.job), position: found };
+  }
+
+  /** A dead letter can still run, unless a dead-letter queue has finished it. */
+  async #unlessFinished(found: Found | null): Promise<StepOwner | null> {
+    const isFinished = found?.job.deadAtMs !== undefined && (await this.deps.letters.statusOf(found)) === "finished";
+    return found === null || isFinished ? null : this.#ofFound(found);
+  }
+
+  /** A copy goes from the backlog to an entry, from there to a dead letter, and after another move to the backlog again. */
+  async #findCopy(first: JobOrigin): Promise<StepOwner | null> {
+    const { state, cluster } = this.context;
+    const { intake, streams } = this.deps;
+    const hasHadDeadLetters = state.totals.lastBatch !== 0;
+    if (!hasHadDeadLetters) return null;
+    const found = this.#findTakenCopy(first) ?? (await this.#findDeadCopy(first));
+    if (found !== null || !streams.exists(streams.nameOf(first))) return found;
+    const hasBacklog = !intake.hasTaken(await cluster.requireTails(state.config.settings.source));
+    return this.#findTakenCopy(first) ?? (hasBacklog ? { first, position: null } : null);
+  }
+
+  #findTakenCopy(first: JobOrigin): StepOwner | null {
+    const isCopy = ({ traits }: Entry): boolean => traits?.firstOrigin !== undefined && isSameOrigin(traits.firstOrigin, first);
+    const entry = this.context.state.entries.all().find(isCopy);
+    return entry === undefined ? null : this.ofEntry(entry);
+  }
+
+  async #findDeadCopy(first: JobOrigin): Promise<StepOwner | null> {
+    const letter = (await this.deps.letters.index.findByFirstOrigin(first))?.record ?? null;
+    const origin = letter === null ? first : originOf(fromDeadLetter(letter));
+    return isSameOrigin(origin, first) ? null : this.#unlessFinished(await this.deps.jobs.findLatest(origin));
+  }
+}

@@ -1,0 +1,182 @@
+/**
+ * Serves the steps and signals of a queue's jobs, on its coordinator.
+ *
+ * Invariants:
+ * - Every append names the tail that its writer has seen. So all writers agree on which record of a name is the first.
+ * - A signal is stored before its job is woken, and the wake is durable before the signal is acknowledged. A sender that gets no
+ *   response repeats the signal, which wakes the job again.
+ * - A worker is told `running` only if its lease is current after its step has been stored.
+ */
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { isSameOrigin, type JobOrigin, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { originOfEntry } from "../endings/ending-job.ts";
+import { advance, unknownReceipt } from "../endings/settlement.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
+import { parseReceipt, type Receipt } from "../receipt.ts";
+import { type Entry, isSnoozed } from "../state/entries.ts";
+import { isSameValue, type StoredStep } from "./step-format.ts";
+import type { StepOwner, StepOwners } from "./step-owners.ts";
+import type { StepStreams } from "./step-streams.ts";
+import { noteWaits, Waits, wake } from "./waits.ts";
+
+/** What a job's records say, without their values. */
+interface Outline {
+  readonly tail: number;
+  readonly waits: Waits;
+  /** The first end of the wait that the caller has asked about. */
+  readonly end: StoredStep | undefined;
+}
+
+export class Steps {
+  constructor(
+    private readonly context: QueueContext,
+    private readonly owners: StepOwners,
+    private readonly streams: StepStreams,
+  ) {}
+
+  /** Stores the request's step if the worker knows all earlier records, and otherwise returns those that it lacks. */
+  async exchange(origin: JobOrigin, { receipt: text, from, step }: StepRequest): Promise<StepExchange> {
+    const receipt = parseReceipt(text);
+    if (receipt === null) throw unknownReceipt(text, false, "stored");
+    const find = (): Promise<StepOwner | null> => this.#findDelivered(origin, receipt);
+    const result = await this.#withJob(origin, find, async (name) => {
+      const isStored = step !== null && (await this.#store(name, receipt, step, from));
+      const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from);
+      // A job must not begin its first step while the database or the disk could not take its value.
+      if (step === null && this.#leasedEntry(receipt) !== null) await this.streams.create(name);
+      const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > 0;
+      if (mayShowWaits) this.#noteWaits(this.#entryOf(receipt), (await this.#outline(name)).waits);
+      // A restore has lost records that the worker has seen. It must start again from those that are left.
+      const isRunning = page.next >= from && this.#leasedEntry(receipt) !== null;
+      return { status: isRunning ? "running" : "stale", stored: isStored, ...page } as const;
+    });
+    const ofEndedJob = { status: "stale", stored: false, steps: [], next: from, more: false } as const;
+    return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()) };
+  }
+
+  async list(origin: JobOrigin, from: number): Promise<StepPage> {
+    const owner = await this.owners.find(origin);
+    return owner === null ? { steps: [], next: 0, more: false } : this.streams.readPage(this.streams.nameOf(owner.first), from);
+  }
+
+  /** Returns false if the job has ended, or if its wait has ended in another way. */
+  async signal(origin: JobOrigin, waitName: string, value: string): Promise<boolean> {
+    const find = (): Promise<StepOwner | null> => this.owners.find(origin);
+    const isAccepted = await this.#withJob(origin, find, async (name, owner) => {
+      for (;;) {
+        const { tail, waits, end } = await this.#outline(name, waitName);
+        if (end !== undefined && (end.value === null || !isSameValue(end.value, value))) return false;
+        if (end === undefined && !waits.isOpen(waitName)) requireRoom(tail, "it takes no signal that it does not wait for");
+        if (end === undefined && !(await this.streams.append(name, [{ type: "signal", name: waitName, value, ms: null }], tail))) continue;
+        waits.end(waitName);
+        const entry = this.owners.entryOf(owner);
+        this.#noteWaits(entry, waits);
+        if (entry !== undefined && waits.hasStarted(waitName)) wake(this.context.state, entry, this.context.nowMs());
+        return true;
+      }
+    });
+    return isAccepted ?? false;
+  }
+
+  /** Call it before a job that sleeps is run early. It would otherwise find its waits still open, and go back to sleep. */
+  async endWaits(entry: Entry): Promise<void> {
+    const owner = this.context.state.stepEnds.isTracking ? this.owners.ofEntry(entry) : null;
+    const name = owner === null ? null : this.streams.nameOf(owner.first);
+    if (name === null || !this.streams.exists(name)) return;
+    await this.streams.inTurn(name, async () => {
+      while (isSnoozed(entry)) {
+        const { tail, waits } = await this.#outline(name);
+        const ends = waits.open.map((wait): NewStep => ({ type: "elapsed", name: wait.name, value: null, ms: null }));
+        if (ends.length > 0 && !(await this.streams.append(name, ends, tail))) continue;
+        this.#noteWaits(entry, new Waits());
+        return;
+      }
+    });
+  }
+
+  /**
+   * Runs `work` in the turn of the job's stream, or returns null if the job has ended. The job is looked for within that turn, so that an
+   * end which the search misses deletes the stream after `work`. Only the search shows that a reference is not the job's first one.
+   */
+  async #withJob<Result>(
+    first: JobOrigin,
+    find: () => Promise<StepOwner | null>,
+    work: (name: string, owner: StepOwner) => Promise<Result>,
+  ): Promise<Result | null> {
+    const name = this.streams.nameOf(first);
+    const outcome = await this.streams.inTurn(name, async () => {
+      const owner = await find();
+      if (owner === null) return { result: null };
+      return isSameOrigin(owner.first, first) ? { result: await work(name, owner) } : { first: owner.first };
+    });
+    return outcome.first === undefined ? outcome.result : this.#withJob(outcome.first, find, work);
+  }
+
+  /** Returns null unless the receipt can be that of a delivery of this job. The job may have died or been redriven since. */
+  async #findDelivered(origin: JobOrigin, receipt: Receipt): Promise<StepOwner | null> {
+    const { state, queueId } = this.context;
+    if (receipt.queueId !== queueId || receipt.leaseId === 0) return null;
+    const entry = this.#entryOf(receipt);
+    const holder = (): StepOwner | null => (entry === undefined ? null : this.owners.ofEntry(entry));
+    const references = entry === undefined ? [] : [holder()?.first ?? null, originOfEntry(state, entry)];
+    if (references.some((each) => each !== null && isSameOrigin(each, origin))) return holder();
+    const owner = await this.owners.find(origin).catch(nullIfNotFound);
+    const first = holder()?.first;
+    return owner !== null && (first === undefined || isSameOrigin(first, owner.first)) ? owner : null;
+  }
+
+  /** Returns false if nothing was stored. */
+  async #store(name: string, receipt: Receipt, step: NewStep, from: number): Promise<boolean> {
+    // A function that outlasts its lease would be late in every attempt, so its value counts. It has had its effect, too.
+    if (step.type !== "step" && this.#leasedEntry(receipt) === null) return false;
+    const entry = this.#entryOf(receipt);
+    const hasFailedBefore = (): boolean => entry?.leaseId === receipt.leaseId && entry.attempts > 1 && entry.state !== "dead";
+    if ((from >= STEP_RECORDS_MAX || hasFailedBefore()) && (await this.streams.tailOf(name)) !== from) return false;
+    const endsOpenWait = from >= STEP_RECORDS_MAX && step.type === "elapsed" && (await this.#outline(name)).waits.isOpen(step.name);
+    if (!endsOpenWait) requireRoom(from, "go on in a new job");
+    // This comes first, because a request that is repeated after a crash finds its step stored, and changes nothing.
+    if (entry !== undefined && hasFailedBefore()) {
+      this.context.state.entries.countAsFirstAttempt(entry);
+      await this.context.store();
+    }
+    return this.streams.append(name, [step], from);
+  }
+
+  async #outline(name: string, waitName?: string): Promise<Outline> {
+    const tail = await this.streams.tailOf(name);
+    const waits = new Waits();
+    let end: StoredStep | undefined;
+    for await (const { steps } of this.streams.pages(name, 0, tail)) {
+      for (const step of steps) waits.add(step);
+      end ??= steps.find((step) => step.name === waitName && (step.type === "signal" || step.type === "elapsed"));
+    }
+    return { tail, waits, end };
+  }
+
+  #noteWaits(entry: Entry | undefined, waits: Waits): void {
+    if (entry !== undefined && entry.state !== "settled") noteWaits(this.context.state, entry, waits);
+  }
+
+  #entryOf({ streamId, offset }: Receipt): Entry | undefined {
+    return this.context.state.entries.find(streamId, offset);
+  }
+
+  /** Returns null unless the receipt's lease is current. */
+  #leasedEntry(receipt: Receipt): Entry | null {
+    advance(this.context.state, this.context.nowMs());
+    const entry = this.#entryOf(receipt);
+    return entry?.state === "leased" && entry.leaseId === receipt.leaseId ? entry : null;
+  }
+}
+
+/** The limit does not apply to the end of a wait that has started, or the job could never get past that wait. */
+function requireRoom(recordCount: number, remedy: string): void {
+  if (recordCount < STEP_RECORDS_MAX) return;
+  throw new PicoError("conflict", `the job has ${STEP_RECORDS_MAX} records of steps, waits and signals, which is the limit; ${remedy}`);
+}
+
+function nullIfNotFound(error: unknown): null {
+  if (isPicoError(error, "not_found")) return null;
+  throw error;
+}
