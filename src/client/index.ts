@@ -6,7 +6,7 @@
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
 export type { TokenLimits } from "../lib/auth/token-limits.ts";
-export type { JobEvent, JobOutcome, JobState } from "../wire/jobs.ts";
+export type { JobEvent, JobOutcome, JobState, JobStep, JobWait } from "../wire/jobs.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { AbortFacts } from "./core/abort.ts";
 export type { ClientClock, ClientRandom, ClientSeams, ClientTimer, Fetch, FetchInit, Upload, UploadInit } from "./core/environment.ts";
@@ -99,6 +99,7 @@ export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/
 export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
 export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/schedules.ts";
 export type { SendOptions } from "./queue/send-options.ts";
+export type { Stored } from "./queue/step-methods.ts";
 export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";
 export type { TopicCreateOptions, TopicCreateResult, TopicDescribeOptions, TopicState } from "./topic/handle.ts";

@@ -123,6 +123,19 @@ export function nativeSha256(): Hasher | null {
   return crypto?.createHash("sha256") ?? null;
 }
 
+/** Carries a value through a call and all that it awaits. */
+export interface CallContext<Value> {
+  run<Result>(value: Value, call: () => Result): Result;
+  getStore(): Value | undefined;
+}
+
+/** Returns a new `AsyncLocalStorage`, or null in a browser, which has none. */
+export function nativeCallContext<Value>(): CallContext<Value> | null {
+  type Hooks = { readonly AsyncLocalStorage: new () => CallContext<Value> };
+  const hooks = (globalThis as Runtime).process?.getBuiltinModule?.("node:async_hooks") as Hooks | undefined;
+  return hooks === undefined ? null : new hooks.AsyncLocalStorage();
+}
+
 /** The default for errors that no caller waits for. */
 export function printWarning(text: string): void {
   console.warn(text);

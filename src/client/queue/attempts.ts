@@ -4,6 +4,7 @@
  * Invariants:
  * - A handler whose signal has aborted has failed, even if it returns. One that never asked for its signal cannot have obeyed it.
  * - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
+ * - An attempt with steps lasts until those that are running are stored, and they may overrule the handler's outcome (`JobSteps.finish`).
  * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
  */
@@ -11,10 +12,12 @@
 import { MIB } from "../../lib/limits.ts";
 import type { ClientClock } from "../core/environment.ts";
 import { acceptingSignal } from "../core/signal-arguments.ts";
+import { isStreamError } from "../core/stream-error.ts";
 import { endsWithin } from "./ends-within.ts";
 import { errorReport, errorWithoutStack } from "./error-text.ts";
 import type { Isolation } from "./isolation.ts";
 import type { JobOutput, Written } from "./job-output.ts";
+import type { JobSteps } from "./job-steps.ts";
 import type { Leases } from "./leases.ts";
 import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "./message.ts";
 import type { Outcomes } from "./outcomes.ts";
@@ -39,7 +42,10 @@ export interface AttemptsDeps {
   readonly snoozes: Snoozes;
   readonly isolation: Isolation;
   readonly openOutput: (message: QueueMessage) => JobOutput;
+  readonly openSteps: (message: QueueMessage) => JobSteps;
   readonly isStopped: () => boolean;
+  /** Ends the worker with this error. */
+  readonly onFatal: (error: unknown) => void;
   /** Called once for each call of `run`. */
   readonly freeSlot: () => void;
   /** Called when a delivery has its outcome. */
@@ -80,11 +86,11 @@ export class Attempts {
 
   /** Call it with a slot, for a message that has entered the isolation. It never rejects. */
   async run(message: QueueMessage): Promise<void> {
-    const { clock, handler, timeoutMs, isolation, onChange } = this.deps;
+    const { clock, timeoutMs, isolation, onChange } = this.deps;
     const output = message.hasOutput ? this.deps.openOutput(message) : null;
     let running: unknown;
     const runHandler = (): unknown => {
-      running = Promise.resolve(handler(message));
+      running = this.#callHandler(message);
       return running;
     };
     try {
@@ -103,6 +109,17 @@ export class Attempts {
     output?.close();
     isolation.leave(message);
     onChange();
+  }
+
+  #callHandler(message: QueueMessage): Promise<unknown> {
+    let steps: JobSteps | undefined;
+    QueueMessage.allowSteps(message, () => {
+      steps ??= this.deps.openSteps(message);
+      return steps;
+    });
+    const handling = Promise.resolve(this.deps.handler(message));
+    const finish = (): Promise<unknown> => steps?.finish(handling) ?? handling;
+    return handling.then((result) => (steps === undefined ? result : finish()), finish);
   }
 
   /** Returns `finished` if an earlier delivery has stored a result. Only a later one waits to learn that. */
@@ -159,8 +176,11 @@ export class Attempts {
   async #fail(error: unknown, message: QueueMessage, output: JobOutput | null, running: unknown): Promise<void> {
     const { leases, outcomes, snoozes, isolation, freeSlot, onError } = this.deps;
     const isSnooze = error instanceof SnoozeError;
+    // The server is too old for steps. No job can run, and none must use up its attempts for that.
+    const lacksSteps = isStreamError(error, "unsupported") && QueueMessage.abortReasonOf(message) === error;
+    if (lacksSteps) this.deps.onFatal(error);
     // A handler that ends because its job was cancelled has not failed.
-    if (!isSnooze && !leases.isRemoved(message)) onError(error, message);
+    else if (!isSnooze && !leases.isRemoved(message)) onError(error, message);
     isolation.leave(message);
     freeSlot();
     if (message.isOrdered || message.holdsKey || message.holdsSlot) await this.#hold(message, running);
@@ -172,6 +192,7 @@ export class Attempts {
     }
     leases.finish(message, false);
     if (isSnooze) snoozes.add(message, error.delayMs);
+    else if (lacksSteps) outcomes.release(message.receipt);
     else if (error instanceof PermanentError) outcomes.reject(message.receipt, errorReport(error));
     else outcomes.retry(message.receipt, errorReport(error), error instanceof RetryLaterError ? error.delayMs : undefined);
   }

@@ -12,12 +12,12 @@ import { unlessAborted } from "../core/abort.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, StreamError, type StreamErrorCode } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 import { endsWithin } from "./ends-within.ts";
 import { errorText, withBigInts } from "./error-text.ts";
 import { JobWarning, type QueueMessage } from "./message.ts";
-import type { Outages } from "./outages.ts";
+import { isRejection, type Outages } from "./outages.ts";
 import type { QueueRoutes, ReportStatus } from "./routes.ts";
 
 const BATCH_REPORTS = 1000;
@@ -32,18 +32,6 @@ const START_WAIT_MS_MAX = 10_000;
 const STALL_MS = 2000;
 /** Beyond this many unwritten bytes, a report waits even then, so that the handler cannot fill the memory. */
 const UNWRITTEN_BYTES_MAX = 8 * MIB;
-/** Any other failure may pass, and must not cost the job its result. */
-const REJECTIONS: readonly StreamErrorCode[] = [
-  "bad_request",
-  "schema_violation",
-  "permission_denied",
-  "not_found",
-  "gone",
-  "conflict",
-  "closed",
-  "method_not_allowed",
-  "payload_too_large",
-];
 
 /** `rejected` means that it can never be stored, or that the retries have ended. */
 export interface Written {
@@ -235,8 +223,4 @@ export class JobOutput {
     this.#lastProblem = problem;
     this.deps.onWarning(new JobWarning(`the job ${job}, but its output cannot be written: ${problem}`, { cause }));
   }
-}
-
-function isRejection(error: unknown): boolean {
-  return isStreamError(error) && REJECTIONS.includes(error.code);
 }

@@ -3,9 +3,10 @@
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { elementsOf, membersOf } from "../../lib/json-text.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
-import { type JobEnd, type JobOutcome, type JobState, parseRef } from "../../wire/jobs.ts";
+import { type JobEnd, type JobOutcome, type JobState, type JobStep, type JobWait, parseRef } from "../../wire/jobs.ts";
 import { brandErrorClass } from "../core/error-brand.ts";
 import { invalidInput } from "../core/input.ts";
+import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
@@ -13,7 +14,7 @@ import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
 import { QueueRecord } from "./message.ts";
-import type { QueueRoutes } from "./routes.ts";
+import { type QueueRoutes, readStepPage } from "./routes.ts";
 
 export interface ResultOptions extends CallOptions {
   /** Gets every report from the first on. */
@@ -35,6 +36,10 @@ export interface JobStatus<Value = unknown> {
   readonly attempts: number;
   /** When the delay or the lease ends, in milliseconds since 1970. */
   readonly dueAtMs: number | null;
+  /** Present if the job is delayed because its worker has snoozed it, as a sleep or a wait does. */
+  readonly isSnoozed?: true;
+  /** What a snoozed job waits for. Of several, a wait for a signal comes first. */
+  readonly wait?: JobWait;
   readonly error: string | null;
   /** Null once the job is done. */
   readonly message: QueueRecord<Value> | null;
@@ -61,7 +66,7 @@ export class JobError extends Error {
 /** A handle to one job, returned by `PicoQueue.job`. */
 export class PicoJob<Value = unknown> {
   static {
-    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, result: 0, outputStream: 0 });
+    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, result: 0, outputStream: 0, steps: 0, signal: 2 });
   }
 
   readonly #routes: QueueRoutes;
@@ -84,7 +89,7 @@ export class PicoJob<Value = unknown> {
     return (await this.#routes.repeat("DELETE", this.#path, onlySignal("cancel", options))).changed === true;
   }
 
-  /** Makes a delayed job ready, or redrives a dead one with fresh attempts. Returns false if it was neither. */
+  /** Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one with fresh attempts. Returns false if it was neither. */
   async retry(options: CallOptions = {}): Promise<boolean> {
     return (await this.#routes.repeat("POST", `${this.#path}/retry`, onlySignal("retry", options))).changed === true;
   }
@@ -107,6 +112,27 @@ export class PicoJob<Value = unknown> {
     }
   }
 
+  /** Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them. */
+  async steps(options: CallOptions = {}): Promise<JobStep[]> {
+    const signal = onlySignal("steps", options);
+    const steps: JobStep[] = [];
+    for (let from = 0; ; ) {
+      const page = readStepPage(await this.#routes.repeat("GET", `${this.#path}/steps?from=${from}`, signal));
+      steps.push(...page.steps);
+      if (!page.more) return steps;
+      from = page.next;
+    }
+  }
+
+  /**
+   * Ends the job's `waitFor` of this name with a value, now or when the job gets there. Returns false if it is too late: the job has ended,
+   * or that wait has timed out or got another value. It is safe to repeat. Throws `bad_request` for a value that JSON cannot represent.
+   */
+  async signal(name: string, value: unknown = null, options: CallOptions = {}): Promise<boolean> {
+    const document = { name, value: JSON.parse(utf8Decoder.decode(encodeJson(value))) };
+    return (await this.#routes.repeat("POST", `${this.#path}/signals`, onlySignal("signal", options), document)).accepted === true;
+  }
+
   /** Returns the name of the stream of the job's events, for `signedUrl` or `stream`. Creates it if the job has not started. */
   async outputStream({ signal }: CallOptions = {}): Promise<string> {
     return String((await this.#routes.repeat("PUT", `${this.#path}/output`, signal)).stream);
@@ -114,7 +140,7 @@ export class PicoJob<Value = unknown> {
 }
 
 export function readJob<Value>(item: JsonObject): JobStatus<Value> {
-  const { ref, state, attempts = 0, error = null, outcome, duplicateOf } = item as unknown as JobStatus;
+  const { ref, state, attempts = 0, error = null, outcome, duplicateOf, wait } = item as unknown as JobStatus;
   const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
   return {
@@ -125,6 +151,8 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ...(duplicateOf !== undefined && { duplicateOf }),
     attempts,
     dueAtMs: readOptionalInteger(item, "dueAt"),
+    ...(item.snoozed === true && { isSnoozed: true }),
+    ...(wait !== undefined && { wait }),
     error,
     message: message && Object.assign(message, { ref }),
   };

@@ -25,6 +25,8 @@ export interface Extension {
 interface Lease {
   readonly message: QueueMessage;
   startedAtMs: number;
+  /** The attempt as the queue counts it now. */
+  attempt: number;
   /** True while an extension is on its way, and for good once the server has refused one. */
   isExtending: boolean;
   /** `writing` lasts from the end of the handler until the job's output is stored, and `settling` until the queue has the outcome. */
@@ -57,7 +59,15 @@ export class Leases {
 
   add(message: QueueMessage): void {
     const startedAtMs = this.deps.clock.monotonicMs();
-    this.#byReceipt.set(message.receipt, { message, startedAtMs, isExtending: false, phase: "running", isRefused: false, loss: null });
+    this.#byReceipt.set(message.receipt, {
+      message,
+      startedAtMs,
+      attempt: message.attempt,
+      isExtending: false,
+      phase: "running",
+      isRefused: false,
+      loss: null,
+    });
     this.#checkWithin(message.leaseMs / CHECKS_PER_LEASE);
   }
 
@@ -88,10 +98,22 @@ export class Leases {
     const lease = this.#byReceipt.get(message.receipt);
     if (lease === undefined) return;
     this.#moveTo(lease, "settling");
-    if (isSuccess) this.#successes.set(identityOf(message), message.attempt);
+    if (isSuccess) this.#successes.set(identityOf(message), lease.attempt);
   }
 
-  /** Call it if the server has refused the job's output because of its receipt. */
+  /** Call it if the delivery has stored a step. The queue then counts it as the job's first attempt. */
+  noteProgress({ receipt }: QueueMessage): void {
+    const lease = this.#byReceipt.get(receipt);
+    if (lease !== undefined) lease.attempt = 1;
+  }
+
+  /** Notices an expiry without waiting for the timer. */
+  checkNow({ receipt }: QueueMessage): void {
+    const lease = this.#byReceipt.get(receipt);
+    if (lease?.phase === "running" && this.#hasRunOut(lease)) this.#expire(lease, EXPIRED);
+  }
+
+  /** Call it if the server has refused the job's output or step because of its receipt. */
   noteStale({ receipt }: QueueMessage): void {
     const lease = this.#byReceipt.get(receipt);
     if (lease !== undefined && lease.phase !== "settling") this.#noteRefusal(lease);

@@ -7,6 +7,7 @@ import { brandErrorClass } from "../core/error-brand.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { PicoRecord } from "../pico/records.ts";
+import type { StepMethods, Stored } from "./step-methods.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */
 export class QueueRecord<Value = unknown> extends PicoRecord {
@@ -42,6 +43,7 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /** Created on first use, because most handlers never ask for it. */
   #lease: AbortController | null = null;
   #abortReason: Error | null = null;
+  #openSteps: (() => StepMethods) | null = null;
 
   constructor(
     record: PicoRecord,
@@ -68,7 +70,7 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
 
   /**
    * In `work`, aborts if the lease is lost or the handler times out. Another worker may then get the message. If the handler has read this
-   * property, the abort fails its attempt even if it returns.
+   * property, the abort fails its attempt even if it returns. It also aborts when the job goes to sleep, which is no failure.
    */
   get signal(): AbortSignal {
     this.#lease ??= new AbortController();
@@ -86,6 +88,47 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
    * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later. So it is if `signal` aborts.
    */
   async report(_value: unknown, _options?: CallOptions): Promise<void> {}
+
+  /**
+   * In `work`, calls `run` and stores its value as JSON, unless an earlier delivery of the job has. Returns the stored value either way.
+   * `name` must be unique within the job. If the worker dies before the value is stored, `run` is called again, so give its effect an
+   * idempotency key, such as `firstRef` with the name.
+   */
+  step<Result>(name: string, run: () => Result): Promise<Stored<Awaited<Result>>> {
+    return this.#steps.step(name, run) as Promise<Stored<Awaited<Result>>>;
+  }
+
+  /**
+   * In `work`, gives the job back to the queue for this long, by throwing a `SnoozeError`. That uses no attempt and no worker. The handler
+   * then starts again from the top, gets the values of its steps, and passes this call.
+   */
+  sleep(name: string, ms: number): Promise<void> {
+    return this.#steps.wait("sleep", name, ms) as Promise<void>;
+  }
+
+  /**
+   * Like `sleep`, but returns the value of `job.signal(name, value)` as soon as there is one, even if that came first. Returns undefined if
+   * none comes within `timeoutMs`, which may be `Infinity`.
+   */
+  waitFor<Result = unknown>(name: string, timeoutMs: number): Promise<Result | undefined> {
+    return this.#steps.wait("wait", name, timeoutMs) as Promise<Result | undefined>;
+  }
+
+  get #steps(): StepMethods {
+    if (this.#openSteps === null)
+      throw invalidInput("only a message that work passes to its handler has steps; use work instead of receive");
+    return this.#openSteps();
+  }
+
+  /** Used by `work`. */
+  static allowSteps(message: QueueMessage, open: () => StepMethods): void {
+    message.#openSteps = open;
+  }
+
+  /** Used by `work`. Unlike a read of `signal`, it does not count as the handler having seen the abort. */
+  static abortReasonOf(message: QueueMessage): Error | null {
+    return message.#abortReason;
+  }
 
   /** Used by `work`. */
   static abort(message: QueueMessage, reason: Error): void {

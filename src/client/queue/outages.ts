@@ -1,10 +1,22 @@
 /** Retries one kind of a worker's requests through outages, and reports the beginning of each outage. */
 import type { RetryOptions } from "../core/retry.ts";
-import { isStreamError, type StreamError } from "../core/stream-error.ts";
+import { isStreamError, type StreamError, type StreamErrorCode } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
 
 /** How long a worker that is stopping retries its last requests. The leases then expire, and the messages are delivered again. */
 const STOP_RETRY_MS = 10_000;
+/** Any other failure may pass, and must not cost the job its result or a step. */
+const REJECTIONS: readonly StreamErrorCode[] = [
+  "bad_request",
+  "schema_violation",
+  "permission_denied",
+  "not_found",
+  "gone",
+  "conflict",
+  "closed",
+  "method_not_allowed",
+  "payload_too_large",
+];
 
 export interface OutagesDeps {
   readonly transport: Transport;
@@ -53,4 +65,8 @@ export class Outages {
   repeatUntilStop<T>(attempt: () => Promise<T>): Promise<T | null> {
     return this.repeat(() => attempt().catch((error: unknown) => (this.deps.stoppedAtMs() === null ? Promise.reject(error) : null)));
   }
+}
+
+export function isRejection(error: unknown): boolean {
+  return isStreamError(error) && REJECTIONS.includes(error.code);
 }

@@ -2,7 +2,7 @@
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
-import { QUEUE_PARAMETER } from "../../wire/jobs.ts";
+import { type JobStep, QUEUE_PARAMETER } from "../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../core/stream-error.ts";
 import { normalizeName, pathOf, queryOf } from "../core/stream-path.ts";
@@ -90,6 +90,20 @@ export interface Received {
   readonly stale: readonly string[];
 }
 
+export interface StepPage {
+  readonly steps: readonly JobStep[];
+  readonly next: number;
+  /** The page has ended early because of its size. */
+  readonly more: boolean;
+}
+
+export interface StepExchange extends StepPage {
+  readonly status: "running" | "stale";
+  readonly stored: boolean;
+  /** The server's time. */
+  readonly nowMs: number;
+}
+
 export class QueueRoutes {
   readonly #transport: Transport;
   readonly #path: string;
@@ -160,9 +174,18 @@ export class QueueRoutes {
   /** `json` is the body. With `isStart`, the request also reports that the attempt has started. */
   async writeOutput(ref: string, json: string, isStart: boolean, signal: Signal): Promise<ReportStatus> {
     const route = `/messages/${ref}/output${isStart ? "?started=true" : ""}`;
+    return this.#call(this.#handlerRequest(route, json, signal), readReportStatus);
+  }
+
+  /** `json` is the body. */
+  async exchangeSteps(ref: string, json: string): Promise<StepExchange> {
+    return this.#call(this.#handlerRequest(`/messages/${ref}/steps`, json, undefined), readStepExchange);
+  }
+
+  #handlerRequest(route: string, json: string, signal: Signal): HttpRequest {
     // As short as an acknowledgement's unless the body is large, because a worker that is stopping waits for it.
     const timeoutMs = Math.min(EXCHANGE_MS_MAX + json.length / SLOW_UPLOAD_BYTES_PER_MS, this.#transport.timeoutMs);
-    return this.#call({ ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true }, readReportStatus);
+    return { ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true };
   }
 
   /**
@@ -232,6 +255,17 @@ function readReceived(document: JsonObject): Received {
 function readReportStatus({ status }: JsonObject): ReportStatus {
   if (status === "running" || status === "finished" || status === "stale") return status;
   throw malformed("status is not running, finished or stale");
+}
+
+export function readStepPage(document: JsonObject): StepPage {
+  const steps = readObjects(document, "steps") as unknown as JobStep[];
+  return { steps, next: readInteger(document, "next"), more: document.more === true };
+}
+
+function readStepExchange(document: JsonObject): StepExchange {
+  const { status, stored } = document;
+  if (status !== "running" && status !== "stale") throw malformed("status is not running or stale");
+  return { status, stored: stored === true, nowMs: readInteger(document, "nowMs"), ...readStepPage(document) };
 }
 
 function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: JsonObject) => Read {

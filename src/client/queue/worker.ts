@@ -16,6 +16,7 @@ import type { Transport } from "../http/transport.ts";
 import { Attempts } from "./attempts.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
+import { JobSteps } from "./job-steps.ts";
 import { Leases } from "./leases.ts";
 import type { QueueMessage } from "./message.ts";
 import { Outages } from "./outages.ts";
@@ -54,7 +55,7 @@ export class QueueWorker {
   readonly #isolation: Isolation;
   readonly #attempts: Attempts;
   readonly #outages: Outages;
-  /** Output can fail while receives succeed, because creating its stream needs the database. */
+  /** Output and steps can fail while receives succeed, because creating their streams needs the database. */
   readonly #outputOutages: Outages;
   readonly #outcomes = new Outcomes();
   /** The slots that have no handler, and that no request in flight may fill. */
@@ -122,6 +123,8 @@ export class QueueWorker {
       snoozes,
       isolation: this.#isolation,
       openOutput: (message) => this.#openOutput(message),
+      openSteps: (message) => this.#openSteps(message),
+      onFatal: (error) => this.#fail(error),
       freeSlot: () => this.#freeSlot(),
       onError: (error, message) => this.#report(error, message),
     });
@@ -284,12 +287,28 @@ export class QueueWorker {
     const deps = {
       clock: this.#clock,
       transport: this.#transport,
-      routes: "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes,
+      routes: this.#routesOf(message),
       outages: this.#outputOutages,
       onWarning: (warning: Error) => this.#report(warning, message),
       onStale: () => this.#leases.noteStale(message),
     };
     return new JobOutput(deps, message);
+  }
+
+  #openSteps(message: QueueMessage): JobSteps {
+    const deps = {
+      clock: this.#clock,
+      routes: this.#routesOf(message),
+      outages: this.#outputOutages,
+      onStale: () => this.#leases.noteStale(message),
+      checkLease: () => this.#leases.checkNow(message),
+      onProgress: () => this.#leases.noteProgress(message),
+    };
+    return new JobSteps(deps, message);
+  }
+
+  #routesOf(message: QueueMessage): QueueRoutes {
+    return "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes;
   }
 
   #freeSlot(): void {

@@ -1,0 +1,15 @@
+/** What a message needs to know about the steps of its delivery. */
+
+/** What a value becomes when it is stored as JSON and parsed again. A `Date`, for example, becomes a string. */
+export type Stored<Value> = unknown extends Value
+  ? Value
+  : Value extends { toJSON(): infer Json }
+    ? Json
+    : Value extends object
+      ? { [Name in keyof Value]: Stored<Value[Name]> }
+      : Value;
+
+export interface StepMethods {
+  step(name: string, run: () => unknown): Promise<unknown>;
+  wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
+}

@@ -1,0 +1,306 @@
+/** A handler's steps, sleeps and waits, against a node in memory. Each worker runs one delivery. */
+import { describe, expect, test } from "bun:test";
+import { PermanentError, PicoClient, SnoozeError } from "../../../src/client/index.ts";
+import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+
+const DAY_MS = 86_400_000;
+
+class Scene {
+  readonly cluster = new PayloadCluster();
+  /** What the workers have passed to `onError`. */
+  readonly errors = [];
+  /** The names of the functions that have run. */
+  readonly ran = [];
+  /** Added to the workers' monotonic clock, as by a pause of their process. */
+  pausedMs = 0;
+  intercept = (_url, _body, send) => send();
+
+  static async withJob(settings = {}) {
+    const scene = new Scene();
+    const { url } = await scene.cluster.start();
+    const clock = {
+      nowMs: () => Date.now(),
+      monotonicMs: () => scene.pausedMs,
+      schedule(delayMs, run) {
+        // Only the pauses between retries are this short. No lease or request of these tests may time out.
+        const handle = delayMs <= 1000 ? setTimeout(run, 1) : undefined;
+        return { cancel: () => clearTimeout(handle) };
+      },
+    };
+    const intercepted = (target, init) => scene.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
+    scene.queue = new PicoClient({ url, seams: { clock, fetch: intercepted } }).queue("jobs");
+    await scene.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
+    scene.job = scene.queue.job(await scene.queue.send("order"));
+    return scene;
+  }
+
+  /** Returns a step's function. */
+  does(name, value = name) {
+    return () => {
+      this.ran.push(name);
+      return value;
+    };
+  }
+
+  /** Runs one delivery, and returns the job's outcome or state after it. */
+  async deliver(handler) {
+    const stop = new AbortController();
+    const once = (message) => {
+      stop.abort();
+      return handler(message);
+    };
+    await this.queue.work(once, { concurrency: 1, signal: stop.signal, onError: (error) => this.errors.push(error.message) });
+    const { state, outcome } = await this.job.describe();
+    return outcome ?? state;
+  }
+
+  async records() {
+    return (await this.job.steps()).map(({ type, name }) => `${type} ${name}`);
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.cluster[Symbol.asyncDispose]();
+  }
+}
+
+const fail = () => Promise.reject(new Error("no luck"));
+
+describe("a step", () => {
+  test("runs once, and gives parsed JSON even in the run that has made it", async () => {
+    await using scene = await Scene.withJob();
+    const values = [];
+    const handler = async (message) => {
+      values.push([
+        await message.step("date", scene.does("date", new Date(0))),
+        await message.step("nothing", () => void scene.ran.push("nothing")),
+      ]);
+      if (values.length === 1) await fail();
+    };
+    expect([await scene.deliver(handler), await scene.deliver(handler)]).toEqual(["ready", "succeeded"]);
+    expect(values).toStrictEqual(Array(2).fill(["1970-01-01T00:00:00.000Z", undefined]));
+    expect([scene.ran, await scene.records()]).toEqual([["date", "nothing"], []]);
+  });
+
+  test("is found by its name, so new code can add, remove and reorder steps", async () => {
+    await using scene = await Scene.withJob();
+    const run = async (message, names) => {
+      for (const name of names) expect(await message.step(name, scene.does(name))).toBe(name);
+    };
+    await scene.deliver((message) => run(message, ["a", "b", "c"]).then(fail));
+    expect(await scene.deliver((message) => run(message, ["c", "new", "a"]))).toBe("succeeded");
+    expect(scene.ran).toEqual(["a", "b", "c", "new"]);
+  });
+
+  test("that is stored restarts the count of attempts, so steps that each fail once do not kill the job", async () => {
+    await using scene = await Scene.withJob({ attemptsMax: 2 });
+    const attempts = [];
+    const handler = async (message) => {
+      attempts.push(message.attempt);
+      for (let step = 0; step < 4; step++) await message.step(`s${step}`, () => (step + 1 === attempts.length ? fail() : step));
+    };
+    for (let delivery = 0; delivery < 4; delivery++) expect(await scene.deliver(handler)).toBe("ready");
+    expect([await scene.deliver(handler), attempts]).toEqual(["succeeded", [1, 2, 2, 2, 2]]);
+  });
+
+  test("that always fails still uses up the attempts", async () => {
+    await using scene = await Scene.withJob({ attemptsMax: 2 });
+    const handler = (message) => message.step("a", () => 1).then(() => message.step("b", fail));
+    expect([await scene.deliver(handler), await scene.deliver(handler), await scene.records()]).toEqual(["ready", "dead", ["step a"]]);
+  });
+
+  test("whose function has failed can be tried again within the delivery", async () => {
+    await using scene = await Scene.withJob();
+    expect(await scene.deliver((message) => message.step("a", fail).catch(() => message.step("a", () => 1)))).toBe("succeeded");
+  });
+
+  test("is stored once if its response is lost", async () => {
+    await using scene = await Scene.withJob();
+    let losses = 2;
+    scene.intercept = async (_url, body, send) => {
+      const response = await send();
+      if (body.includes('"step":') && losses-- > 0) throw new TypeError("the connection was reset");
+      return response;
+    };
+    await scene.deliver(async (message) => {
+      expect(await message.step("a", scene.does("a"))).toBe("a");
+      await message.sleep("rest", DAY_MS);
+    });
+    expect([scene.ran, await scene.records()]).toEqual([["a"], ["step a", "sleep rest"]]);
+  });
+
+  test("that still runs when another fails is stored before the attempt ends", async () => {
+    await using scene = await Scene.withJob();
+    const slow = () => Bun.sleep(30).then(() => "slow");
+    const chain = (message) => message.step("slow", slow).then(() => message.step("later", scene.does("later")));
+    expect(await scene.deliver((message) => Promise.all([chain(message), message.step("bad", fail)]))).toBe("ready");
+    expect([scene.ran, await scene.records(), scene.errors]).toEqual([[], ["step slow"], ["no luck"]]);
+  });
+
+  test("comes back whole from more than one page", async () => {
+    await using scene = await Scene.withJob();
+    const large = (index) => String(index).repeat(1_000_000);
+    const run = async (message) => {
+      for (let index = 0; index < 7; index++)
+        expect((await message.step(`s${index}`, scene.does(index, large(index)))) === large(index)).toBe(true);
+    };
+    await scene.deliver((message) => run(message).then(fail));
+    expect([(await scene.records()).length, await scene.deliver(run), scene.ran.length]).toEqual([7, "succeeded", 7]);
+  });
+
+  test.each([
+    ["a repeated name", (message) => message.step("a", () => 1).then(() => message.step("a", () => 2)), 'the step "a" is used twice'],
+    ["a Map", (message) => message.step("a", () => new Map()), 'the step "a" has run, but its value cannot be stored: cannot serialize'],
+    ["NaN", (message) => message.step("a", () => ({ total: Number.NaN })), 'in member "total"'],
+    ["a large value", (message) => message.step("a", () => "x".repeat(1 << 20)), "it has 1048578 bytes, and the limit is 1 MiB"],
+    ["an empty name", (message) => message.step("", () => 1), "pass 1 to 255 characters"],
+    ["a promise in place of a function", (message) => message.step("a", Promise.resolve(1)), "in place of a function"],
+    ["a duration in words", (message) => message.sleep("a", "1h"), "pass a number of milliseconds"],
+    ["a wait without a timeout", (message) => message.waitFor("a"), "pass a number of milliseconds"],
+  ])("with %s kills the job, even if the handler catches the error", async (_what, use, text) => {
+    await using scene = await Scene.withJob();
+    let caught = null;
+    const handler = async (message) => {
+      caught = await use(message).catch((error) => error);
+      await message.step("next", scene.does("next")).catch(() => {});
+    };
+    expect([await scene.deliver(handler), caught instanceof PermanentError, scene.ran]).toEqual(["dead", true, []]);
+    expect((await scene.job.describe()).error).toContain(text);
+  });
+});
+
+describe("no step starts", () => {
+  test("after a cancel during the previous one", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      await message.step("a", () => scene.job.cancel()).catch(() => {});
+      await message.step("b", scene.does("b"));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["cancelled", []]);
+  });
+
+  test("after a cancel during slow code between two steps", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      await message.step("a", scene.does("a"));
+      await scene.job.cancel();
+      scene.pausedMs += 200;
+      await message.step("b", scene.does("b"));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["cancelled", ["a"]]);
+  });
+
+  test("after a pause of the worker beyond its lease, but the late value is stored", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      await message.step("a", () => (scene.pausedMs += 60_000)).catch(() => {});
+      await message.step("b", scene.does("b"));
+    };
+    expect([await scene.deliver(handler), scene.ran, await scene.records()]).toEqual(["ready", [], ["step a"]]);
+  });
+
+  test("and no value is stored whose function has seen its signal abort", async () => {
+    await using scene = await Scene.withJob();
+    const half = async (message) => {
+      scene.pausedMs += 60_000;
+      // This makes the worker notice that its lease has run out.
+      await message.step("inner", scene.does("inner")).catch(() => {});
+      return message.signal.aborted ? "half" : "whole";
+    };
+    expect([await scene.deliver((message) => message.step("a", () => half(message))), await scene.records()]).toEqual(["ready", []]);
+  });
+
+  test("on a server without steps, and the worker stops without using an attempt", async () => {
+    await using scene = await Scene.withJob();
+    const notFound = () => Response.json({ error: "not_found" }, { status: 404, headers: { "cache-control": "no-store" } });
+    scene.intercept = (url, _body, send) => (url.endsWith("/steps") ? notFound() : send());
+    const ended = await scene.deliver((message) => message.step("a", scene.does("a")).catch(() => {})).catch((error) => error);
+    expect([ended.code, ended.message, scene.ran]).toEqual(["unsupported", expect.stringContaining("upgrade it"), []]);
+    expect(await scene.job.describe()).toMatchObject({ state: "ready", attempts: 0 });
+  });
+
+  test("in a message from receive", async () => {
+    await using scene = await Scene.withJob();
+    const [message] = await scene.queue.receive();
+    expect(() => message.step("a", () => 1)).toThrow("use work instead of receive");
+  });
+});
+
+describe("a wait", () => {
+  test("sleeps without using an attempt even if it is caught, and aborts the message's signal", async () => {
+    await using scene = await Scene.withJob({ attemptsMax: 1 });
+    const seen = [];
+    const handler = async (message) => {
+      for (let tries = 0; tries < 2; tries++) await message.sleep("rest", DAY_MS).catch((error) => seen.push(error instanceof SnoozeError));
+      await message.step("next", scene.does("next")).catch(() => {});
+      seen.push(message.signal.aborted);
+    };
+    expect([await scene.deliver(handler), seen, scene.ran, scene.errors]).toEqual(["delayed", [true, true, true], [], []]);
+    const [{ atMs }] = await scene.job.steps();
+    expect(await scene.job.describe()).toMatchObject({
+      attempts: 0,
+      isSnoozed: true,
+      wait: { type: "sleep", name: "rest", untilMs: atMs + DAY_MS },
+    });
+    await scene.job.retry();
+    const plain = (message) => message.sleep("rest", DAY_MS);
+    expect(await scene.deliver(plain)).toBe("succeeded");
+  });
+
+  test("returns undefined at its timeout, by the server's clock, and a later signal is refused", async () => {
+    await using scene = await Scene.withJob();
+    const values = [];
+    const handler = async (message) => {
+      values.push(await message.waitFor("approval", 5000));
+      await message.sleep("rest", DAY_MS);
+    };
+    await scene.deliver(handler);
+    await scene.cluster.clock.advance(5000);
+    await scene.deliver(handler);
+    expect([values, await scene.job.signal("approval", true)]).toEqual([[undefined], false]);
+  });
+
+  test.each(["before the job runs", "just before the snooze", "while the job sleeps"])("gets a signal that comes %s", async (when) => {
+    await using scene = await Scene.withJob();
+    const signal = async () => expect(await scene.job.signal("approval", { by: 7 })).toBe(true);
+    const values = [];
+    const handler = async (message) => values.push(await message.waitFor("approval", Number.POSITIVE_INFINITY));
+    if (when === "before the job runs") await signal();
+    else {
+      scene.intercept = async (_url, body, send) => {
+        if (when === "just before the snooze" && body.includes('"snooze"')) await signal();
+        return send();
+      };
+      await scene.deliver(handler);
+      if (when === "while the job sleeps") await signal();
+    }
+    expect((await scene.job.describe()).state).toBe("ready");
+    expect([await scene.deliver(handler), values, await scene.job.signal("approval")]).toEqual(["succeeded", [{ by: 7 }], false]);
+  });
+
+  test("next to others lets each begin, and the job sleeps until the first is over", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const calls = [message.waitFor("late", DAY_MS), message.sleep("soon", 5000), message.step("a", scene.does("a"))];
+      for (const call of calls) await call;
+    };
+    await scene.deliver(handler);
+    expect((await scene.records()).sort()).toEqual(["sleep soon", "step a", "wait late"]);
+    expect(await scene.job.describe()).toMatchObject({ dueAtMs: scene.cluster.clock.nowMs() + 5000, wait: { name: "late" } });
+  });
+
+  test.each([0, 30])("does not hide a step that fails next to it after %d ms", async (delayMs) => {
+    await using scene = await Scene.withJob();
+    const handler = (message) => Promise.all([message.waitFor("approval", DAY_MS), message.step("a", () => Bun.sleep(delayMs).then(fail))]);
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", ["no luck"]]);
+  });
+
+  test("that is swallowed inside a step keeps that step's partial value from being stored", async () => {
+    await using scene = await Scene.withJob();
+    const turn = (message) => message.waitFor("tool", DAY_MS).catch(() => `half, aborted: ${message.signal.aborted}`);
+    const values = [];
+    const handler = async (message) => values.push(await message.step("turn", () => turn(message).then((value) => scene.does(value)())));
+    expect([await scene.deliver(handler), await scene.records()]).toEqual(["delayed", ["wait tool"]]);
+    await scene.job.signal("tool", "whole");
+    expect([await scene.deliver(handler), values, scene.ran]).toEqual(["succeeded", ["whole"], ["half, aborted: true", "whole"]]);
+  });
+});
