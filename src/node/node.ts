@@ -53,19 +53,16 @@ import { type OpenBackends, type OpenedBackends, openBackends } from "./backends
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
-import { memoryWarning } from "./config/memory.ts";
-import { automaticRangeWarning } from "./config/node-id.ts";
 import {
   adminUrlsOf,
-  authWarning,
   budgetsOf,
   formatListenAddress,
   isLoopback,
   type ListenAddress,
   type Settings,
   type StreamListenerSettings,
-  unreachableAddressWarning,
 } from "./config/settings.ts";
+import { startWarnings } from "./config/start-warnings.ts";
 import { advertisedUrlWarnings } from "./config/tls-warnings.ts";
 import { retryWhileIdTaken } from "./core/automatic-id.ts";
 import { END_NOTICE_MS } from "./core/end-registration.ts";
@@ -187,14 +184,7 @@ class Node implements RunningNode {
 
   async start(open: OpenBackends): Promise<void> {
     const settings = this.#settings;
-    for (const warning of [
-      unreachableAddressWarning(settings),
-      automaticRangeWarning(settings),
-      authWarning(settings),
-      memoryWarning(settings),
-    ]) {
-      if (warning !== null) this.#log.warn(warning);
-    }
+    for (const warning of startWarnings(settings)) this.#log.warn(warning);
     // It covers the recovery at the start, and the last upload at the end.
     const guard = new MemoryGuard(systemClock, systemMemory, budgetsOf(settings));
     this.#memoryGuard = guard;

@@ -273,9 +273,7 @@ export class Streams implements StreamService {
     this.#table.dropProvisional();
     this.#deadlines.start();
     this.#pager.start();
-    if (this.#metadata.isRetentionPaused)
-      this.#log.warn("retention is paused by --pause-retention; this node trims, compacts and expires nothing");
-    else this.#retention.start();
+    if (!this.#metadata.isRetentionPaused) this.#retention.start();
     this.#unsubscribe();
     this.#unsubscribe = this.#metadata.onApplied((commands, outcomes, proposer) => {
       this.#deadlines.noteApplied(commands, outcomes);
