@@ -156,6 +156,7 @@ export class NodeCore {
 
   private constructor(context: NodeContext, stopping: AbortController, failed: Promise<unknown>) {
     const { clock, log, metadata, mirror, engine, blockCache, ids, settings, onFatal } = context;
+    const { isOpenedBackup = false } = settings;
     const isAllowed = () => metadata.isLeaseHeld && this.isReady;
     const isOwn = (name: RegistrationName) => this.#own.some((own) => sameRegistration(own, name));
     const silentForMs = (name: RegistrationName) => metadata.heartbeatMonitor?.silentForMs(name) ?? 0;
@@ -300,18 +301,18 @@ export class NodeCore {
       peers,
       isOwn,
       onFatal,
-      // Stopping the loops is not enough: a request that describes a subscription loads it, and it then delivers.
-      webhooks: settings.isOpenedBackup === true ? undefined : context.webhooks,
+      isOpenedBackup,
+      webhooks: isOpenedBackup ? undefined : context.webhooks,
       secret: context.secret,
     });
     const { budgets } = context;
-    this.queues = new Queues({ ...shared, budgets, router, peers, isOwn, onFatal, onTickStored: context.onTickStored });
+    this.queues = new Queues({ ...shared, budgets, router, peers, isOwn, onFatal, isOpenedBackup, onTickStored: context.onTickStored });
     this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, budgets, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const checkedStore = withSpaceChecks(fileStore, context.space);
     const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;
     const { clusterId, fileBytes, tableUpkeep } = settings;
-    this.files = new Files({ ...shared, store, ids });
+    this.files = new Files({ ...shared, store, ids, isOpenedBackup });
     const scopeOf = (scopeId: number): SchemaScope | null => metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId);
     this.schemas = new Schemas({ ...shared, scopeOf, schemaRegistry: context.schemaRegistry });
     const writing = { ...shared, schemas: this.schemas, store, openBuilder, priority: new EncodingPriority(clock), isOwn, onFatal };
@@ -339,7 +340,7 @@ export class NodeCore {
       ...this.transactions.loops,
       new Autoscaler({ clock, log, metadata, trafficOf, isAllowed, onFatal }).loop,
     ];
-    this.#loops = settings.isOpenedBackup === true ? this.transactions.loops : loops;
+    this.#loops = isOpenedBackup ? this.transactions.loops : loops;
     this.#start = new NodeStartup(context, (name) => {
       if (!isOwn(name)) this.#own.push(name);
     });

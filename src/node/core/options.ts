@@ -48,7 +48,7 @@ export interface NodeCoreSettings extends EngineSettings {
   readonly bootstrapToken?: Token | null;
   /** See `Metadata.isRetentionPaused`. @default false */
   readonly isRetentionPaused?: boolean;
-  /** The node serves a backup for `pico open`. It calls no webhook, and runs only the loops of transactions. @default false */
+  /** The node serves a backup for `pico open`. It delivers nothing, has no tables, and runs only the loops of transactions. @default false */
   readonly isOpenedBackup?: boolean;
   /** @default from the budgets */
   readonly cleaning?: Partial<CleaningLimits>;

@@ -50,6 +50,8 @@ export interface FilesDeps {
   readonly cluster: Pick<ClusterStreams, "knownTails">;
   readonly store: FileStore;
   readonly ids: Pick<StreamIdAllocator, "take">;
+  /** The catalog then has no tables, because their metadata leads to the files of the original. @default false */
+  readonly isOpenedBackup?: boolean | undefined;
 }
 
 export class Files implements FileService {
@@ -144,7 +146,8 @@ export class Files implements FileService {
   }
 
   async listTables(): Promise<readonly string[]> {
-    const { metadata, store } = this.deps;
+    const { metadata, store, isOpenedBackup } = this.deps;
+    if (isOpenedBackup === true) return [];
     await requireCurrentView(metadata);
     return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, store, scopeId)?.name ?? []).sort();
   }
@@ -155,6 +158,9 @@ export class Files implements FileService {
   }
 
   async loadTable(name: string, signal: AbortSignal): Promise<MetadataFile | null> {
+    if (this.deps.isOpenedBackup === true) {
+      throw new PicoError("not_found", `an opened backup serves no tables; to read that of ${name}, use pico restore`, { what: "table" });
+    }
     await requireCurrentView(this.deps.metadata);
     await this.#watch.until(() => this.#tableOf(name)?.pointer.version !== 0, FIRST_VERSION_WAIT_MS, signal);
     return this.#readTableInPlace(name, MOVE_WAIT_MS, signal);

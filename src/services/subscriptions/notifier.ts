@@ -37,6 +37,8 @@ export interface NotifierDeps {
   readonly cluster: Pick<ClusterStreams, "append">;
   readonly keys: SubscriptionKeys;
   readonly webhooks: WebhookTransport;
+  /** Nobody is woken then. Stopping the loops is not enough, because describing a subscription loads it. @default false */
+  readonly isOpenedBackup?: boolean | undefined;
 }
 
 export class Notifier {
@@ -50,6 +52,7 @@ export class Notifier {
 
   /** A null `baseUrl` stands for this node's own. Rejects only for a broken invariant. */
   async notify(offer: Offer, baseUrl: string | null, signal: AbortSignal): Promise<NotifyResult> {
+    if (this.deps.isOpenedBackup === true) return { kind: "failed", problem: "an opened backup delivers nothing" };
     const { delivery } = offer.config;
     const result = await (delivery.type === "webhook"
       ? this.#callWebhook(delivery.url, offer, baseUrl ?? this.#ownUrl, signal)

@@ -48,6 +48,8 @@ export interface SubscriptionsDeps extends Omit<RunnerTableDeps, "view" | "keys"
   readonly streams: Streams;
   readonly webhooks: WebhookTransport | undefined;
   readonly secret: (() => string | null) | undefined;
+  /** See `NotifierDeps`. */
+  readonly isOpenedBackup?: boolean | undefined;
 }
 
 const FAILING_LISTED_MAX = 20;

@@ -83,8 +83,8 @@ export async function fetchWithRetry(url: string, request: RequestInit = {}): Pr
   }
 }
 
-export async function getJson<T>(url: string): Promise<T> {
-  const response = await fetchWithRetry(url);
+export async function getJson<T>(url: string, request: RequestInit = {}): Promise<T> {
+  const response = await fetchWithRetry(url, request);
   if (!response.ok) throw new Error(`GET ${url} returned ${response.status}: ${await response.text()}`);
   return (await response.json()) as T;
 }

@@ -72,6 +72,8 @@ export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, Trimmer
   readonly metadata: Metadata;
   readonly cluster: ClusterStreams;
   readonly scheduleLimits: ScheduleLimits;
+  /** Schedules then send nothing, so that looking at a queue does not add jobs to it. @default false */
+  readonly isOpenedBackup?: boolean | undefined;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -295,7 +297,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#receivers.distribute();
     this.#deadLetters.appender.start();
     this.outputs.passOnNotices();
-    let dueInMs = Math.min(this.scheduler.poll(nowMs), state.entries.nextDueAtMs) - nowMs;
+    const tickDueAtMs = this.deps.isOpenedBackup === true ? Number.POSITIVE_INFINITY : this.scheduler.poll(nowMs);
+    let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
     if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
     if (this.#receivers.size > 0 && !this.#limiter.isReached) {
       const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
