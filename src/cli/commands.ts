@@ -13,6 +13,7 @@ import { OUTBOX_GROUP } from "./outbox/outbox.ts";
 import { QUEUE_COMMANDS } from "./queue/queue.ts";
 import { BACKUP_COMMAND } from "./server/backup.ts";
 import { DOCTOR_COMMAND } from "./server/doctor.ts";
+import { OPEN_COMMAND } from "./server/open.ts";
 import { RESTORE_COMMAND } from "./server/restore.ts";
 import { SERVE_COMMAND } from "./server/serve-command.ts";
 import { CLOSE_COMMAND } from "./streams/close.ts";
@@ -49,6 +50,7 @@ export const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   CONFIG_GROUP,
   ADMIN_GROUP,
   BACKUP_COMMAND,
+  OPEN_COMMAND,
   RESTORE_COMMAND,
   DOCTOR_COMMAND,
   BENCH_COMMAND,

@@ -84,7 +84,7 @@ async function restoreBackup(call: CommandCall, place: StorageSettings): Promise
 }
 
 /** A time without a fraction includes its whole second, so that 02:00:07Z selects the generation of 02:00:07.250Z. */
-function readMoment({ values, self }: CommandCall): number | null {
+export function readMoment({ values, self }: CommandCall): number | null {
   const given = values.text("--at");
   if (given === null) return null;
   const hasWholeSeconds = given.text.includes(":") && !given.text.includes(".");

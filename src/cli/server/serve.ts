@@ -17,6 +17,8 @@ import { EXIT_CODE_INTERRUPTED, type ServeProcess } from "../framework/program-p
  */
 const DUPLICATE_SIGNAL_MS = 100;
 
+type AnnouncedSettings = Pick<Settings, "tls"> & Partial<Pick<Settings, "pico" | "durableStreams">>;
+
 /** Resolves with exit code 0 after a graceful stop. Rejects if the node fails to start, fails while running, or fails to stop. */
 export async function serve(settings: Settings, log: Logger, start: StartNode, self: ServeProcess): Promise<number> {
   const stopSignal = firstStopSignal(self);
@@ -52,7 +54,8 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
   throw end.error;
 }
 
-function announce(node: RunningNode, settings: Settings, self: ServeProcess): void {
+/** Prints a line for each listener. */
+export function announce(node: Pick<RunningNode, "addresses">, settings: AnnouncedSettings, self: ServeProcess): void {
   const { pico, durableStreams, admin, kafka, kafkaAdvertised, sqs } = node.addresses;
   const scheme = schemeOf(settings);
   const main = pico ?? durableStreams;
@@ -74,7 +77,7 @@ async function stop(node: RunningNode, signal: string, self: ServeProcess): Prom
 }
 
 /** Resolves on the first signal. A later one exits the process. */
-function firstStopSignal(self: ServeProcess): Promise<string> {
+export function firstStopSignal(self: ServeProcess): Promise<string> {
   return new Promise((resolve) => {
     let firstAtMs: number | null = null;
     self.onStopSignal((signal) => {
