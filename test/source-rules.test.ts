@@ -58,6 +58,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/streams/listing",
   "services/streams/service",
   "services/streams/cleaning",
+  "services/audit",
   "services/ownership",
   "services/ownership/balance",
   "services/ownership/step-down",

@@ -18,7 +18,7 @@ import { budgetsOf, formatListenAddress, type KafkaListenerSettings, type Settin
 import type { NodeCore } from "./core/node-core.ts";
 
 export interface KafkaDeps
-  extends Pick<KafkaContext, "log" | "work" | "stopping">,
+  extends Pick<KafkaContext, "log" | "auditor" | "work" | "stopping">,
     Pick<KafkaListenerDeps, "credentials" | "bodies" | "stats"> {
   readonly settings: Settings;
   readonly core: NodeCore;
@@ -82,6 +82,7 @@ function createContext(
     random: systemRandom,
     log,
     notices,
+    auditor: deps.auditor,
     fetchStats: stats.fetches,
     settings: {
       clusterId: settings.clusterId,

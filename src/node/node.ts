@@ -52,6 +52,7 @@ import type { LocalFiles } from "./backends/moved-files.ts";
 import { type OpenBackends, type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
+import { ClusterAudit } from "./admin/service/cluster-audit.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 import {
   adminUrlsOf,
@@ -123,6 +124,7 @@ class Node implements RunningNode {
   readonly #settings: Settings;
   readonly #log: Logger;
   readonly #metrics: MetricsCollector;
+  readonly #audit: ClusterAudit;
   readonly #work = new WorkQueue(systemClock);
   readonly #builders = new BuilderThread(systemClock);
   readonly #stopping = sharedAbortController();
@@ -149,6 +151,7 @@ class Node implements RunningNode {
     this.#settings = settings;
     const recentErrors = new RecentErrorLogger(log, systemClock);
     this.#log = recentErrors;
+    this.#audit = new ClusterAudit(systemClock, recentErrors);
     this.#metrics = new MetricsCollector({
       clock: systemClock,
       log: recentErrors,
@@ -272,6 +275,7 @@ class Node implements RunningNode {
     this.#assertNotStopping();
     // The stream listeners get the full wait, however long the stores and the database took.
     this.#startGate.close();
+    this.#audit.attach(core);
     this.#metrics.startHistory(core);
     this.#metrics.startOutbox(core, this.#settings.outbox?.config);
     const addresses = this.#startListeners(core, secret, deps.memory);
@@ -319,6 +323,7 @@ class Node implements RunningNode {
       stores: () => this.#backends,
       isServing: () => this.#isServing,
       collector: this.#metrics,
+      recentActs: () => this.#audit.recentActs(),
       accounts: () => this.#access?.authenticator.accounts ?? null,
       work: this.#work,
       advertisedAddress: () => this.#advertised("pico") ?? this.#advertised("durableStreams") ?? "",
@@ -334,7 +339,7 @@ class Node implements RunningNode {
     // The bootstrap token is stored only when the node registers.
     const mayLackTokens = () => !this.#startGate.isOpen && this.#core?.metadata.view.tokenCount === 0;
     const access = this.#settings.auth?.isRequired === true ? () => (mayLackTokens() ? null : this.#access) : undefined;
-    this.#admin = createAdminListener({ ...shared, service, files: findEmbeddedAssets(), pico, access });
+    this.#admin = createAdminListener({ ...shared, service, files: findEmbeddedAssets(), pico, access, auditLog: this.#audit.log });
     this.#bound.admin = this.#admin.listen(this.#listenOptions(admin.listen)).address;
   }
 
@@ -362,6 +367,7 @@ class Node implements RunningNode {
       router: core.router,
       holds: core.holds,
       access: this.#access ?? undefined,
+      auditor: this.#audit.log,
       redirectSigner:
         this.#access ??
         new RequestAuthenticator(
@@ -421,6 +427,7 @@ class Node implements RunningNode {
       settings,
       core,
       bodies,
+      auditor: this.#audit.log,
       tls,
       credentials,
       startGate: this.#startGate,
@@ -518,6 +525,7 @@ class Node implements RunningNode {
     if (this.#core !== null && this.#core.phase !== "stopped") this.#core.abandon();
     this.#startGate.open();
     await Promise.all([...this.#listeners, ...(this.#admin === null ? [] : [this.#admin])].map((listener) => listener.stop(0)));
+    this.#audit.log.flush();
     this.#builders.stop();
     await this.#backends?.close().catch((error) => this.#log.warn("a store did not close cleanly", { error }));
     this.#backends = null;

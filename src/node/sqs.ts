@@ -7,6 +7,7 @@ import type { SqsContext } from "../api/sqs/call.ts";
 import { createSqsListener } from "../api/sqs/server/listener.ts";
 import type { SqsStats } from "../api/sqs/server/stats.ts";
 import { LruMap } from "../lib/collections/lru-map.ts";
+import { NO_AUDITOR } from "../services/audit/acts.ts";
 import type { NodeCore } from "./core/node-core.ts";
 
 /** The queues whose settings are cached. Each may have 64 KiB of labels, though most have a few dozen bytes. */
@@ -22,6 +23,7 @@ export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestB
     clock,
     log,
     stopping,
+    auditor: http.auditor ?? NO_AUDITOR,
     holds: core.holds,
     queues,
     topics,

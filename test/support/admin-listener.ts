@@ -10,6 +10,7 @@ import type { AdminContext } from "../../src/node/admin/http/context.ts";
 import { PicoMount } from "../../src/node/admin/http/pico-mount.ts";
 import { createAdminListener } from "../../src/node/admin/listener.ts";
 import type { AdminService } from "../../src/node/admin/service/admin-service.ts";
+import { AuditLog, UNMEASURED } from "../../src/services/audit/audit-log.ts";
 import { fakeService } from "./fake-service.ts";
 import { collectedLog } from "./node-logs.ts";
 
@@ -45,5 +46,6 @@ export function testAdminContext({
   const policy = makeOriginPolicy({ originFlag: "--admin-cors-origin", corsOrigins, allowedHosts: [], advertisedUrls: [] });
   const service = fakeService<AdminService>("service", { picoUrl: () => null, durableStreamsUrl: () => null, ...source });
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
-  return { service, policy, log, clock: systemClock, files, pico };
+  const auditLog = new AuditLog({ clock: systemClock, log, measure: async () => UNMEASURED });
+  return { service, policy, log, clock: systemClock, files, pico, auditLog };
 }

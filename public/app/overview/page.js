@@ -11,6 +11,7 @@ import { makeErrors } from "./errors.js";
 import { makeLargestStreams } from "./largest-streams.js";
 import { makeLoops } from "./loops.js";
 import { makeOutbox } from "./outbox.js";
+import { makeRecentActs } from "./recent-acts.js";
 import { makeSubscriptions } from "./subscriptions.js";
 import { makeThisNode } from "./this-node.js";
 import { makeTiles, STATS, STORAGE, SUMMARY } from "./tiles.js";
@@ -36,6 +37,7 @@ export function showOverview(root, _route, { feed, signal }) {
     subscriptions: makeSubscriptions(),
     transactions: makeTransactions(signal),
     outbox: makeOutbox(signal),
+    acts: makeRecentActs(signal),
   };
   const { busiest, loops, nodes, transfers, history, errors, thisNode, subscriptions, transactions, outbox } = tables;
   const sections = [
@@ -47,7 +49,7 @@ export function showOverview(root, _route, { feed, signal }) {
     ),
     element("div", { class: "panels" }, makeBacklogs({ feed, signal })),
     element("div", { class: "panels" }, busiest.node, errors.node),
-    element("div", { class: "panel-column" }, transactions.node, outbox.node),
+    element("div", { class: "panel-column" }, transactions.node, outbox.node, tables.acts.node),
     element("h2", { class: "section-title" }, "Cluster"),
     nodes.node,
     element("div", { class: "panels" }, history.node, transfers.node),

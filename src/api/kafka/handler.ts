@@ -9,6 +9,7 @@ import type { Random } from "../../lib/random.ts";
 import type { ResponseBudget } from "../../lib/response-budget.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { Auditor } from "../../services/audit/acts.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import type { FileService } from "../../services/export/file-service.ts";
 import type { GroupService } from "../../services/groups/group-service.ts";
@@ -64,6 +65,7 @@ export interface KafkaContext extends FailureReporter {
   readonly random: Random;
   readonly log: Logger;
   readonly notices: Notices;
+  readonly auditor: Auditor;
   readonly fetchStats: FetchStats;
   readonly settings: KafkaSettings;
   readonly metadata: Metadata;

@@ -6,6 +6,7 @@ import type { LruMap } from "../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import type { Act, Auditor } from "../../services/audit/acts.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { stampSubject } from "../../services/auth/subject.ts";
 import type { Sent } from "../../services/cluster/cluster-streams.ts";
@@ -13,6 +14,7 @@ import type { RequestHolds } from "../../services/ownership/request-holds.ts";
 import type { QueueInfo, QueueService } from "../../services/queues/queue-service.ts";
 import type { TopicService } from "../../services/topics/topic-service.ts";
 import { defaultSource, isFifoQueue } from "../../wire/queue-settings.ts";
+import { callerOf } from "../http/access/audit.ts";
 import { type Exchange, reachedAt } from "../http/server/exchange.ts";
 import { isQueueName, nameInUrl, queueArn, queueUrl, REGION_DEFAULT } from "./addresses.ts";
 import { missingParameter, queueDoesNotExist } from "./wire/errors.ts";
@@ -32,6 +34,7 @@ export type Action = (call: Call) => Promise<Output | null>;
 export interface SqsContext {
   readonly clock: Clock;
   readonly log: Pick<Logger, "error">;
+  readonly auditor: Auditor;
   readonly holds: Pick<RequestHolds, "begin">;
   /** Checks no token. */
   readonly queues: QueueService;
@@ -78,6 +81,11 @@ export class Call {
     this.detachedQueues = context.queues.authorizedBy(exchange.grant);
     this.queues = this.detachedQueues.forClient(exchange.request.signal);
     this.startedMs = context.clock.monotonicMs();
+  }
+
+  /** Runs `perform`, and logs the acts unless it fails without effect. */
+  audit<Result>(acts: readonly Act[], perform: () => Promise<Result>): Promise<Result> {
+    return this.context.auditor.audit(callerOf(this.exchange, "sqs"), acts, perform);
   }
 
   storedName(name: string): string {

@@ -68,6 +68,7 @@ const FEATURES = {
   fourthFileLayout: { version: 12, label: "the fourth layout of Parquet files" },
   decodingOptions: { version: 12, label: "the settings schemaContext and avroBytes" },
   protection: { version: 12, label: "the setting protected" },
+  recentActs: { version: 12, label: "asking another node for its recent acts" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
   version12: { version: 12, label: "the features of command version 12" },

@@ -12,6 +12,7 @@ import { toApiRequest } from "./http/api-request.ts";
 import type { AdminContext } from "./http/context.ts";
 import { isBelowPico } from "./http/pico-mount.ts";
 import { errorResponse, preflightResponse, thrownErrorResponse } from "./http/responses.ts";
+import { serveAudited } from "./http/route-audit.ts";
 import { permissionsOf } from "./http/route-permissions.ts";
 import { StaticFiles } from "./http/static-files.ts";
 import { adminRoutes } from "./routes/all.ts";
@@ -30,7 +31,7 @@ export function createAdminListener(context: AdminContext): HttpListener {
   const protocol: PipelineProtocol = {
     authorize: (exchange) => (needsNoToken(exchange) ? null : authenticate(context, exchange)),
     waitsForStart: (exchange) => !needsNoToken(exchange) && (!isReport(exchange) || context.access?.() === null),
-    handle: (exchange) => files.handle(exchange) ?? api.handle(toApiRequest(exchange)),
+    handle: (exchange) => files.handle(exchange) ?? serveAudited(context.auditLog, exchange, () => api.handle(toApiRequest(exchange))),
     preflight: preflightResponse,
     errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
     forbiddenOrigin: (exchange, reason) =>

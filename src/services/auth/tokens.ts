@@ -80,7 +80,7 @@ export class Tokens {
     const outcome = await metadata.propose({ type: "issue_token", token: { id, verifier: verifierOf(token.secret), scope, issuedBy } })
       .outcome;
     if (outcome.applied) {
-      log.info("token issued", { id, issuedBy });
+      log.debug("token issued", { id, issuedBy });
       await this.#awaitMirror(id);
       return { id, token: formatToken(token), scope, createdAtMs: outcome.details.createdAtMs ?? 0 };
     }
@@ -101,7 +101,7 @@ export class Tokens {
     const token = metadata.view.token(id);
     const outcome = token === null ? null : await metadata.propose({ type: "revoke_token", id, verifier: token.verifier }).outcome;
     if (outcome?.applied === true) {
-      log.info("token revoked", { id, revokedBy: caller?.token?.id ?? "" });
+      log.debug("token revoked", { id, revokedBy: caller?.token?.id ?? "" });
       return this.#awaitMirror(id);
     }
     if (outcome === null || outcome.code === "unknown_token") throw new PicoError("not_found", `token ${JSON.stringify(id)} not found`);

@@ -116,6 +116,11 @@ export const QUEUE_ACTIONS: Actions = {
       },
     },
   },
+  "protect a queue whose source exists": { prepare: createQueue, ways: { pico: command("set", "--protected") } },
+  "turn off a queue's protection": {
+    prepare: (caller, scene) => queueOf(caller, scene).create({ protected: true }),
+    ways: { pico: command("set", "--no-protected") },
+  },
   "make a queue trim a source that exists": {
     prepare: createStream,
     ways: {

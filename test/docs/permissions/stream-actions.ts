@@ -205,6 +205,10 @@ export const STREAM_ACTIONS: Actions = {
         withKafkaAdmin(caller, (admin) => admin.createPartitions({ topicPartitions: [{ topic: name, count: 2 }] })),
     },
   },
+  "turn off the protection": {
+    prepare: ({ client }, { stream }) => client.stream(stream).create({ protected: true }),
+    ways: { pico: (caller, { stream }) => caller.pico(`topic set ${stream} --no-protected`) },
+  },
   "split or merge segments": {
     prepare: ({ client }, { stream }) => client.topic(stream).create({ segments: { min: 1, max: 4 } }),
     ways: {

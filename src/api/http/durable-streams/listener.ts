@@ -8,6 +8,7 @@ import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
+import { auditRequest } from "../access/audit.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { createWithFiles } from "../pipeline/create-with-files.ts";
@@ -133,9 +134,7 @@ function dispatch(protocol: StreamProtocol, exchange: Exchange, name: string): M
       if (readShape(exchange.headers, DURABLE_STREAMS_HEADERS) !== null) return createTopic(protocol, exchange, name);
       return createDurableStream(context, exchange, name);
     case "DELETE":
-      return context.service
-        .delete(name, preconditionOf(exchange.headers))
-        .then(() => durableStreamsResponse(exchange, 204, null, { "cache-control": NO_STORE }));
+      return deleteDurableStream(context, exchange, name);
     default:
       throw methodNotAllowed(exchange);
   }
@@ -171,6 +170,12 @@ async function isTaken(context: DurableStreamsContext, name: string): Promise<bo
     if (isPicoError(error, "gone")) return true;
     throw error;
   }
+}
+
+async function deleteDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {
+  const remove = () => context.service.delete(name, preconditionOf(exchange.headers));
+  await auditRequest(context, "durableStreams", exchange, [{ act: "delete", name }], remove);
+  return durableStreamsResponse(exchange, 204, null, { "cache-control": NO_STORE });
 }
 
 async function headOfDurableStream(context: DurableStreamsContext, exchange: Exchange, name: string): Promise<Response> {

@@ -10,9 +10,12 @@ import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
+import { readSelector } from "../../../wire/topic-headers.ts";
+import { auditRequest } from "../access/audit.ts";
 import { appendOrCreate, asksToCreate } from "../pipeline/create-on-append.ts";
 import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/ordered-append.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
+import { queryOf } from "../server/exchange.ts";
 import { readProducer, readU64 } from "../server/header-values.ts";
 import { preconditionOf } from "../server/preconditions.ts";
 import { NO_STORE } from "../server/response.ts";
@@ -99,7 +102,11 @@ function appendResponse(exchange: Exchange, producer: AppendRequest["producer"],
 function trim(context: PicoContext, exchange: Exchange, name: string, offset: bigint, body: Uint8Array): Promise<Response> {
   exchange.operation = "trim";
   if (body.length > 0) throw invalidBody("body must be empty with Pico-Trim-Seq");
-  return context.service
-    .trim(name, offset, preconditionOf(exchange.headers))
-    .then(({ startOffset }) => picoResponse(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }));
+  // `name` may be the hidden one of a topic's segment.
+  const selector = exchange.topicId === null ? null : readSelector(queryOf(exchange));
+  const detail = `${selector === null ? "" : `${selector.parameter} ${selector.id} `}below offset ${offset}`;
+  const act = { act: "trim", name: exchange.name ?? name, detail } as const;
+  return auditRequest(context, "pico", exchange, [act], () => context.service.trim(name, offset, preconditionOf(exchange.headers))).then(
+    ({ startOffset }) => picoResponse(exchange, 200, null, { "cache-control": NO_STORE, "Pico-Start-Seq": String(startOffset) }),
+  );
 }

@@ -2,6 +2,7 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { auditRequest } from "../access/audit.ts";
 import { picoTailEtag } from "../server/etag.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { isNotModified, preconditionOf } from "../server/preconditions.ts";
@@ -19,7 +20,8 @@ export async function committedHeadOfPico(context: PicoContext, exchange: Exchan
 }
 
 export async function deleteFromPico(context: PicoContext, exchange: Exchange, name: string): Promise<Response> {
-  await context.service.delete(name, preconditionOf(exchange.headers));
+  const remove = () => context.service.delete(name, preconditionOf(exchange.headers));
+  await auditRequest(context, "pico", exchange, [{ act: "delete", name }], remove);
   return picoResponse(exchange, 204, null, { "cache-control": NO_STORE });
 }
 

@@ -5,6 +5,7 @@ import type { WorkQueue } from "../../../lib/async/work-queue.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { Auditor } from "../../../services/audit/acts.ts";
 import type { FileService } from "../../../services/export/file-service.ts";
 import type { GroupService } from "../../../services/groups/group-service.ts";
 import type { PeerChannel } from "../../../services/ownership/peer-channel.ts";
@@ -64,6 +65,8 @@ export interface ProtocolContext {
   readonly holds?: Pick<RequestHolds, "begin"> | undefined;
   /** @default auth is off */
   readonly access?: RequestAuthenticator | undefined;
+  /** @default no act is logged */
+  readonly auditor?: Auditor;
   /** Adds a token to redirects, also if auth is off. @default none is added */
   readonly redirectSigner?: RequestAuthenticator | undefined;
   /** The ownership check for responses that report a stream's state. @default OPEN_GATE */

@@ -68,7 +68,10 @@ function serveMatch(
   // `routeOf` has checked the handler against the family's parameters.
   const call = new Call(protocol, exchange, root, Object.fromEntries(params) as never, expected);
   const serve = async (): Promise<Response> => {
-    const result: unknown = await route.handle(call);
+    const { audit } = route;
+    const result: unknown = await (typeof audit === "function"
+      ? call.audit([await audit(call)], async () => route.handle(call))
+      : route.handle(call));
     if (result instanceof Response) return result;
     return call.respond(result === undefined ? 204 : 200 in route.responses ? 200 : 201, result);
   };

@@ -168,6 +168,7 @@ const describe = route({
 const remove = route({
   method: "DELETE",
   path: "/_groups/{group}",
+  audit: ({ params }) => ({ act: "delete_group", name: params.group }),
   permission: requireConsume,
   owner: coordinator,
   summary: "Delete a group",
@@ -236,6 +237,7 @@ const assignment = route({
 const leave = route({
   method: "DELETE",
   path: "/_groups/{group}/members/{member}",
+  audit: "none",
   permission: requireConsume,
   owner: coordinator,
   traffic: "settle",
@@ -300,6 +302,7 @@ const offsets = route({
 const commit = route({
   method: "PUT",
   path: "/_groups/{group}/offsets",
+  audit: "handler",
   permission: requireConsume,
   owner: coordinator,
   traffic: "settle",
@@ -335,7 +338,8 @@ const commit = route({
       metadata,
       streamId: id,
     }));
-    await groups.commit(call.params.group, commits, claim);
+    const commitAll = () => groups.commit(call.params.group, commits, claim);
+    await (claim === null ? call.audit([{ act: "reset_offsets", name: call.params.group }], commitAll) : commitAll());
   },
 });
 

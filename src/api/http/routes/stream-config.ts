@@ -9,6 +9,7 @@ import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { actsOfChange } from "../../../services/audit/acts.ts";
 import { readColumns } from "../../../services/export/formats/column-list.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
@@ -70,6 +71,7 @@ const get = route({
 const patch = route({
   method: "PATCH",
   path: "/_streams/{name}",
+  audit: "handler",
   // A shorter retention trims.
   permission: onStream("create", "trim"),
   summary: "Change a stream's configuration",
@@ -138,14 +140,14 @@ async function serveConfig(call: ConfigCall): Promise<Response> {
 
 /** Serves the request unless the protection, or the token's lack of the right to end it, forbids the change. */
 async function reviewed(
-  { context, exchange, params }: ConfigCall,
+  { context, exchange, params, audit }: ConfigCall,
   change: ConfigChange,
   serve: () => Promise<Response>,
 ): Promise<Response> {
   if (exchange.method !== "PATCH") return serve();
   const effects = await context.topics.reviewChange(params.name, change);
   if (effects.protection === "off") exchange.grant?.require("delete", params.name);
-  return serve();
+  return audit(actsOfChange(params.name, effects), serve);
 }
 
 /** The node that receives the request checks this, because an owner of 0.4.0 would accept the column and leave it null. */

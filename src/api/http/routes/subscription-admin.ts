@@ -20,7 +20,7 @@ import { failure, invalid, REDIRECT } from "./framework/operation-spec.ts";
 import { encodeCursor, listDocument, listQuery, type QueryValues, readListPage } from "./framework/parameters.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 import { NewSubscription, SubscriptionChange, SubscriptionPage, subscriptionDocument } from "./subscription-documents.ts";
-import { readConfig, readWebhookUrl } from "./subscription-requests.ts";
+import { readConfig, readWebhookUrl, subscriptionAct } from "./subscription-requests.ts";
 import { CONFIG, FAMILY as PROTOCOL_FAMILY, requireRoot, SUBSCRIPTION } from "./subscriptions.ts";
 
 const FAMILY = {
@@ -168,6 +168,7 @@ const describe = route({
 const change = route({
   method: "PATCH",
   path: "/_sys/subscriptions/{id}",
+  audit: (call) => subscriptionAct("change_webhook", nameOf(call)),
   permission: underRoot("create"),
   owner(call) {
     call.context.subscriptions.requireSysRoutes("webhookChange");
@@ -187,6 +188,7 @@ const change = route({
 const remove = route({
   method: "DELETE",
   path: "/_sys/subscriptions/{id}",
+  audit: (call) => subscriptionAct("delete_subscription", nameOf(call)),
   permission: underRoot("delete"),
   owner: runner,
   summary: "Delete a subscription from the Pico listener",

@@ -4,6 +4,7 @@ import type { Static } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
 import type { JsonObject } from "../../../lib/json-value.ts";
 import { SUBSCRIPTION_LEASE_MS_DEFAULT } from "../../../lib/limits.ts";
+import type { Act, ActName } from "../../../services/audit/acts.ts";
 import {
   type Ack,
   type Delivery,
@@ -22,6 +23,11 @@ import type { NewSubscription } from "./subscription-documents.ts";
 const SEGMENT_QUERY = /\?(partition|segment)=\d+$/;
 
 type ConfigReader = FieldReader<Static<typeof NewSubscription>>;
+
+/** The audit log names a subscription by its path on the Durable Streams listener. */
+export function subscriptionAct(act: ActName, { root, id }: SubscriptionName, detail?: string): Act {
+  return { act, name: `${root}/__ds/subscriptions/${id}`, detail };
+}
 
 /** Returns the name of the stream at a path relative to `root`. Leading slashes are ignored. */
 export function readStreamPath(root: string, member: string, value: unknown): string {

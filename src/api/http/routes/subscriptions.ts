@@ -35,7 +35,7 @@ import {
   SubscriptionList,
   subscriptionDocument,
 } from "./subscription-documents.ts";
-import { readAck, readConfig, readStreamPath, readStreamPaths, readToken } from "./subscription-requests.ts";
+import { readAck, readConfig, readStreamPath, readStreamPaths, readToken, subscriptionAct } from "./subscription-requests.ts";
 
 export const CONFIG = { type: "pull-wake", pattern: "events/*", wake_stream: "wake" } as const;
 const WAKE = { wake_id: "w_5d1c0a7be2944f03a1b6c8de", generation: 1 };
@@ -221,6 +221,7 @@ const describe = route({
 const remove = route({
   method: "DELETE",
   path: "/__ds/subscriptions/{id}",
+  audit: (call) => subscriptionAct("delete_subscription", nameOf(call)),
   permission: underRoot("delete"),
   owner: runner,
   summary: "Delete a subscription",
@@ -249,6 +250,7 @@ const link = route({
 const unlink = route({
   method: "DELETE",
   path: "/__ds/subscriptions/{id}/streams/{path}",
+  audit: (call) => subscriptionAct("unlink_stream", nameOf(call), call.params.path),
   permission: underRoot("create"),
   owner: runner,
   summary: "Unlink a stream",

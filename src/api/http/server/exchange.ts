@@ -20,6 +20,8 @@ export interface ForwardInfo {
   /** The `Exchange.basePath` on the forwarding node. */
   readonly basePath: string;
   readonly allowOrigin: string | null;
+  /** The IP address of the client, or null if the forwarding node has not reported it. */
+  readonly clientAddress: string | null;
 }
 
 /** Header names are lower case; repeated ones are joined by ", ". */
@@ -131,6 +133,14 @@ export function reachedAt({ request, headers, authority }: Exchange): string | n
   if (authority === null) return null;
   const [scheme] = /^https?(?=[\s,]|$)/i.exec(headers["x-forwarded-proto"] ?? "") ?? request.url.split(":", 1);
   return `${scheme?.toLowerCase()}://${authority}`;
+}
+
+/**
+ * Returns the IP address of the client, or null if it has disconnected or an older node has forwarded its request. `X-Forwarded-For`
+ * does not count, because any client can send it.
+ */
+export function clientAddressOf({ forwarded, server, request }: Exchange): string | null {
+  return forwarded === null ? (server?.requestIP(request)?.address ?? null) : forwarded.clientAddress;
 }
 
 /** Set by a forwarding node whose own client needs a length. */

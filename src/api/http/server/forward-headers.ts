@@ -4,7 +4,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { type Exchange, type ForwardInfo, type HeaderRecord, reachedAt } from "./exchange.ts";
+import { clientAddressOf, type Exchange, type ForwardInfo, type HeaderRecord, reachedAt } from "./exchange.ts";
 
 /** Lower-case names. A client's own values for these headers are never forwarded. */
 export const FORWARD_HEADERS = {
@@ -14,6 +14,8 @@ export const FORWARD_HEADERS = {
   base: "pico-forwarded-base",
   /** The origin that may read the response, as determined by the forwarding node. */
   origin: "pico-forwarded-origin",
+  /** The client's address, a space, and the secret again: an older node passes a client's own value on, along with a valid `secret`. */
+  client: "pico-forwarded-client",
 } as const;
 
 const BASE_FORM = /^([a-z]+:\/\/[^/]+)?(\/.*)?$/;
@@ -27,7 +29,9 @@ export class ForwardHeaders {
     const given = headers[FORWARD_HEADERS.secret];
     if (given === undefined || !this.#isSecret(given)) return null;
     const [, reached, basePath = ""] = BASE_FORM.exec(headers[FORWARD_HEADERS.base] ?? "") ?? [];
-    return { reachedAt: reached ?? null, basePath, allowOrigin: headers[FORWARD_HEADERS.origin] ?? null };
+    const [address = null, proof = ""] = headers[FORWARD_HEADERS.client]?.split(" ") ?? [];
+    const clientAddress = this.#isSecret(proof) ? address : null;
+    return { reachedAt: reached ?? null, basePath, allowOrigin: headers[FORWARD_HEADERS.origin] ?? null, clientAddress };
   }
 
   /** Returns the headers to add, or null until the cluster secret is loaded. */
@@ -35,10 +39,12 @@ export class ForwardHeaders {
     const secret = this.secret();
     if (secret === null) return null;
     const base = (reachedAt(exchange) ?? "") + exchange.basePath;
+    const address = clientAddressOf(exchange);
     return {
       [FORWARD_HEADERS.secret]: secret,
       ...(base === "" ? {} : { [FORWARD_HEADERS.base]: base }),
       ...(exchange.allowOrigin === null ? {} : { [FORWARD_HEADERS.origin]: exchange.allowOrigin }),
+      ...(address === null ? {} : { [FORWARD_HEADERS.client]: `${address} ${secret}` }),
     };
   }
 

@@ -8,6 +8,7 @@ import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS, PICO_HEADERS, settingHea
 import { checkFields, compileFields, titleCase } from "../../../wire/schema-check.ts";
 import { STREAM_SETTINGS } from "../../../wire/stream-settings.ts";
 import { readShape } from "../../../wire/topic-headers.ts";
+import { auditRequest } from "../access/audit.ts";
 import { addSettingHeaders, readSettingHeaders } from "../pipeline/setting-headers.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord, ResponseHeaders } from "../server/exchange.ts";
@@ -61,7 +62,8 @@ async function headOfTopic(protocol: StreamProtocol, exchange: Exchange, name: s
 
 async function deleteTopic(protocol: StreamProtocol, exchange: Exchange, name: string): Promise<Response> {
   checkWriteConditions(exchange.headers);
-  await protocol.context.topics.delete(name);
+  const { context, listener } = protocol;
+  await auditRequest(context, listener, exchange, [{ act: "delete", name }], () => context.topics.delete(name));
   return protocol.respond(exchange, 204, null, { "cache-control": NO_STORE });
 }
 

@@ -1,8 +1,10 @@
 /** DescribeConfigs, IncrementalAlterConfigs and AlterConfigs. A broker's configs can only be read. */
 
+import { actsOfChange } from "../../../services/audit/acts.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { SettingValue } from "../../../wire/setting.ts";
 import { optionOf, type StoredSections, toChange } from "../../../wire/stream-settings.ts";
+import { type Audit, auditOf } from "../audit.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
 import { produceBytesMaxOf } from "../limits.ts";
 import { authorizeTopic } from "../partitions.ts";
@@ -46,7 +48,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
 
   async function alter(
     resource: Resource,
-    grant: Grant | null,
+    { grant, audit }: { readonly grant: Grant | null; readonly audit: Audit },
     isDryRun: boolean,
     read: (current: Partial<StoredSections>) => Record<string, SettingValue>,
   ): Promise<object> {
@@ -64,9 +66,11 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const table = readTableChange(values);
     const effects = await context.topics.reviewChange(topic.name, change);
     if (effects.protection === "off") authorizeTopic(resource.resourceName, grant, "delete");
+    if (isDryRun) return {};
     // First, so that a shorter retention removes no record that the table needs.
-    if (!isDryRun && table !== null) await admin.configureTable(topic.name, table);
-    if (!isDryRun) await admin.configure(topic, { ...change, options: { ...change.options, ...inertOptionsOf(values) } });
+    if (table !== null) await admin.configureTable(topic.name, table);
+    const options = { ...change.options, ...inertOptionsOf(values) };
+    await audit(actsOfChange(topic.name, effects), () => admin.configure(topic, { ...change, options }));
     return {};
   }
 
@@ -91,22 +95,22 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
       return { results: results.map((result) => ({ ...result, configs: result.configs ?? [] })) };
     },
 
-    IncrementalAlterConfigs: async ({ body }, { grant }) => ({
+    IncrementalAlterConfigs: async ({ body }, call) => ({
       responses: await forEachTopic(context, body.resources, {
         identify,
         run: (resource) =>
-          alter(resource, grant, body.validateOnly, (current) =>
+          alter(resource, { grant: call.grant, audit: auditOf(context, "IncrementalAlterConfigs", call) }, body.validateOnly, (current) =>
             readTopicConfigs(resource.configs.map((config) => newValueOf(config, current))),
           ),
       }),
     }),
 
     // This one resets the configs that it leaves out.
-    AlterConfigs: async ({ body }, { grant }) => ({
+    AlterConfigs: async ({ body }, call) => ({
       responses: await forEachTopic(context, body.resources, {
         identify,
         run: (resource) =>
-          alter(resource, grant, body.validateOnly, (current) => ({
+          alter(resource, { grant: call.grant, audit: auditOf(context, "AlterConfigs", call) }, body.validateOnly, (current) => ({
             ...CONFIG_DEFAULTS,
             ...readTopicConfigs(tableConfigsOf(current).map((name) => ({ name, value: null }))),
             ...readTopicConfigs(withValues(resource.configs, "INVALID_REQUEST")),

@@ -3,6 +3,7 @@
 import { PARTITIONS_MAX } from "../../../lib/limits.ts";
 import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
+import { auditOf } from "../audit.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { checkNotInternal } from "../topic-names.ts";
@@ -44,14 +45,14 @@ export function topicHandlers(context: KafkaContext, admin: TopicAdmin, ids: Top
       }),
     }),
 
-    DeleteTopics: async ({ body }, { grant }) => ({
+    DeleteTopics: async ({ body }, call) => ({
       responses: await forEachTopic(context, [...body.topics, ...body.topicNames.map((name) => ({ name, topicId: ZERO_UUID }))], {
         identify: ({ name, topicId }) => ({ name, topicId }),
         async run({ name: given, topicId }) {
           if ((given === null) === (topicId === ZERO_UUID)) throw new KafkaError("INVALID_REQUEST", "give either a topic's name or its id");
-          const name = given ?? topicNameById(metadata.view, ids, topicId, grant);
-          const topic = await partitions.topic(name, grant, "delete");
-          await admin.delete(topic);
+          const name = given ?? topicNameById(metadata.view, ids, topicId, call.grant);
+          const topic = await partitions.topic(name, call.grant, "delete");
+          await auditOf(context, "DeleteTopics", call)([{ act: "delete", name: topic.name }], () => admin.delete(topic));
           return { name, topicId: ids.uuidOf(topic.id) };
         },
       }),

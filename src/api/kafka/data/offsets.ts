@@ -4,10 +4,12 @@ import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { auditOf } from "../audit.ts";
 import { NO_LEADER_EPOCH } from "../brokers.ts";
 import { cleanupPolicyOf } from "../cluster/cleanup-policy.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";
+import { authorizeTopic } from "../partitions.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, RequestBody, ResponseBody } from "../wire/frames.ts";
 import type { Int64 } from "../wire/schema.ts";
@@ -93,17 +95,19 @@ export async function offsetForLeaderEpoch(
 export async function deleteRecords(
   context: KafkaContext,
   { topics, timeoutMs }: RequestBody<"DeleteRecords">,
-  { grant }: Call,
+  call: Call,
 ): Promise<ResponseBody<"DeleteRecords">> {
   const { clock, partitions, streams } = context;
   const deadlineMs = clock.monotonicMs() + Math.min(timeoutMs / 2, MARKER_WAIT_MS_MAX);
   const results = await forEachPartition(context, topics, CONCURRENCY, async ({ name }, { partitionIndex, offset }) => {
-    const entry = await partitions.resolve(name, partitionIndex, grant, "trim");
+    const entry = await partitions.resolve(name, partitionIndex, call.grant, "trim");
     if (cleanupPolicyOf(entry.settings) === "compact")
       throw new KafkaError("POLICY_VIOLATION", `topic ${name} is only compacted; add delete to its cleanup.policy first`);
     const trimPoint = trimPointOf(offset, await streams.head(entry.name));
     while (clock.monotonicMs() < deadlineMs && (await streams.head(entry.name)).nextOffset < trimPoint) await sleep(clock, MARKER_POLL_MS);
-    const { startOffset } = await streams.trim(entry.name, trimPoint);
+    const detail = `partition ${partitionIndex} below offset ${trimPoint}`;
+    const act = { act: "trim", name: authorizeTopic(name, call.grant, "trim"), detail } as const;
+    const { startOffset } = await auditOf(context, "DeleteRecords", call)([act], () => streams.trim(entry.name, trimPoint));
     return { lowWatermark: startOffset };
   });
   return {

@@ -5,6 +5,7 @@ import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import type { ClassicMember } from "../../../services/groups/classic/protocol.ts";
 import { metadataFor } from "../../../services/groups/classic/selection.ts";
 import type { GroupOverview, GroupState, GroupSummary } from "../../../services/groups/group-service.ts";
+import { auditOf } from "../audit.ts";
 import { ERROR_CODES } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
 import type { DescribeGroupsResponseDescribedGroup, ListGroupsResponseListedGroup } from "../wire/messages.ts";
@@ -96,7 +97,8 @@ export function consumerStateOf(state: GroupState): string {
 export async function deleteGroups({ body }: KafkaRequest<"DeleteGroups">, call: GroupCall): Promise<ResponseBody<"DeleteGroups">> {
   const deleteOne = async (groupId: string) => {
     try {
-      await call.groups.delete(await call.open(groupId));
+      const group = await call.open(groupId);
+      await auditOf(call.context, "DeleteGroups", call.client)([{ act: "delete_group", name: group }], () => call.groups.delete(group));
       return { groupId };
     } catch (error) {
       return { groupId, errorCode: call.errorCodeOf(error, DELETION_ERRORS) };

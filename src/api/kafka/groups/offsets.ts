@@ -9,6 +9,7 @@ import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { CommittedOffset, OffsetChanges, OnApplied } from "../../../services/groups/group-service.ts";
 import { STALE_EPOCH } from "../../../services/groups/member-epochs.ts";
 import { EARLIEST_POSITION, type StoredOffset } from "../../../services/groups/record-format.ts";
+import { auditOf } from "../audit.ts";
 import { authorizeTopic } from "../partitions.ts";
 import { ERROR_CODES, KafkaError } from "../wire/errors.ts";
 import type { KafkaRequest, ResponseBody } from "../wire/frames.ts";
@@ -51,7 +52,9 @@ export async function offsetCommit({ body }: KafkaRequest<"OffsetCommit">, call:
     const changes = await toChanges(offsets, call);
     const claim = claimOf({ ...body, generationId: body.generationIdOrMemberEpoch });
     if (changes.deletedOffsets.length > 0) await call.enableKafkaFormats();
-    if (latest.size > 0) await call.groups.classic.commit(group, changes, claim, call.client.startNext);
+    const acts = body.memberId === "" ? [{ act: "reset_offsets", name: group } as const] : [];
+    const commit = () => call.groups.classic.commit(group, changes, claim, call.client.startNext);
+    if (latest.size > 0) await auditOf(call.context, "OffsetCommit", call.client)(acts, commit);
     return { topics };
   } catch (error) {
     const isStale = isPicoError(error) && error.details.what === STALE_EPOCH;
@@ -155,10 +158,9 @@ export async function offsetDelete({ body }: KafkaRequest<"OffsetDelete">, call:
     const group = await call.open(body.groupId);
     const topics = await resolvePartitions(body.topics, call, "read");
     await call.enableKafkaFormats();
-    const kept = await call.groups.classic.deleteOffsets(
-      group,
-      usable(topics).map(({ streamId }) => streamId),
-    );
+    const streamIds = usable(topics).map(({ streamId }) => streamId);
+    const acts = streamIds.length > 0 ? [{ act: "delete_offsets", name: group } as const] : [];
+    const kept = await auditOf(call.context, "OffsetDelete", call.client)(acts, () => call.groups.classic.deleteOffsets(group, streamIds));
     return {
       topics: mapPartitions(topics, (each) =>
         kept.has(each.streamId) ? { ...each, errorCode: ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC } : each,

@@ -6,7 +6,11 @@ export interface Api {
   readonly maxVersion: number;
   /** Announced in place of `minVersion`, although requests below `minVersion` are not served. */
   readonly announcedMinVersion?: number;
+  /** The acts that it reports to the audit log. An API that removes data or changes access must have some. */
+  readonly acts?: readonly string[];
 }
+
+const CONFIG_ACTS = ["shorten_retention", "protect", "unprotect"];
 
 /** Produce and Fetch stop below version 13, which names topics by id only. */
 export const APIS = {
@@ -15,7 +19,7 @@ export const APIS = {
   Fetch: { key: 1, minVersion: 4, maxVersion: 12 },
   ListOffsets: { key: 2, minVersion: 1, maxVersion: 7 },
   Metadata: { key: 3, minVersion: 0, maxVersion: 12 },
-  OffsetCommit: { key: 8, minVersion: 2, maxVersion: 9 },
+  OffsetCommit: { key: 8, minVersion: 2, maxVersion: 9, acts: ["reset_offsets"] },
   OffsetFetch: { key: 9, minVersion: 1, maxVersion: 9 },
   FindCoordinator: { key: 10, minVersion: 0, maxVersion: 4 },
   JoinGroup: { key: 11, minVersion: 0, maxVersion: 9 },
@@ -27,8 +31,8 @@ export const APIS = {
   SaslHandshake: { key: 17, minVersion: 0, maxVersion: 1 },
   ApiVersions: { key: 18, minVersion: 0, maxVersion: 4 },
   CreateTopics: { key: 19, minVersion: 2, maxVersion: 7 },
-  DeleteTopics: { key: 20, minVersion: 1, maxVersion: 6 },
-  DeleteRecords: { key: 21, minVersion: 0, maxVersion: 2 },
+  DeleteTopics: { key: 20, minVersion: 1, maxVersion: 6, acts: ["delete"] },
+  DeleteRecords: { key: 21, minVersion: 0, maxVersion: 2, acts: ["trim"] },
   InitProducerId: { key: 22, minVersion: 0, maxVersion: 5 },
   OffsetForLeaderEpoch: { key: 23, minVersion: 2, maxVersion: 4 },
   // Later versions are for brokers.
@@ -42,13 +46,13 @@ export const APIS = {
   CreateAcls: { key: 30, minVersion: 1, maxVersion: 3 },
   DeleteAcls: { key: 31, minVersion: 1, maxVersion: 3 },
   DescribeConfigs: { key: 32, minVersion: 1, maxVersion: 4 },
-  AlterConfigs: { key: 33, minVersion: 0, maxVersion: 2 },
+  AlterConfigs: { key: 33, minVersion: 0, maxVersion: 2, acts: CONFIG_ACTS },
   DescribeLogDirs: { key: 35, minVersion: 1, maxVersion: 4 },
   SaslAuthenticate: { key: 36, minVersion: 0, maxVersion: 2 },
   CreatePartitions: { key: 37, minVersion: 0, maxVersion: 3 },
-  DeleteGroups: { key: 42, minVersion: 0, maxVersion: 2 },
-  IncrementalAlterConfigs: { key: 44, minVersion: 0, maxVersion: 1 },
-  OffsetDelete: { key: 47, minVersion: 0, maxVersion: 0 },
+  DeleteGroups: { key: 42, minVersion: 0, maxVersion: 2, acts: ["delete_group"] },
+  IncrementalAlterConfigs: { key: 44, minVersion: 0, maxVersion: 1, acts: CONFIG_ACTS },
+  OffsetDelete: { key: 47, minVersion: 0, maxVersion: 0, acts: ["delete_offsets"] },
   DescribeCluster: { key: 60, minVersion: 0, maxVersion: 2 },
   DescribeProducers: { key: 61, minVersion: 0, maxVersion: 0 },
   DescribeTransactions: { key: 65, minVersion: 0, maxVersion: 0 },

@@ -1,6 +1,7 @@
 /** The actions that create, describe, change and delete a queue. */
 
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
+import { actsOfChange } from "../../../services/audit/acts.ts";
 import { type ChangeEffects, NO_EFFECTS } from "../../../services/streams/protection.ts";
 import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
@@ -126,9 +127,10 @@ export const setQueueAttributes: Action = async (call) => {
   if (given.size === 0) throw missingParameter("Attributes");
   const { settings, values } = await readQueueAttributes(call, queue, given);
   if (values.has(RETENTION)) call.grant?.require("trim");
-  await reviewRetention(call, queue, values.get(RETENTION));
+  const effects = await reviewRetention(call, queue, values.get(RETENTION));
   const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));
-  if (values.has(RETENTION)) await applyRetention(call, { ...queue, ...changed });
+  if (!values.has(RETENTION)) return null;
+  await call.audit(actsOfChange(queue.settings.source, effects), () => applyRetention(call, { ...queue, ...changed }));
   return null;
 };
 

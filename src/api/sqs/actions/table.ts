@@ -1,4 +1,6 @@
 /** Every action of SQS, by name. */
+
+import type { ActName } from "../../../services/audit/acts.ts";
 import type { Traffic } from "../../../services/auth/account.ts";
 import type { Action } from "../call.ts";
 import { NO_PERMISSIONS } from "../queue-attributes.ts";
@@ -15,6 +17,19 @@ import { listQueueTags, tagQueue, untagQueue } from "./tags.ts";
 export function trafficOf(action: string): Traffic {
   if (action.startsWith("DeleteMessage") || action.startsWith("ChangeMessageVisibility")) return "settle";
   return action.startsWith("SendMessage") ? "append" : action === "ReceiveMessage" ? "read" : "other";
+}
+
+/** The actions that remove data, with their acts on the request's queue. With `handler`, the action itself reports those that it has. */
+export const AUDIT_MARKS: Readonly<Record<string, ActName | "handler">> = {
+  DeleteQueue: "delete_queue",
+  PurgeQueue: "purge_queue",
+  SetQueueAttributes: "handler",
+};
+
+function withAudit([name, action]: [string, Action]): [string, Action] {
+  const act = AUDIT_MARKS[name];
+  if (act === undefined || act === "handler") return [name, action];
+  return [name, async (call) => call.audit([{ act, name: (await call.queue()).storedName }], () => action(call))];
 }
 
 const rejectPermissions: Action = () => Promise.reject(new SqsError("UnsupportedOperation", NO_PERMISSIONS));
@@ -44,5 +59,5 @@ export const ACTIONS: ReadonlyMap<string, Action> = new Map(
     StartMessageMoveTask: startMessageMoveTask,
     TagQueue: tagQueue,
     UntagQueue: untagQueue,
-  }),
+  }).map(withAudit),
 );

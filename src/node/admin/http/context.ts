@@ -6,6 +6,7 @@ import type { OriginPolicy } from "../../../api/http/server/origin-policy.ts";
 import type { EmbeddedAsset } from "../../../io/storage/file/embedded-assets.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { AuditLog } from "../../../services/audit/audit-log.ts";
 import type { AdminService } from "../service/admin-service.ts";
 import type { PicoMount } from "./pico-mount.ts";
 
@@ -15,6 +16,7 @@ export interface AdminContext {
   readonly log: Logger;
   readonly clock: Clock;
   readonly pico: PicoMount;
+  readonly auditLog: Pick<AuditLog, "record">;
   readonly startGate?: StartGate | undefined;
   /** Returns null until the metadata is loaded. @default auth is off */
   readonly access?: (() => RequestAuthenticator | null) | undefined;

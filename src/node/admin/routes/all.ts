@@ -4,6 +4,7 @@ import { type AnyElysia, Elysia } from "elysia";
 import { COMMON_FAILURES } from "../openapi/error-responses.ts";
 import type { AdminService } from "../service/admin-service.ts";
 import { activityRoutes } from "./activity.ts";
+import { auditRoutes } from "./audit.ts";
 import { catalogRoutes } from "./catalog.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { filesRoutes } from "./files.ts";
@@ -41,6 +42,7 @@ export function adminRoutes(source: AdminService): AnyElysia {
     .use(transactionRoutes(source))
     .use(outboxRoutes(source))
     .use(activityRoutes(source))
+    .use(auditRoutes(source))
     .use(historyRoutes(source))
     .use(metricsRoutes(source))
     .use(

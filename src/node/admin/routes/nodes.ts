@@ -5,6 +5,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { jsonBody } from "../http/json-body.ts";
+import { audits } from "../http/route-audit.ts";
 import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";
 import { NodeResponse, NodesResponse } from "../schemas/cluster.ts";
@@ -79,6 +80,7 @@ export function nodeRoutes(source: AdminService) {
     })
     .delete("/admin/nodes/:id", async ({ params }) => source.removeNode(params.id), {
       ...requires("update_node_slots"),
+      ...audits("remove_node", ({ params }: { params: { id: number } }) => String(params.id)),
       params: NodeParams,
       transform: parseNodeId,
       parse: "none",

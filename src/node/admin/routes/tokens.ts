@@ -8,6 +8,7 @@ import { quoteInput } from "../../../wire/quote-input.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { adminResponse } from "../http/responses.ts";
+import { audits } from "../http/route-audit.ts";
 import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, unavailable } from "../openapi/error-responses.ts";
 import { response } from "../schemas/response-schema.ts";
@@ -85,6 +86,7 @@ export function tokenRoutes(source: AdminService) {
       },
       {
         ...requires("issue_token"),
+        ...audits("issue_token", ({ body }: { body: { id: string } }) => body.id),
         ...jsonBody(IssueTokenRequest, {
           description: "The id and the scope of the new token",
           example: { id: TOKEN_EXAMPLE.id, scope: SCOPE_EXAMPLE },
@@ -117,6 +119,7 @@ export function tokenRoutes(source: AdminService) {
       },
       {
         ...requires("revoke_token"),
+        ...audits("revoke_token", ({ params }: { params: { id: string } }) => decodeId(params.id)),
         params: TokenParams,
         response: {
           204: t.Void({ description: "The token is revoked" }),

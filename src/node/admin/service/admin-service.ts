@@ -10,6 +10,7 @@ import type { ObjectStats, View } from "../../../metadata/state/view.ts";
 import type { Accounts } from "../../../services/auth/accounts.ts";
 import type { FailoverEvent, MoveEvent } from "../../../services/ownership/cluster-history.ts";
 import type { CatalogRequest } from "../../../services/streams/listing/catalog.ts";
+import type { ClusterActs } from "./cluster-audit.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { MetricsCollector } from "../metrics/collector.ts";
@@ -37,6 +38,7 @@ export interface AdminServiceDeps {
   readonly stores: () => Pick<SurveyDeps, "store" | "fileStore"> | null;
   readonly isServing: () => boolean;
   readonly collector: MetricsCollector;
+  readonly recentActs: () => Promise<ClusterActs>;
   /** Null without auth. */
   readonly accounts?: () => Accounts | null;
   readonly work: WorkQueue;
@@ -61,6 +63,7 @@ export function createAdminService(deps: AdminServiceDeps) {
     cluster: () => describeCluster(deps),
     activity: (sinceMs: number | null) => takeTurn(deps.work, "admin").then(() => deps.collector.activity(sinceMs)),
     history: () => deps.collector.history,
+    recentActs: deps.recentActs,
     metrics: () => deps.collector.metrics(),
     picoUrl: deps.picoUrl,
     durableStreamsUrl: deps.durableStreamsUrl,

@@ -1,5 +1,9 @@
 /** Hides the names of other streams in admin responses from a token that is limited to some streams. */
+
+import { ACT_TARGETS } from "../../../services/audit/acts.ts";
+import type { AuditEntry } from "../../../services/audit/entry.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { matches } from "../../../services/auth/scope-rules.ts";
 import type { Activity } from "../schemas/activity.ts";
 import type { ClusterResponse, StreamResponse } from "../schemas/cluster.ts";
 
@@ -27,6 +31,18 @@ export function confineActivity(grant: Grant | null, activity: Activity): Activi
     subscriptions: { ...activity.subscriptions, failing: [] },
     loops: activity.loops.map((loop) => (loop.lastError === null ? loop : { ...loop, lastError: HIDDEN })),
   };
+}
+
+/** A token also learns of other tokens only if it may list them. */
+export function confineActs<Shown extends AuditEntry>(grant: Grant | null, acts: readonly Shown[]): Shown[] {
+  if (grant === null) return [...acts];
+  const mayList = (id: string | null): boolean => id === null || (grant.allows("list_tokens") && matches(grant.scope.tokens, id));
+  const isVisible = ({ act, name }: AuditEntry): boolean => {
+    const target = ACT_TARGETS[act];
+    if (target === "token") return mayList(name);
+    return !grant.isConfined || (target === "stream" && grant.covers(name));
+  };
+  return acts.filter(isVisible).map((act) => (mayList(act.token) ? act : { ...act, token: null, subject: null }));
 }
 
 export function confineStream(grant: Grant | null, stream: Stream): Stream {

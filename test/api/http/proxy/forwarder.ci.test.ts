@@ -371,6 +371,7 @@ test("hop-by-hop headers are dropped, and the owner receives the secret and the 
     "content-length: 3",
     `host: ${raw.address.slice("http://".length)}`,
     `pico-forwarded-base: http://localhost:1`,
+    `pico-forwarded-client: 127.0.0.1 ${SECRET}`,
     `pico-forwarded: ${SECRET}`,
     "x-other: 2",
   ]);

@@ -2,8 +2,10 @@
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { decodeUtf8 } from "../../../../lib/bytes.ts";
 import type { JsonObject } from "../../../../lib/json-value.ts";
+import type { Act } from "../../../../services/audit/acts.ts";
 import { parseObject } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";
+import { auditRequest } from "../../access/audit.ts";
 import type { StreamProtocol } from "../../pipeline/stream-protocol.ts";
 import type { Exchange, ResponseHeaders } from "../../server/exchange.ts";
 import { suspendIdleTimer } from "../../server/listener.ts";
@@ -68,6 +70,10 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
   /** Responds with 200 and a document that is JSON text already. */
   readonly respondWithText = (text: string): Response =>
     this.protocol.respond(this.exchange, 200, text, { "content-type": "application/json", "cache-control": NO_STORE });
+
+  /** Runs `perform`, and logs the acts unless it fails without effect. */
+  readonly audit = <T>(acts: readonly Act[], perform: () => Promise<T>): Promise<T> =>
+    auditRequest(this.context, this.protocol.listener, this.exchange, acts, perform);
 
   /** Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. */
   readonly holdOpen = async <T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> => {

@@ -5,6 +5,7 @@
 
 import type { TSchema } from "@sinclair/typebox";
 import type { MaybePromise } from "../../../../lib/async/maybe-promise.ts";
+import type { Act } from "../../../../services/audit/acts.ts";
 import type { Traffic } from "../../../../services/auth/account.ts";
 import type { ListenerKind } from "../../../../services/ownership/router.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";
@@ -69,6 +70,9 @@ export interface JsonBody<Schema extends TSchema> {
   readonly example: object;
 }
 
+/** Declared as a method, so that a route with its own parameters is still a `Route`. */
+type AuditMark<AnyCall> = { actOf(call: AnyCall): MaybePromise<Act> }["actOf"] | "handler" | "none";
+
 export interface Route<
   Params = never,
   Query extends QuerySpec = QuerySpec,
@@ -83,6 +87,11 @@ export interface Route<
    * forbid other members. @default true for DELETE and PATCH
    */
   readonly isDestructive?: boolean;
+  /**
+   * Returns the act for the audit log, which gets it once the handler has succeeded. `handler` means that only some requests are acts, and
+   * that the handler passes those to `Call.audit`. `none` is for the everyday work of clients. A destructive route must have one of these.
+   */
+  readonly audit?: AuditMark<Call<Params, NoInfer<Query>, NoInfer<Body>>>;
   /** Whether the request's body counts as appended by its token, or the response's as read. @default "other" */
   readonly traffic?: Traffic;
   /** A request for which this is false needs the permission too, but gets the error for a reserved name. */

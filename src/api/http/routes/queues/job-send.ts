@@ -77,6 +77,7 @@ function headersOf(
 export const send = routeOf(FAMILY)({
   method: "POST",
   path: "/_sys/queues/{queue}/messages",
+  audit: "none",
   permission: (grant) => grant.require("append"),
   // An option in the query, such as `?delayMs=`, would otherwise be ignored.
   isDestructive: true,

@@ -163,6 +163,7 @@ const find = route({
 const cancel = route({
   method: "DELETE",
   path: "/_sys/queues/{queue}/messages/{ref}",
+  audit: ({ params }) => ({ act: "cancel_job", name: params.queue, detail: params.ref }),
   permission: requireConsume,
   summary: "Cancel a job",
   description: "Removes a job, or discards a dead letter. A running job loses its lease.",
@@ -176,6 +177,7 @@ const cancel = route({
 const retry = route({
   method: "POST",
   path: "/_sys/queues/{queue}/messages/{ref}/retry",
+  audit: "none",
   permission: requireConsume,
   isDestructive: true,
   summary: "Run a job now",

@@ -6,6 +6,7 @@ import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import { originOf } from "../../../../services/queues/message-format.ts";
 import { requireAction } from "../../../../services/queues/queue-access.ts";
 import type {
+  ChangedQueue,
   JobService,
   Message,
   QueueDescription,
@@ -157,6 +158,18 @@ function queueDocument({ exchange }: AnyCall, queue: string, description: QueueD
   return { queue: access.listedName(queue), ...counts, ...totals, createdAtMs, updatedAtMs, ...shown, refPrefix: refPrefixOf(queue) };
 }
 
+/** Only the result shows what a change of settings has done, so its acts are logged afterwards. */
+async function auditChange(
+  call: QueueCall & Pick<Call<unknown>, "audit">,
+  input: QueueSettingsInput,
+  changed: ChangedQueue,
+): Promise<void> {
+  const { source } = changed.settings;
+  const done = async (): Promise<void> => {};
+  if (changed.hasChangedProtection) await call.audit([{ act: input.protected ? "protect" : "unprotect", name: source }], done);
+  if (changed.hasBegunTrimming) await call.audit([{ act: "trim_source", name: call.params.queue, detail: source }], done);
+}
+
 function settlementOf({ ack, retry, reject, release, snooze, extend, interrupt }: Static<typeof Settle>): Settlement | null {
   const lists = Object.entries({ ack, retry, reject, release, snooze, extend, interrupt }).filter(
     ([, list]) => list !== undefined && list !== null,
@@ -219,6 +232,7 @@ const list = route({
 const create = route({
   method: "PUT",
   path: "/_sys/queues/{queue}",
+  audit: "handler",
   permission: requireConsume,
   summary: "Create a queue",
   description: "Also creates the source if it does not exist. A message is sent by appending it to the source.",
@@ -232,14 +246,17 @@ const create = route({
   },
   async handle(call) {
     const { queue } = call.params;
-    const { isNew } = await queuesOf(call).create(queue, withAbsoluteNames(call, await call.body()), call.query().update === "true");
-    return call.respond(isNew ? 201 : 200, queueDocument(call, queue, await queuesOf(call).describe(queue)));
+    const input = withAbsoluteNames(call, await call.body());
+    const changed = await queuesOf(call).create(queue, input, call.query().update === "true");
+    await auditChange(call, input, changed);
+    return call.respond(changed.isNew ? 201 : 200, queueDocument(call, queue, await queuesOf(call).describe(queue)));
   },
 });
 
 const update = route({
   method: "PATCH",
   path: "/_sys/queues/{queue}",
+  audit: "handler",
   permission: requireConsume,
   summary: "Change a queue's settings",
   description: "The settings that the body does not name keep their values.",
@@ -255,7 +272,8 @@ const update = route({
   },
   async handle(call) {
     const { queue } = call.params;
-    await queuesOf(call).update(queue, withAbsoluteNames(call, await call.body()));
+    const input = withAbsoluteNames(call, await call.body());
+    await auditChange(call, input, await queuesOf(call).update(queue, input));
     return queueDocument(call, queue, await queuesOf(call).describe(queue));
   },
 });
@@ -273,6 +291,7 @@ const describe = route({
 const remove = route({
   method: "DELETE",
   path: "/_sys/queues/{queue}",
+  audit: ({ params }) => ({ act: "delete_queue", name: params.queue }),
   permission: requireConsume,
   summary: "Delete a queue",
   description: "If the queue created and trims its source, and no other queue reads it, this also deletes the source and `{source}/dead`.",
@@ -290,6 +309,7 @@ const remove = route({
 const receive = route({
   method: "POST",
   path: "/_sys/queues/{queue}/receive",
+  audit: "none",
   permission: requireConsume,
   isDestructive: true,
   // Only the body shows whether it settles anything.
@@ -337,6 +357,7 @@ const receive = route({
 const settle = route({
   method: "POST",
   path: "/_sys/queues/{queue}/settle",
+  audit: "none",
   permission: requireConsume,
   isDestructive: true,
   traffic: "settle",
@@ -382,6 +403,7 @@ const dead = route({
 const redrive = route({
   method: "POST",
   path: "/_sys/queues/{queue}/redrive",
+  audit: "none",
   permission: requireConsume,
   isDestructive: true,
   summary: "Redrive the dead letters",
@@ -393,6 +415,7 @@ const redrive = route({
 const purge = route({
   method: "POST",
   path: "/_sys/queues/{queue}/purge",
+  audit: async ({ params, body }) => ({ act: (await body()).dead ? "purge_dead_letters" : "purge_queue", name: params.queue }),
   permission: requireConsume,
   isDestructive: true,
   summary: "Purge a queue",

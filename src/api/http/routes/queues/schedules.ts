@@ -132,6 +132,7 @@ const describe = route({
 const remove = route({
   method: "DELETE",
   path: "/_sys/queues/{queue}/schedules/{schedule}",
+  audit: ({ params }) => ({ act: "delete_schedule", name: params.queue, detail: params.schedule }),
   permission: requireConsume,
   summary: "Delete a schedule",
   description: "The messages that it has sent stay in the queue.",

@@ -1,0 +1,80 @@
+/** The overview's table of the recent acts that removed data or changed access, on all nodes. */
+import { element, renderWhenChanged, setText } from "../dom.js";
+import { formatCount, formatInstant, formatMoment, formatNumberOf, NO_VALUE } from "../format.js";
+import { POLL_MS } from "../node-feed.js";
+import { tablePanel } from "../pages/table-panel.js";
+import { errorMessage, sendForJson } from "../requests.js";
+
+const ROWS_SHOWN = 10;
+
+export function makeRecentActs(signal) {
+  const body = element("tbody");
+  const panel = tablePanel("Removals and access changes", ["When", "Act", "Name", "Details", "Token", "Client"], body);
+  const toggle = element("button", { type: "button", hidden: true });
+  const note = element("p", { class: "subline" });
+  const footer = element("div", { class: "panel-action", hidden: true }, toggle, note);
+  panel.node.append(footer);
+  panel.showEmpty("Waiting for the node");
+  let latest = null;
+  let showsAll = false;
+  let dueAtMs = 0;
+
+  const render = () => {
+    const { acts, complete, nowMs } = latest;
+    const rows = (showsAll ? acts : oneOfEachKind(acts)).map((act) => [act, formatMoment(act.atMs, nowMs)]);
+    renderWhenChanged(body, rows, () => rows.map(row));
+    panel.showEmpty(acts.length === 0 ? "None since startup." : null);
+    toggle.hidden = acts.length <= ROWS_SHOWN;
+    footer.hidden = toggle.hidden && complete;
+    setText(toggle, showsAll ? "Show fewer" : `Show all ${formatCount(acts.length)}`);
+    setText(note, complete ? "" : "A node did not report its acts, so some may be missing.");
+  };
+  toggle.addEventListener("click", () => {
+    showsAll = !showsAll;
+    render();
+  });
+
+  // It has its own request, because that waits for other nodes, and must not delay the rest of the page.
+  const show = async ({ cluster, ready, link, nodeNowMs }) => {
+    if (cluster === null || ready?.ready !== true || link !== "live" || performance.now() < dueAtMs) return;
+    dueAtMs = Number.POSITIVE_INFINITY;
+    try {
+      latest = { ...(await sendForJson("/admin/audit", { signal })).value, nowMs: nodeNowMs };
+      render();
+    } catch (error) {
+      renderWhenChanged(body, null, () => []);
+      panel.showEmpty(errorMessage(error));
+    }
+    dueAtMs = performance.now() + POLL_MS / 2;
+  };
+  return { node: panel.node, show };
+}
+
+/** Fills the short list with the newest act of each kind first, then with the second of each, so that a routine cannot take it over. */
+function oneOfEachKind(acts) {
+  const kinds = Map.groupBy(acts, ({ kind }) => kind);
+  const ranked = [...kinds.values()].flatMap((alike) => alike.map((act, rank) => ({ act, rank })));
+  ranked.sort((left, right) => left.rank - right.rank);
+  const chosen = new Set(ranked.slice(0, ROWS_SHOWN).map(({ act }) => act));
+  return acts.filter((act) => chosen.has(act));
+}
+
+function row([{ atMs, act, name, detail, records, token, subject, address, protocol, outcome, count }, moment]) {
+  const tags = [count > 1 && `${formatCount(count)} alike`, outcome === "unknown" && "outcome unknown"].filter(Boolean);
+  const details = [detail, records !== null && `had ${formatNumberOf(records, "record")}`].filter(Boolean);
+  return element(
+    "tr",
+    {},
+    element("td", {}, element("time", { title: formatInstant(atMs) }, moment)),
+    element(
+      "td",
+      {},
+      act.replaceAll("_", " "),
+      tags.flatMap((tag) => [" ", element("span", { class: "tag" }, tag)]),
+    ),
+    element("th", { scope: "row", class: "mono wrap" }, name),
+    element("td", { class: "wrap" }, details.join("; ") || NO_VALUE),
+    element("td", { class: "mono wrap" }, subject === null ? (token ?? NO_VALUE) : `${token} for ${subject}`),
+    element("td", {}, `${address ?? NO_VALUE} (${protocol.replaceAll("_", " ")})`),
+  );
+}

@@ -1,0 +1,75 @@
+/** Connects a node's audit log to its cluster: it counts the records that an act concerns, and collects the recent acts of all nodes. */
+import { type Clock, settlesWithin } from "../../../lib/clock.ts";
+import { sameRegistration } from "../../../lib/identity/registration.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import { AuditLog, type TargetSize, UNMEASURED } from "../../../services/audit/audit-log.ts";
+import type { RecentAct } from "../../../services/audit/recent-acts.ts";
+import { streamsOf } from "../../../services/cluster/units.ts";
+import { listenerOf } from "../../../services/ownership/owner-listener.ts";
+import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
+import { sourceOfQueue } from "../../../services/queues/directory.ts";
+import { queueStreamName } from "../../../services/queues/queue-service.ts";
+import type { NodeCore } from "../../core/node-core.ts";
+
+/** An owner that is down, or a slow store, delays an act by no more than this. */
+const MEASURE_MS_MAX = 1000;
+
+export interface ClusterActs {
+  /** Newest first. */
+  readonly acts: readonly (RecentAct & { readonly nodeId: number })[];
+  /** False if a node did not respond, or runs an older release. */
+  readonly complete: boolean;
+}
+
+export class ClusterAudit {
+  readonly log: AuditLog;
+  #cluster: { readonly core: NodeCore; readonly ask: PeerSender<object, { readonly json: string }> } | null = null;
+
+  constructor(
+    private readonly clock: Clock,
+    log: Logger,
+  ) {
+    this.log = new AuditLog({ clock, log, measure: (target, name) => this.#measure(target, name) });
+  }
+
+  /** Call it for each core that the node opens. */
+  attach(core: NodeCore): void {
+    // The acts travel as text, because a member named `records` has a meaning between nodes.
+    this.#cluster = { core, ask: core.peers.define("recentActs", async () => ({ json: JSON.stringify(this.log.recentActs) })) };
+  }
+
+  async recentActs(): Promise<ClusterActs> {
+    if (this.#cluster === null) return { acts: [], complete: false };
+    const { core, ask } = this.#cluster;
+    const asked = Array.from(core.metadata.view.unendedRegistrations(), async ({ name: node, addresses, commandVersion }) => {
+      const ofNode = (acts: readonly RecentAct[]): ClusterActs["acts"] => acts.map((act) => ({ ...act, nodeId: node.nodeId }));
+      if (sameRegistration(node, core.metadata.registration)) return ofNode(this.log.recentActs);
+      const address = addresses.pico ?? addresses.durableStreams;
+      if (address === null || core.router.isLost(node) || !supports({ commandVersion }, "recentActs")) return null;
+      const reply = await ask({ kind: "elsewhere", address, node }, {}).catch(() => null);
+      return reply === null ? null : ofNode(JSON.parse(reply.json));
+    });
+    const parts = await Promise.all(asked);
+    const acts = parts.flatMap((part) => part ?? []).sort((left, right) => right.atMs - left.atMs);
+    return { acts, complete: !parts.includes(null) };
+  }
+
+  async #measure(target: "stream" | "queue", name: string): Promise<TargetSize> {
+    if (this.#cluster === null) return UNMEASURED;
+    const { metadata, topics } = this.#cluster.core;
+    const { view } = metadata;
+    const queue = target === "queue" ? view.streamByName(queueStreamName(name)) : null;
+    const entries = streamsOf(view, queue === null ? name : sourceOfQueue(queue));
+    const [first] = entries;
+    if (first === undefined) return UNMEASURED;
+    const streamIds = entries.map(({ streamId }) => streamId);
+    // The act goes ahead without the count, and reports the failure itself if it has the same cause.
+    const peeking = topics.peekTails(streamIds, listenerOf(view, first.streamId)).catch(() => null);
+    const tails = (await settlesWithin(this.clock, peeking, MEASURE_MS_MAX)) ? await peeking : null;
+    const isTopic = first.segment !== undefined;
+    if (tails === null || tails.size < entries.length) return { records: null, isTopic };
+    const counts = entries.map(({ streamId, startOffset }) => Math.max(0, (tails.get(streamId)?.nextOffset ?? 0) - startOffset));
+    return { records: counts.reduce((sum, count) => sum + count, 0), isTopic };
+  }
+}

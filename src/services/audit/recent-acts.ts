@@ -1,0 +1,46 @@
+/** The latest acts, for the dashboard. When the list is full, the commonest kind of act gives up a row, so that rare ones stay. */
+import { type AuditEntry, traitsOf } from "./entry.ts";
+
+export const RECENT_ACTS_MAX = 200;
+
+/** A row that stands for several acts shows the latest of them. */
+export interface RecentAct extends AuditEntry {
+  readonly count: number;
+  /** Shared by the rows of the same act on targets of a similar size and in the same folder. */
+  readonly kind: string;
+}
+
+interface Row {
+  readonly shown: RecentAct;
+  readonly traits: readonly string[];
+}
+
+export class RecentActs {
+  /** Oldest first. */
+  readonly #rows = new Map<object, Row>();
+
+  /** Newest first. */
+  list(): RecentAct[] {
+    return Array.from(this.#rows.values(), ({ shown }) => shown).reverse();
+  }
+
+  /** Entries with the same `key` share a row. */
+  add(entry: AuditEntry, key: object = entry): void {
+    const count = (this.#rows.get(key)?.shown.count ?? 0) + 1;
+    this.#rows.delete(key);
+    const traits = traitsOf(entry);
+    this.#rows.set(key, { shown: { ...entry, count, kind: traits.slice(0, 2).join(" ") }, traits });
+    if (this.#rows.size > RECENT_ACTS_MAX) this.#evict();
+  }
+
+  /** Follows the largest group of rows through each trait, and drops the oldest row of the last one. */
+  #evict(): void {
+    let candidates = [...this.#rows];
+    for (let level = 0; candidates[0]?.[1].traits[level] !== undefined; level++) {
+      const groups = [...Map.groupBy(candidates, ([, { traits }]) => traits[level]).values()];
+      candidates = groups.reduce((largest, group) => (group.length > largest.length ? group : largest));
+    }
+    const [oldest] = candidates;
+    if (oldest !== undefined) this.#rows.delete(oldest[0]);
+  }
+}

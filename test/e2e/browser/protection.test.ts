@@ -1,0 +1,33 @@
+/** The switches for the protection, and the overview's list of recent acts. */
+import { expect, test } from "bun:test";
+import { Dashboard, HOSTILE } from "./dashboard.ts";
+import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
+
+describeInBrowser("protection", () => {
+  test(
+    "a queue is protected on its page and unprotected in its source's settings, and the overview lists both acts",
+    async () => {
+      await using dashboard = await Dashboard.start();
+      await fetch(`${dashboard.picoUrl}/_sys/queues/emails`, { method: "PUT" });
+      const queuePage = await dashboard.open("#/queues/emails");
+      await queuePage.getByRole("button", { name: "Protect", exact: true }).click();
+      await queuePage.getByRole("button", { name: "Unprotect" }).waitFor();
+      expect((await fetch(`${dashboard.picoUrl}/emails`, { method: "DELETE" })).status).toBe(409);
+
+      await queuePage.getByTitle("The source").click();
+      await queuePage.getByRole("button", { name: "Settings" }).click();
+      await queuePage.getByLabel("Protected").selectOption({ label: "off" });
+      await queuePage.getByRole("button", { name: "Save" }).click();
+      await queuePage.getByText("Changed the settings").waitFor();
+
+      const hostileUrl = `${dashboard.picoUrl}/${encodeURIComponent(HOSTILE)}`;
+      for (const method of ["PUT", "DELETE"]) await fetch(hostileUrl, { method });
+      const overview = await dashboard.open("");
+      const rows = overview.getByRole("region", { name: "Removals and access changes" }).locator("tbody tr");
+      await rows.nth(2).waitFor();
+      expect(await rows.locator("td:nth-child(2)").allTextContents()).toEqual(["delete", "unprotect", "protect"]);
+      expect(await rows.locator("th").allTextContents()).toEqual([`/${HOSTILE}`, "/emails", "/emails"]);
+    },
+    TEST_MS_MAX,
+  );
+});
