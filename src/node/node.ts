@@ -47,12 +47,12 @@ import { createAdminListener } from "./admin/listener.ts";
 import { MetricsCollector } from "./admin/metrics/collector.ts";
 import { RecentErrorLogger } from "./admin/metrics/recent-errors.ts";
 import { createAdminService } from "./admin/service/admin-service.ts";
+import { ClusterAudit } from "./admin/service/cluster-audit.ts";
 import { awaitDatabase } from "./backends/await-database.ts";
 import type { LocalFiles } from "./backends/moved-files.ts";
 import { type OpenBackends, type OpenedBackends, openBackends } from "./backends/open.ts";
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
-import { ClusterAudit } from "./admin/service/cluster-audit.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
 import {
   adminUrlsOf,

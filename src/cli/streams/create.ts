@@ -65,7 +65,14 @@ export const CREATE_COMMAND: CommandDefinition = {
     const settings = await readClientSettings(values, self);
     const shape = readShapeFlags(values);
     // A create takes only the settings that have a header. The others are changed afterwards. Files must not start before their columns.
-    const isInCreate = (setting: Setting) => setting.header !== undefined || (setting.name === "files" && columnChange === null);
+    // The protection must not come before the tuning of compaction, which it could refuse.
+    const tunesCompaction = CREATE_SETTINGS.some(
+      ({ name: field, section, header }) => section === "compaction" && !header && field in given,
+    );
+    const isInCreate = (setting: Setting): boolean => {
+      if (setting.name === "files") return columnChange === null;
+      return setting.name === "protected" ? !tunesCompaction : setting.header !== undefined;
+    };
     const common = { contentType, ...byName(CREATE_SETTINGS.filter(isInCreate), (setting) => given[setting.name] ?? undefined) };
     const later = byName(CREATE_SETTINGS, (setting) => (isInCreate(setting) ? undefined : given[setting.name]));
     const isTopic = shape !== null && !("partitions" in shape && shape.partitions === 1);
