@@ -92,7 +92,7 @@ export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { PicoClient, type PicoListOptions } from "./pico-client.ts";
 export type { ProducerOptions, TakenBatch } from "./producer/options.ts";
 export { Producer, type ProducerLink } from "./producer/producer.ts";
-export { JobError, type JobStatus, PicoJob, type ResultOptions } from "./queue/job.ts";
+export { JobError, type JobStatus, PicoJob, type ResultOptions, type StepsOptions } from "./queue/job.ts";
 export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/message.ts";
 export type { OutboxJob, OutboxJobOptions, OutboxSourceOptions } from "./queue/outbox-jobs.ts";
 export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/queue.ts";

@@ -23,6 +23,11 @@ export interface ResultOptions extends CallOptions {
   readonly parse?: (json: string) => unknown;
 }
 
+export interface StepsOptions extends CallOptions {
+  /** Turns the JSON text of a step's or a signal's value into that value. The default rounds numbers beyond 2^53. @default JSON.parse */
+  readonly parse?: (json: string) => unknown;
+}
+
 export interface JobStatus<Value = unknown> {
   readonly ref: string;
   readonly state: JobState;
@@ -113,12 +118,18 @@ export class PicoJob<Value = unknown> {
   }
 
   /** Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them. */
-  async steps(options: CallOptions = {}): Promise<JobStep[]> {
-    const signal = onlySignal("steps", options);
+  async steps(options: StepsOptions = {}): Promise<JobStep[]> {
+    checkOptionNames("steps", options, ["parse", "signal"]);
+    const { parse = JSON.parse, signal } = options;
     const steps: JobStep[] = [];
     for (let from = 0; ; ) {
-      const page = readStepPage(await this.#routes.repeat("GET", `${this.#path}/steps?from=${from}`, signal));
-      steps.push(...page.steps);
+      const body = await this.#routes.repeatAsText("GET", `${this.#path}/steps?from=${from}`, signal);
+      const page = readStepPage(readDocument(body));
+      const texts = elementsOf(membersOf(utf8Decoder.decode(body)).get("steps") ?? "[]");
+      for (const [index, step] of page.steps.entries()) {
+        const json = membersOf(texts[index] ?? "").get("value");
+        steps.push(json === undefined ? step : { ...step, value: parse(json) });
+      }
       if (!page.more) return steps;
       from = page.next;
     }
@@ -129,8 +140,9 @@ export class PicoJob<Value = unknown> {
    * or that wait has timed out or got another value. It is safe to repeat. Throws `bad_request` for a value that JSON cannot represent.
    */
   async signal(name: string, value: unknown = null, options: CallOptions = {}): Promise<boolean> {
-    const document = { name, value: JSON.parse(utf8Decoder.decode(encodeJson(value))) };
-    return (await this.#routes.repeat("POST", `${this.#path}/signals`, onlySignal("signal", options), document)).accepted === true;
+    const json = `{"name":${JSON.stringify(name ?? null)},"value":${utf8Decoder.decode(encodeJson(value))}}`;
+    const body = await this.#routes.repeatAsText("POST", `${this.#path}/signals`, onlySignal("signal", options), json);
+    return readDocument(body).accepted === true;
   }
 
   /** Returns the name of the stream of the job's events, for `signedUrl` or `stream`. Creates it if the job has not started. */

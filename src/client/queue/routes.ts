@@ -1,4 +1,4 @@
-/** The requests under `/_sys/queues`, and their documents. Each method of `QueueRoutes` but `repeat` and `waitForOutput` makes one attempt. */
+/** The requests under `/_sys/queues`, and their documents. A method of `QueueRoutes` makes one attempt, unless it says that it retries. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
@@ -208,6 +208,13 @@ export class QueueRoutes {
     return this.#transport.repeat(attempt, signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
   }
 
+  /** Retries like `repeat`, but sends and returns JSON as text, so that numbers keep their digits. */
+  async repeatAsText(method: HttpRequest["method"], route: string, signal: Signal, json?: string): Promise<Uint8Array> {
+    const request = { ...this.#request(method, route, signal), ...(json !== undefined && jsonContent(json)) };
+    const attempt = () => this.#transport.exchange(request, requireDocument);
+    return this.#transport.repeat(attempt, signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
+  }
+
   get #exchangeMs(): number {
     return Math.min(EXCHANGE_MS_MAX, this.#transport.timeoutMs);
   }
@@ -229,6 +236,11 @@ export function sourcePathOf(source: string, queue: string): string {
 
 function jsonContent(json: string): Pick<HttpRequest, "headers" | "body"> {
   return { headers: { "content-type": "application/json" }, body: utf8Encoder.encode(json) };
+}
+
+function requireDocument({ body }: { readonly body: Uint8Array }): Uint8Array {
+  readDocument(body);
+  return body;
 }
 
 /** As elsewhere in the client, the leading slash of a name is optional. */
