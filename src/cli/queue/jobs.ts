@@ -4,19 +4,22 @@ import { JobError, type JobStatus, type PicoJob } from "../../client/queue/job.t
 import { PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { LISTED_STATES } from "../../wire/jobs.ts";
-import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
-import { OutageNotice } from "../connection/outage-notice.ts";
+import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
+import { parseExactJson } from "./exact-json.ts";
+import { forOneJob } from "./job-command.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 const JSON_FLAG = defineCallFlag("--json", null, "print one JSON object per job, with the key and headers", null);
 const COLUMNS =
   "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
-  "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate.";
+  "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate. A job that sleeps or " +
+  'waits has dashes in those, and three more: "sleep" or "wait", the name of that, and when it ends at the latest.';
+const RETRY_TEXT = "This also ends a delayed job's sleeps, and its waits without their signals. Any other job stays as it is.";
 const STATES = [...LISTED_STATES, "done"] as const;
 
 export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
@@ -53,7 +56,7 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
   forOneJob("cancel", "cancel a job, or discard a dead letter", "A running job loses its lease.", async (job, { self }) => {
     self.errors.write(`cancelled=${await job.cancel()}\n`);
   }),
-  forOneJob("retry", "run a delayed job now, or redrive a dead letter", "Any other job stays as it is.", async (job, { self }) => {
+  forOneJob("retry", "run a delayed job now, or redrive a dead letter", RETRY_TEXT, async (job, { self }) => {
     self.errors.write(`retried=${await job.retry()}\n`);
   }),
   {
@@ -78,50 +81,25 @@ async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
   }
 }
 
-/** Returns the JSON as `JSON.stringify` would print its value, except that each number keeps its digits. */
 function compactJson(json: string): string {
-  const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
-  const keepDigits = (_: string, value: unknown, context?: { readonly source: string }): unknown =>
-    typeof value === "number" && context !== undefined ? rawJSON(context.source) : value;
-  return JSON.stringify(JSON.parse(json, keepDigits));
-}
-
-/** `retryMs` replaces the default of `--retry-sec`. */
-function forOneJob(
-  name: string,
-  summary: string,
-  text: string,
-  use: (job: PicoJob, call: CommandCall) => unknown,
-  retryMs?: number,
-): CommandDefinition {
-  return {
-    name,
-    summary,
-    description: [text],
-    operands: [QUEUE_OPERAND, { name: "REF", help: "the job's reference, from pico queue jobs or pico queue send --ref" }],
-    flags: [RETRY_FLAG],
-    isClient: true,
-    examples: [{ line: `pico queue ${name} emails "$ref"`, description: summary }],
-    run(call) {
-      const notice = new OutageNotice(call.self, readRetryMs(call.values, retryMs));
-      return withQueue(call, async ({ queue }) => use(queue.job(call.operands[1] ?? ""), call), notice);
-    },
-  };
+  return JSON.stringify(parseExactJson(json));
 }
 
 function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
   return printLines(self, [values.isOn("--json") ? toJson(job) : toLine(job)]);
 }
 
-function toJson({ ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message }: JobStatus): string {
+function toJson(job: JobStatus): string {
+  const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message, isSnoozed: snoozed, wait } = job;
   const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
   const payload = message?.payload ?? undefined;
-  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload });
+  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload, snoozed, wait });
 }
 
-function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message }: JobStatus): string {
+function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {
   const columns = [ref, state, attempts, timeOrDash(dueAtMs), escapeField(error ?? "-"), escapeField(message?.body ?? "-")];
-  if (outcome !== undefined) columns.push(outcome, timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
+  if (outcome !== undefined || wait !== undefined) columns.push(outcome ?? "-", timeOrDash(endedAtMs ?? null), duplicateOf ?? "-");
+  if (wait !== undefined) columns.push(wait.type, escapeField(wait.name), timeOrDash(wait.untilMs));
   return columns.join("\t");
 }
 

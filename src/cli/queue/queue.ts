@@ -8,6 +8,7 @@ import { QUEUE_DESCRIBE_COMMAND, QUEUE_LS_COMMAND } from "./describe.ts";
 import { QUEUE_JOB_COMMANDS } from "./jobs.ts";
 import { QUEUE_SCHEDULE_COMMAND, QUEUE_SCHEDULES_COMMAND, QUEUE_UNSCHEDULE_COMMAND } from "./schedule.ts";
 import { QUEUE_SEND_COMMAND } from "./send.ts";
+import { QUEUE_SIGNAL_COMMAND, QUEUE_STEPS_COMMAND } from "./steps.ts";
 import { QUEUE_WORK_COMMAND } from "./work.ts";
 
 export const QUEUE_COMMANDS: CommandGroup = {
@@ -27,6 +28,8 @@ export const QUEUE_COMMANDS: CommandGroup = {
     QUEUE_SEND_COMMAND,
     QUEUE_WORK_COMMAND,
     ...QUEUE_JOB_COMMANDS,
+    QUEUE_STEPS_COMMAND,
+    QUEUE_SIGNAL_COMMAND,
     QUEUE_SCHEDULE_COMMAND,
     QUEUE_SCHEDULES_COMMAND,
     QUEUE_UNSCHEDULE_COMMAND,

@@ -206,6 +206,45 @@ test("jobs show how they ended, and result tells a success without a result from
   expect((await start("describe ends")).output).toEndWith("history-max=10\nsucceeded=1 failed=0\n");
 });
 
+test("a job shows its steps and what it waits for, and a signal wakes it with all the digits of its value", async () => {
+  await start("create flow");
+  const queue = client.queue("flow");
+  const ref = await queue.send("order");
+  const stop = new AbortController();
+  await queue.work(
+    async (message) => {
+      stop.abort();
+      await message.step("charge\tcard", () => ({ id: 7 }));
+      await message.waitFor("approval", 86_400_000);
+    },
+    { signal: stop.signal },
+  );
+  const withoutTimes = async (line: string) => (await start(line)).output.replaceAll(/20[\d:.T-]+Z/g, "TIME");
+  expect(await withoutTimes("jobs flow")).toBe(`${ref}\tdelayed\t0\tTIME\t-\t"order"\t-\t-\t-\twait\tapproval\tTIME\n`);
+  const wait = { type: "wait", name: "approval", untilMs: expect.any(Number) };
+  expect(JSON.parse((await start(`job flow ${ref} --json`)).output)).toMatchObject({ state: "delayed", snoozed: true, wait });
+
+  const signal = (...words: string[]) => start(`signal flow ${ref}`, { words });
+  expect(await signal("approval", "yes")).toMatchObject({ exitCode: 2, errors: expect.stringContaining('VALUE "yes" is not JSON; pass') });
+  expect(await signal("")).toMatchObject({ exitCode: 2, errors: expect.stringContaining('NAME "" has 0 characters; pass') });
+  expect(await signal("approval", '{\n"by": 1234567890123456789}')).toEqual({ exitCode: 0, output: "", errors: "accepted=true\n" });
+  expect(await signal("approval", "false")).toMatchObject({ exitCode: 1, errors: expect.stringContaining('"approval" is too late') });
+  await signal("bare");
+  await signal("negative", "-1");
+  expect(await withoutTimes(`job flow ${ref}`)).toBe(`${ref}\tready\t0\t-\t-\t"order"\n`);
+  expect((await withoutTimes(`steps flow ${ref}`)).split("\n")).toEqual([
+    'TIME\tstep\tcharge\\tcard\t-\t{"id":7}',
+    "TIME\twait\tapproval\tTIME\t-",
+    'TIME\tsignal\tapproval\t-\t{"by":1234567890123456789}',
+    "TIME\tsignal\tbare\t-\tnull",
+    "TIME\tsignal\tnegative\t-\t-1",
+    "",
+  ]);
+  const [, waited = "", signalled] = (await start(`steps flow ${ref} --json`)).output.split("\n");
+  expect(JSON.parse(waited)).toEqual({ type: "wait", name: "approval", ms: 86_400_000, atMs: expect.any(Number) });
+  expect(signalled).toContain('"value":{"by":1234567890123456789}');
+});
+
 test("exit code 75 snoozes a message with --snooze, and is otherwise a failure", async () => {
   await start("create snoozed --attempts-max 1");
   await start("send snoozed a");

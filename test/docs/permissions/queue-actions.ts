@@ -230,6 +230,38 @@ export const QUEUE_ACTIONS: Actions = {
       "pico queue job": command("job", "{ref}"),
     },
   },
+  "store a job's steps": {
+    prepare: sendJob(),
+    ways: {
+      async HTTP(caller, scene) {
+        const [message] = await queueOf(scene.root, scene).receive();
+        const body = { receipt: message?.receipt, from: 0, step: { type: "step", name: "charge", value: 7 } };
+        await request("POST", "/messages/{ref}/steps", body)(caller, scene);
+      },
+      async client(caller, scene) {
+        const errors: unknown[] = [];
+        const options = { untilEmpty: true, onError: (error: unknown) => errors.push(error) };
+        await queueOf(caller, scene).work((message) => message.step("charge", () => 7), options);
+        if (errors.length > 0) throw errors[0];
+      },
+    },
+  },
+  "list a job's steps": {
+    prepare: sendJob(),
+    ways: {
+      HTTP: request("GET", "/messages/{ref}/steps"),
+      client: (caller, scene) => jobOf(caller, scene).steps(),
+      pico: command("steps", "{ref}"),
+    },
+  },
+  "send a signal to a job": {
+    prepare: sendJob(),
+    ways: {
+      HTTP: request("POST", "/messages/{ref}/signals", { name: "approval" }),
+      client: (caller, scene) => jobOf(caller, scene).signal("approval"),
+      pico: command("signal", "{ref}", "approval"),
+    },
+  },
   "cancel a job": {
     prepare: sendJob({ output: true }),
     ways: {
