@@ -9,6 +9,8 @@ import { ServeProcess } from "./serve-process.ts";
 const root = dirname(dirname(import.meta.dir));
 const sources = join(root, "src/client");
 const testingEntry = join(root, "src/testing/index.ts");
+/** An example whose first line names a file is a module, which other examples import and run. */
+const MODULE_NAME = /^\/\/ ([\w-]+\.ts)\n/;
 const CASE_MS_MAX = 60_000;
 const TYPE_CHECK_MS_MAX = 240_000;
 
@@ -44,9 +46,21 @@ function label(file: string, codes: readonly string[]): Example[] {
 let server: ServeProcess;
 let folder: TemporaryFolder;
 
+function toRunnable(code: string): string {
+  return code
+    .replaceAll('"picomq/client"', JSON.stringify(join(sources, "index.ts")))
+    .replaceAll('"picomq/testing"', JSON.stringify(testingEntry))
+    .replaceAll("http://127.0.0.1:4437", server.picoUrl)
+    .replaceAll("http://127.0.0.1:4438", server.durableStreamsUrl);
+}
+
 beforeAll(async () => {
   folder = await makeTemporaryFolder();
   server = await ServeProcess.start(CURRENT_PROGRAM);
+  for (const { code } of examples) {
+    const name = MODULE_NAME.exec(code)?.[1];
+    if (name !== undefined) writeFileSync(join(folder.path, name), toRunnable(code));
+  }
 });
 
 afterAll(async () => {
@@ -78,21 +92,19 @@ test(
 );
 
 for (const [index, { where, code }] of examples.entries()) {
+  const moduleName = MODULE_NAME.exec(code)?.[1];
+  if (examples.some((other) => other.code.includes(`from "./${moduleName}"`))) continue;
   test(
     `${where} runs`,
     async () => {
       const path = join(folder.path, `example-${index}.ts`);
-      const runnable = code
-        .replaceAll('"picomq/client"', JSON.stringify(join(sources, "index.ts")))
-        .replaceAll('"picomq/testing"', JSON.stringify(testingEntry))
-        .replaceAll("http://127.0.0.1:4437", server.picoUrl)
-        .replaceAll("http://127.0.0.1:4438", server.durableStreamsUrl);
-      writeFileSync(path, runnable);
+      writeFileSync(path, toRunnable(code));
       const isTestFile = code.includes('"node:test"');
       const runner = isTestFile ? ["test", `--timeout=${CASE_MS_MAX}`] : [];
       const child = Bun.spawn([process.execPath, ...runner, path], { stdio: ["ignore", "pipe", "pipe"] });
       const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited, child.stdout.text()]);
-      expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: isTestFile ? expect.stringContaining(" 1 pass\n") : "" });
+      const allPassed = expect.stringContaining(` ${code.match(/^test\(/gm)?.length} pass\n`);
+      expect({ exitCode, errors }).toEqual({ exitCode: 0, errors: isTestFile ? allPassed : "" });
     },
     CASE_MS_MAX,
   );
