@@ -81,6 +81,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
     "PicoQueue.schedule": () => queue.schedule("s", 1, { everyMs: 1000, ...options }),
     "PicoQueue.unschedule": () => queue.unschedule("s", options),
     "PicoQueue.settle": () => queue.settle({ ack: ["r"] }, options),
+    "PicoJob.signal": () => job.signal("approval", { by: 7 }, options),
     "PayloadDownload.bytes": () => download.bytes(options),
     "PayloadDownload.blob": () => download.blob(options),
     "PayloadDownload.stream": () => download.stream(options).getReader().read(),
@@ -109,7 +110,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
     calls[`PicoQueue.${method}`] = () => queue[method](options);
   }
   for (const method of ["jobs", "schedules", "deadLetters"] as const) calls[`PicoQueue.${method}`] = () => queue[method](options).next();
-  for (const method of ["describe", "cancel", "retry", "result", "outputStream"] as const) {
+  for (const method of ["describe", "cancel", "retry", "result", "outputStream", "steps"] as const) {
     calls[`PicoJob.${method}`] = () => job[method](options);
   }
   for (const [name, producer] of Object.entries(producers)) {
@@ -124,6 +125,9 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
 
 /** These have tests of their own below. */
 const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "QueueMessage.report"];
+
+/** These end with their delivery's lease, which `queue/steps.test.ts` checks. */
+const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor"];
 
 const NEVER_WAITING = [
   ...["stream", "topic", "group", "queue"].map((method) => `PicoClient.${method}`),
@@ -168,7 +172,7 @@ const names = Object.keys(
 );
 
 test("every public method takes a signal, or never waits", () => {
-  const known = [...names, ...TESTED_SEPARATELY, ...NEVER_WAITING];
+  const known = [...names, ...TESTED_SEPARATELY, ...BOUND_TO_LEASE, ...NEVER_WAITING];
   expect(publicMethods().filter((name) => !known.includes(name) && !DECODERS.test(name))).toEqual([]);
 });
 
