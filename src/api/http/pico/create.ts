@@ -8,12 +8,12 @@ import { DEFAULT_CONTENT_TYPE, PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_B
 import { parsePicoTimestamp } from "../../../wire/rfc3339.ts";
 import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { encodeStreamPath } from "../../../wire/stream-name.ts";
+import { rejectTickets } from "../pipeline/payload-records.ts";
 import { readSettingHeaders } from "../pipeline/setting-headers.ts";
 import { type Exchange, type HeaderRecord, requestedName } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { createConditionally } from "../server/preconditions.ts";
 import type { PicoContext } from "./context.ts";
-import { rejectTickets } from "./payload-records.ts";
 import { picoResponse, stateHeaders } from "./responses.ts";
 import { picoCreateHeaders } from "./schemas.ts";
 import { decodePicoBody } from "./sent-records.ts";

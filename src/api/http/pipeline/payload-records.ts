@@ -2,9 +2,9 @@
 import { PicoError } from "../../../lib/errors.ts";
 import type { CheckedRecords, SentRecord } from "../../../services/payloads/payload-service.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import type { ProtocolContext } from "../pipeline/context.ts";
 import type { Exchange } from "../server/exchange.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
+import type { ProtocolContext } from "./context.ts";
 
 export function hasTickets(records: readonly SentRecord[]): boolean {
   return records.some(hasTicket);
