@@ -187,7 +187,8 @@ export function endBatch(out: ByteWriter, start: number): void {
   out.patchU32(start, byteLength);
 }
 
-function writeExtras(out: ByteWriter, record: NewRecord): void {
+/** Writes the key and the headers, which end the meta item of a record in a batch that is not plain. */
+export function writeExtras(out: ByteWriter, record: NewRecord): void {
   writeNullable(out, record.key);
   out.varint(record.headers.length + (isReference(record) ? REFERENCE_MARK : 0));
   for (const header of record.headers) {

@@ -16,6 +16,7 @@ import {
   applyTransactionChange,
   type FinishedTransaction,
   type FinishedTransactions,
+  mayHaveAborted,
   NO_TRANSACTIONS,
   noteFinished,
   type TransactionChange,
@@ -162,7 +163,7 @@ export class TailFold {
       this.#lastTimestampMs = change.timestampMs;
       this.#maxCreateTimeMs = Math.max(this.#maxCreateTimeMs, change.maxCreateTimeMs ?? change.timestampMs);
     }
-    if (change.isGap === true) this.#transactions = withGaps(this.#transactions, [change.baseOffset, change.nextOffset]);
+    if (change.isGap === true) this.#applyGap(change);
     if (change.streamSeq !== null) this.#streamSeq = change.streamSeq;
     if (change.closes) {
       this.#isClosed = true;
@@ -190,6 +191,14 @@ export class TailFold {
       producers: this.#producers,
     };
     return withTransactions(withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers), this.#transactions, this.#finished);
+  }
+
+  /**
+   * A gap's batch states that it has no records, so readers need the aborted range only as a sign that the stream has gaps. One range
+   * is enough for that, and never leaves the state without a trace. The copy of a compacted stream may have millions of gaps.
+   */
+  #applyGap({ baseOffset, nextOffset }: TailChange): void {
+    if (!mayHaveAborted(this.#transactions)) this.#transactions = withGaps(this.#transactions, [baseOffset, nextOffset]);
   }
 
   #applyTransaction(transaction: TransactionChange, change: TailChange): void {

@@ -18,13 +18,15 @@ import {
 import type { NewRecord } from "../records/record.ts";
 import { isPlainRecord } from "../records/record-batch.ts";
 import { gapBatch } from "../records/sparse-batch-writer.ts";
-import type { TailFold } from "../records/tail-fold.ts";
+import { TailFold } from "../records/tail-fold.ts";
 import type { ProducerStamp } from "../records/tail-state.ts";
 import type { TransactionChange } from "../records/transactions.ts";
 import { type EntryRecords, encodeWalEntry, type WalEntryHead } from "./entry.ts";
 
 /** The headers of an entry and its batch, without base, producer and `Stream-Seq`, rounded up. */
 const ENTRY_HEADER_BYTES = 104;
+/** A longer gap takes several entries, because a batch counts its offsets in a u32. */
+export const GAP_OFFSETS_MAX = 2 ** 30;
 
 /** One append that the stream's session has accepted. */
 export interface StreamAppend {
@@ -42,12 +44,26 @@ export interface StreamAppend {
   readonly transaction?: TransactionChange | undefined;
   /** Moves the tail to this offset and leaves a gap. The append must change nothing else. Needs the feature `walGaps`. */
   readonly gapEnd?: number;
+  /**
+   * Says at which offsets and times `records` are stored, and may leave gaps. The append must change nothing else but its producer.
+   * Needs the feature `copiedRecords`.
+   */
+  readonly runs?: readonly AppendRun[] | undefined;
+}
+
+/** Records with consecutive offsets and one timestamp. The offsets between the previous run and this one become a gap. */
+export interface AppendRun {
+  readonly offset: number;
+  /** Also that of the gap. Never below the previous run's, or the stream's last timestamp. */
+  readonly timestampMs: number;
+  /** Empty if the run only ends a gap. */
+  readonly records: NewRecords;
 }
 
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
-  if (append.gapEnd !== undefined) return 6;
+  if (append.gapEnd !== undefined || append.runs !== undefined) return 6;
   if (append.transaction !== undefined || tail.isTransactional) return 5;
   if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
   const hasCreateTimes = records instanceof PackedRecords && records.batches.some((batch) => batch.createTimes !== null);
@@ -57,9 +73,9 @@ export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
 }
 
 /** Estimates the size of the append's entries, without a tail state. */
-export function estimateAppendBytes({ records }: StreamAppend): number {
+export function estimateAppendBytes({ records, runs }: StreamAppend): number {
   if (records instanceof PackedRecords) return ENTRY_HEADER_BYTES + records.metaBytes + records.bodyBytes;
-  let bytes = ENTRY_HEADER_BYTES;
+  let bytes = ENTRY_HEADER_BYTES * (1 + (runs?.length ?? 0));
   for (const record of records) bytes += estimateRecordBytes(record);
   return bytes;
 }
@@ -81,7 +97,8 @@ export interface EncodedEntry {
 
 /** Writes the entries that follow `tail`, which is left unchanged. */
 export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, needsBase: boolean, append: StreamAppend): EncodedEntry[] {
-  const { records, timestampMs, gapEnd } = append;
+  const { records, timestampMs, gapEnd, runs } = append;
+  if (runs !== undefined) return encodeRuns(out, streamId, tail, needsBase, partsOf(tail.nextOffset, append, runs));
   if (gapEnd !== undefined) return [encodeGap(out, streamId, tail, needsBase, { gapEnd, timestampMs })];
   const origin = out.length;
   const batches = batchesOf(records);
@@ -114,6 +131,35 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
   });
 }
 
+/** Yields an append for each gap and each run, and a last one without records for the producer. */
+function* partsOf(tailOffset: number, { timestampMs: nowMs, producer }: StreamAppend, runs: readonly AppendRun[]): Generator<StreamAppend> {
+  const unchanged = { producer: null, streamSeq: null, closes: false };
+  let nextOffset = tailOffset;
+  for (const { offset, timestampMs, records } of runs) {
+    while (nextOffset < offset) {
+      nextOffset = Math.min(offset, nextOffset + GAP_OFFSETS_MAX);
+      yield { ...unchanged, records: [], timestampMs, gapEnd: nextOffset };
+    }
+    if (records.length > 0) yield { ...unchanged, records, timestampMs };
+    nextOffset += records.length;
+  }
+  yield { ...unchanged, records: [], timestampMs: nowMs, producer };
+}
+
+function encodeRuns(out: ByteWriter, streamId: number, tail: TailFold, needsBase: boolean, parts: Iterable<StreamAppend>): EncodedEntry[] {
+  const origin = out.length;
+  const fold = new TailFold(tail.state());
+  const entries: EncodedEntry[] = [];
+  for (const part of parts) {
+    const shift = out.length - origin;
+    for (const { head, start, end, batchStart } of encodeAppend(out, streamId, fold, needsBase && entries.length === 0, part)) {
+      fold.apply(head);
+      entries.push({ head, start: shift + start, end: shift + end, batchStart: batchStart === null ? null : shift + batchStart });
+    }
+  }
+  return entries;
+}
+
 function encodeGap(
   out: ByteWriter,
   streamId: number,
@@ -132,6 +178,8 @@ function encodeGap(
     producer: null,
     streamSeq: null,
     closes: false,
+    // Otherwise the gap's timestamp would count as a create time, and searches would stop at a record that does not exist.
+    maxCreateTimeMs: tail.maxCreateTimeMs,
     isGap: true,
   };
   const batchAt = encodeWalEntry(out, head, gapBatch(tail.nextOffset, gapEnd, { timestampMs, maxCreateTimeMs: tail.maxCreateTimeMs }));

@@ -71,6 +71,7 @@ const FEATURES = {
   recentActs: { version: 12, label: "asking another node for its recent acts" },
   copyMarks: { version: 12, label: "the marks of a restored copy" },
   pausedExpiry: { version: 12, label: "opening an expired stream with --pause-retention" },
+  copiedRecords: { version: 12, label: "copying records from another stream" },
   version12: { version: 12, label: "the features of command version 12" },
   steps: { version: 12, label: "the steps and signals of jobs" },
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },

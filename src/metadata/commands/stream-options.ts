@@ -71,6 +71,14 @@ export function isProtected({ options }: { readonly options?: StreamOptions | un
   return options?.protected === true;
 }
 
+/** Set before the first copy that keeps its times. No client can see or change it. */
+export const OLD_RECORDS_OPTION: StreamOptions = { hasOldRecords: true };
+
+/** Whether the stream or topic may have records that are older than itself. */
+export function hasOldRecords({ options }: { readonly options?: StreamOptions | undefined }): boolean {
+  return options?.hasOldRecords === true;
+}
+
 /** Returns the limits that trim the stream. With Kafka's policy `compact` alone, its limits are stored but have no effect. */
 export function retentionInForce(settings: { readonly retention?: Retention; readonly options?: StreamOptions }): Retention | undefined {
   return isCompacted(settings) && settings.options?.compactRetention === "ignore" ? undefined : settings.retention;

@@ -15,6 +15,7 @@ import type { KafkaStamp } from "../../engine/records/kafka-producers.ts";
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
+import type { AppendRun } from "../../engine/wal/append-entries.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { ClaimCheck } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -106,6 +107,23 @@ export interface AppendRequest {
   readonly kafka?: KafkaTerms;
   /** A job's output or a dead letter. Workers depend on these, so a full disk takes them for longer than other records. */
   readonly isSettlement?: boolean | undefined;
+  /** Set if the records come from another stream. `copyRequest` builds such a request, which needs `append`. */
+  readonly copy?: CopyTerms | undefined;
+}
+
+/** The part of the original that an append copies. A producer's epoch is `next`, so the stream remembers how far the copy has got. */
+export interface CopyTerms {
+  /** The original's offsets. If they are equal, nothing is written. */
+  readonly from: number;
+  readonly next: number;
+  /** If true, `from` must be the tail. If false, it must be the producer's position, and the records get new offsets and times. */
+  readonly keepsOffsets: boolean;
+  readonly runs: readonly CopiedRun[];
+}
+
+/** A run at its offset and time in the original. */
+export interface CopiedRun extends AppendRun {
+  readonly hasReferences: boolean;
 }
 
 export interface KafkaTerms {

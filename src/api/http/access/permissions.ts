@@ -72,9 +72,18 @@ const STREAM: Readonly<Record<ListenerKind, ChecksByMethod>> = {
  * protocol's own error for an unknown path or method.
  */
 export const UNLISTED: Check = (grant, { method }) => {
-  if (grant.coversAllStreams && STREAM_PERMISSIONS.every((permission) => grant.allows(permission))) return;
-  throw grant.refusal(`does not allow ${method} on this path; check the method and the path`);
+  if (!allowsEverything(grant)) throw grant.refusal(`does not allow ${method} on this path; check the method and the path`);
 };
+
+/** For records that keep their times and subjects, which no other request may choose. */
+export const AS_COPIER: Check = (grant) => {
+  if (allowsEverything(grant) && grant.mayCopySubjects) return;
+  throw grant.refusal("may not copy records; use a stored token that allows every operation on every stream, such as the root token");
+};
+
+function allowsEverything(grant: Grant): boolean {
+  return grant.coversAllStreams && STREAM_PERMISSIONS.every((permission) => grant.allows(permission));
+}
 
 /** Returns the check for a path that is not in the table of routes. */
 export function streamPathCheck(listener: ListenerKind, { rawPath, method }: Exchange): Check {

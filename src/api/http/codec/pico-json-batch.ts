@@ -10,7 +10,7 @@ import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../../lib/claim-check.ts";
 import { invalidBody } from "../../../lib/errors.ts";
 import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../../lib/file-name.ts";
-import { isObject } from "../../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../../lib/json-value.ts";
 import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
@@ -27,12 +27,22 @@ const HEADERS_FORM = '[{"name":"t","value":"ab"}]';
 
 /** Decodes a batch body in steps, for the work queue. It must have at least one record. Throws `bad_request` naming the invalid field. */
 export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
+  const { records } = yield* decodeJsonBatch(body, decodeRecord);
+  if (records.length === 0) throw invalidBody("records is empty, at least one record is needed");
+  return records;
+}
+
+/** Decodes each element of `records` with `decode`. Also returns the batch's `members`, in which lists are not usable. */
+export function* decodeJsonBatch<Decoded extends NewRecord>(
+  body: Uint8Array,
+  decode: (value: unknown, index: number) => Decoded,
+): Steps<{ readonly members: JsonObject; readonly records: Decoded[] }> {
   const arrays = yield* findMemberArrays(body, VALUES_MAX);
   const batch = yield* parseOutline(body, arrays);
   const cuts = isObject(batch) && Array.isArray(batch.records) ? arrays[Number(batch.records[0])] : undefined;
   if (!isObject(batch) || cuts === undefined) throw invalidBody("batch must be an object with a list named records");
   checkBatchMembers(batch);
-  const records: NewRecord[] = [];
+  const records: Decoded[] = [];
   let headerCount = 0;
   for (let chunk = 1; chunk < cuts.length; chunk++) {
     const values = JSON.parse(`[${utf8Decoder.decode(body.subarray((cuts[chunk - 1] ?? 0) + 1, cuts[chunk]))}]`) as unknown[];
@@ -40,7 +50,7 @@ export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
       if (records.length === BATCH_RECORDS_MAX) {
         throw invalidBody(`records holds more than ${BATCH_RECORDS_MAX} records, the limit per request; send fewer at a time`);
       }
-      const record = decodeRecord(value, records.length);
+      const record = decode(value, records.length);
       records.push(record);
       headerCount += record.headers.length;
     }
@@ -49,8 +59,7 @@ export function* picoJsonBatchSteps(body: Uint8Array): Steps<NewRecord[]> {
     }
     yield;
   }
-  if (records.length === 0) throw invalidBody("records is empty, at least one record is needed");
-  return records;
+  return { members: batch, records };
 }
 
 /** Parses the body with each of `arrays` replaced by `[its index]`, which leaves little to parse. */
@@ -100,7 +109,7 @@ function referenceOf(claimCheck: Uint8Array, headers: readonly RecordHeader[]): 
   return fileName === null || fileName === "" ? claim : withFileName(claim, fileName);
 }
 
-function decodeRecord(value: unknown, index: number): NewRecord & { readonly ticket?: string } {
+export function decodeRecord(value: unknown, index: number): NewRecord & { readonly ticket?: string } {
   const at = `records[${index}]`;
   if (!isObject(value)) throw invalidBody(`${at} is not an object`);
   // Any other value is an unknown member, as is the `payload` of a record that was read.

@@ -28,6 +28,8 @@ export interface Watch {
   bytesLeft: number;
   /** Appended since the last check began. */
   appendedBytes: number;
+  /** Whether records of unknown age were appended since the last check began. */
+  hasOldRecords: boolean;
 }
 
 export class RetentionSchedule {
@@ -45,7 +47,7 @@ export class RetentionSchedule {
 
   /** Starts watching a stream, and discards what was known about it. */
   watch(streamId: number, retention: Retention, dueMs: number): void {
-    const watch = { streamId, retention, dueMs: NEVER, notBeforeMs: 0, bytesLeft: 0, appendedBytes: 0 };
+    const watch = { streamId, retention, dueMs: NEVER, notBeforeMs: 0, bytesLeft: 0, appendedBytes: 0, hasOldRecords: false };
     this.#watches.set(streamId, watch);
     this.checkBy(watch, dueMs);
   }
@@ -61,6 +63,7 @@ export class RetentionSchedule {
       if (watch?.dueMs !== entry.atMs) continue;
       watch.dueMs = NEVER;
       watch.appendedBytes = 0;
+      watch.hasOldRecords = false;
       return watch;
     }
     return null;
@@ -73,6 +76,13 @@ export class RetentionSchedule {
     this.#scheduleForAppends(watch, nowMs);
   }
 
+  noteOldRecords(streamId: number, nowMs: number): void {
+    const watch = this.#watches.get(streamId);
+    if (watch === undefined) return;
+    watch.hasOldRecords = true;
+    this.checkBy(watch, nowMs);
+  }
+
   /** Schedules the next check from the result of this one, and from the appends that it may have missed. */
   noteChecked(watch: Watch, point: TrimPoint, isTrimmed: boolean, nowMs: number): void {
     const { ms } = watch.retention;
@@ -82,6 +92,7 @@ export class RetentionSchedule {
     // After a jump of the database's clock, a record can seem to have more than the whole limit left.
     if (ms !== null && point.ageLeftMs !== null) this.checkBy(watch, nowMs + Math.min(point.ageLeftMs, ms) + ageExcessMs(ms));
     if (watch.appendedBytes > 0) this.#scheduleForAppends(watch, nowMs);
+    if (watch.hasOldRecords) this.checkBy(watch, nowMs);
   }
 
   /** Schedules another attempt. Appends do not bring it forward. */

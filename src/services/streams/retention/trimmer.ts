@@ -20,7 +20,7 @@ import { LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import { OutageLog } from "../../../lib/telemetry/outage-log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Retention } from "../../../metadata/commands/retention.ts";
-import { retentionInForce } from "../../../metadata/commands/stream-options.ts";
+import { hasOldRecords, retentionInForce } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { StreamChange } from "../../../metadata/state/view.ts";
@@ -120,6 +120,12 @@ export class RetentionTrimmer {
     ack.then(note, note);
   }
 
+  /** Checks the stream once a copy is settled, because its records may be outside the age limit already. */
+  noteOldRecords(streamId: number, ack: Promise<unknown>): void {
+    const note = () => this.#schedule.noteOldRecords(streamId, this.#deps.clock.monotonicMs());
+    ack.then(note, note);
+  }
+
   /** Follows changes of retention and ownership. Must be called in the turn in which the row is applied. */
   noteApplied(commands: readonly Command[], outcomes: readonly Outcome[]): void {
     for (const [at, command] of commands.entries()) {
@@ -169,9 +175,9 @@ export class RetentionTrimmer {
     else this.#schedule.watch(streamId, retention, this.#deps.clock.monotonicMs() + this.#firstCheckInMs(entry, retention));
   }
 
-  /** Unless it is a fork, a stream that is younger than its age limit has no record outside it. */
-  #firstCheckInMs({ fork, createdAtMs }: StreamEntry, { ms, bytes }: Retention): number {
-    if (ms === null || bytes !== null || fork !== null) return 0;
+  /** Unless it is a fork or a copy, a stream that is younger than its age limit has no record outside it. */
+  #firstCheckInMs({ fork, createdAtMs, settings }: StreamEntry, { ms, bytes }: Retention): number {
+    if (ms === null || bytes !== null || fork !== null || hasOldRecords(settings)) return 0;
     return Math.min(ms, Math.max(0, createdAtMs - this.#deps.metadata.databaseTimeAgoMs(ms)));
   }
 

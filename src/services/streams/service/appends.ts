@@ -37,7 +37,10 @@ export class StreamAppends {
   constructor(private readonly deps: StreamAppendsDeps) {}
 
   append(request: AppendRequest): Promise<AppendResult> {
-    const startedMs = this.deps.clock.monotonicMs();
+    const { clock, metadata } = this.deps;
+    const enabled = request.copy === undefined ? null : enableFeature(metadata, "copiedRecords", clock);
+    if (enabled !== null) return enabled.then(() => this.append(request));
+    const startedMs = clock.monotonicMs();
     return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
   }
 
@@ -108,6 +111,7 @@ export class StreamAppends {
     const size = measureRecords(request.records);
     const ack = session.append(request, scope?.closedBelow ?? 0, this.#appendCounter(session, size, startedMs));
     if (session.entry.settings.retention !== undefined) this.deps.retention.noteAppend(session.entry, size, ack);
+    if (request.copy?.keepsOffsets === true) this.deps.retention.noteOldRecords(session.streamId, ack);
     return this.deps.deadlines.touchUntilAcked(session, ack);
   }
 

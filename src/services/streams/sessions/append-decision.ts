@@ -8,6 +8,7 @@
 
 import { closedAt, PicoError } from "../../../lib/errors.ts";
 import type { AppendRequest, Precondition } from "../stream-service.ts";
+import { copyRule } from "./copy-rule.ts";
 import { kafkaRule } from "./kafka-append.ts";
 import { checkKeys } from "./key-rule.ts";
 import { keyedRule } from "./keyed-append.ts";
@@ -63,7 +64,8 @@ export function checkPrecondition(state: AppendState, precondition: Precondition
   }
 }
 
-function ruleOf({ kafka, routed }: AppendRequest): ProducerRule {
+function ruleOf({ kafka, routed, copy }: AppendRequest): ProducerRule {
+  if (copy !== undefined) return copyRule;
   if (kafka !== undefined) return kafkaRule;
   return routed === undefined || routed.isGapless === true ? sequenceRule : keyedRule;
 }

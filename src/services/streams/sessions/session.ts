@@ -29,6 +29,7 @@ import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, Waiter, WaitOutcome } from "../stream-service.ts";
 import { decideAppend } from "./append-decision.ts";
 import { appendPurposeOf } from "./append-purpose.ts";
+import { placeRuns } from "./copy-rule.ts";
 import { deadlineAfter } from "./expiry.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
@@ -301,14 +302,14 @@ export class StreamSession implements AppendState {
     transaction: TransactionChange | undefined,
     onWritten: (() => void) | undefined,
   ): Promise<AppendResult> {
-    const { producer, records, streamSeq, close: closes } = request;
+    const { producer, records, streamSeq, close: closes, copy } = request;
     const startOffset = this.tail.nextOffset;
     const hasRecords = records.length > 0;
     const hasReferences = request.payloads !== undefined;
     const result: AppendResult = {
       kind: "appended",
       startOffset: hasRecords ? startOffset : null,
-      nextOffset: startOffset + records.length,
+      nextOffset: copy?.keepsOffsets === true ? copy.next : startOffset + records.length,
       timestampMs: hasRecords ? timestampMs : null,
       isClosed: closes,
       producerSeq: producer?.seq ?? null,
@@ -316,7 +317,8 @@ export class StreamSession implements AppendState {
     const ack = Promise.withResolvers<AppendResult>();
     const kafkaStamp = request.kafka?.stamp;
     const purpose = appendPurposeOf(this.entry, request);
-    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, purpose };
+    const runs = copy === undefined ? undefined : placeRuns(copy, this.tail, timestampMs);
+    const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, purpose, runs };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
     return ack.promise;
   }
