@@ -164,6 +164,7 @@ const FOLDER_ORDER: readonly string[] = [
   "cli/import",
   "cli/bench",
   "cli/server",
+  "cli/copy",
   "cli/config",
   "cli/admin",
   "cli/outbox",

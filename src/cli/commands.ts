@@ -4,6 +4,7 @@ import { APPEND_COMMAND } from "./append/append.ts";
 import { AUTH_GROUP } from "./auth/auth.ts";
 import { BENCH_COMMAND } from "./bench/bench.ts";
 import { CONFIG_GROUP } from "./config/config.ts";
+import { COPY_COMMAND } from "./copy/copy.ts";
 import { EXPORT_COMMAND } from "./export/export.ts";
 import type { CommandDefinition } from "./framework/command-definition.ts";
 import type { CommandGroup } from "./framework/command-group.ts";
@@ -41,6 +42,7 @@ export const COMMANDS: readonly (CommandDefinition | CommandGroup)[] = [
   TRIM_COMMAND,
   EXPORT_COMMAND,
   IMPORT_COMMAND,
+  COPY_COMMAND,
   TOPIC_GROUP,
   GROUP_COMMANDS,
   SUBSCRIPTION_COMMANDS,

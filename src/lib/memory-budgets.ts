@@ -107,6 +107,8 @@ const SIZES = {
   outboxBytes: mebibytes(4, 12, 64),
   /** The objects that a backup or a restore holds together. A larger one is copied alone. */
   copyBytes: mebibytes(16, 64, 128),
+  /** One page of `pico copy`. It holds two for each of four partitions, as text and parsed. */
+  copyPageBytes: kibibytes(256, 1024, 2048),
 } satisfies Record<string, Sizes>;
 
 export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, number>> {

@@ -1,0 +1,22 @@
+/** What the steps of one copy share. */
+import type { Clock } from "../../lib/clock.ts";
+import type { Original } from "./original.ts";
+import type { Progress } from "./progress.ts";
+import type { RemoteStream } from "./remote-stream.ts";
+
+export interface CopyOptions {
+  readonly source: RemoteStream;
+  readonly target: RemoteStream;
+  readonly isBackup: boolean;
+  readonly keepsOffsets: boolean;
+  readonly keepsRetention: boolean;
+  readonly pageBytes: number;
+  readonly clock: Clock;
+  readonly progress: Progress;
+  /** Takes a line of the report. */
+  readonly report: (line: string) => void;
+}
+
+export interface CopyPlan extends CopyOptions {
+  readonly original: Original;
+}

@@ -1,0 +1,118 @@
+/**
+ * Copies one stream or topic, in this order: create, records, trim, groups, settings, close. Each step does only what is missing, so
+ * repeating the command completes an interrupted copy.
+ */
+import { isStreamError } from "../../client/core/stream-error.ts";
+import { listNames } from "../../client/group/routes.ts";
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { PicoError } from "../../lib/errors.ts";
+import type { JsonObject } from "../../lib/json-value.ts";
+import { isDefaultType, mimeOf } from "../../lib/mime.ts";
+import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+import { unlessDenied } from "../connection/credential.ts";
+import { describeError } from "../framework/format-error.ts";
+import { appendRecords } from "./append-records.ts";
+import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
+import { advanceGroup, type GroupOffsets, readGroups } from "./groups.ts";
+import { OffsetCopy } from "./keep-offsets.ts";
+import { isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./original.ts";
+import { Refusal } from "./refusal.ts";
+import { RemotePartition } from "./remote-partition.ts";
+import type { RemoteStream } from "./remote-stream.ts";
+import { copySettings, createTarget, requireCopyRoute } from "./target.ts";
+
+const QUEUES_AT_ONCE = 8;
+
+/** Throws `Refusal` if another command would work. */
+export async function copyStream(options: CopyOptions): Promise<void> {
+  const { source, target, keepsOffsets, clock, progress, report } = options;
+  const existing = await target.layout();
+  await requireCopyRoute(target, existing);
+  const layout = await findOriginal(options);
+  if (keepsOffsets) await checkOffsetsCanStay(options, layout);
+  else if (existing !== null && isSameStream(layout, existing)) {
+    throw new Refusal(`${target.name} is the original itself, so --append would store its records twice`, ["otherName"]);
+  }
+  // The groups are read before the tails, so that no position is beyond the copy's end.
+  const groups = keepsOffsets && source.name === target.name ? await unlessDenied(readGroups(source)) : [];
+  const plan = { ...options, original: await readOriginal(source, layout, clock) };
+  progress.begin(plan.original.partitions);
+
+  const created = existing ?? (await createTarget(plan));
+  const config = await target.config();
+  const problems = keepsOffsets ? await copyAll(plan, created, config, groups) : await appendAll(plan, created, config);
+  if (plan.original.config.files !== undefined && config.files === undefined) {
+    report("files and columns stay off, because they would export every record again; pico topic set turns them on");
+  }
+  const heldBack = plan.original.partitions.find(({ isHeldBack }) => isHeldBack);
+  if (heldBack !== undefined) {
+    const { remote, tail } = heldBack;
+    problems.push(`an open transaction hides the records of ${remote.label} from offset ${tail} on; repeat the command once it has ended`);
+  }
+  if (problems.length > 0) throw new PicoError("conflict", `the copy is not complete: ${problems.join(". Also, ")}`);
+}
+
+async function findOriginal({ source, isBackup }: CopyOptions): Promise<TopicLayout> {
+  const where = isBackup ? "the backup" : source.transport.base;
+  const layout = await source.layout().catch((error: unknown) => {
+    // The usual advice is about the target's flags.
+    if (!isStreamError(error)) throw error;
+    const isDenied = error.code === "unauthenticated" || error.code === "permission_denied";
+    const remedy = isDenied ? "pass a token for it with --from-token" : "check --from";
+    throw new PicoError("unavailable", `cannot read from ${where}: ${describeError(error)}; ${remedy}`, {}, error);
+  });
+  if (layout !== null) return layout;
+  const remedy = isBackup ? "check the name, or choose an earlier generation with --at" : "check the name and --from";
+  throw new PicoError("not_found", `${where} has no stream or topic ${source.name}; ${remedy}`);
+}
+
+/** Returns what is left undone. `groups` is null if the source's token may not list them. */
+async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, groups: readonly GroupOffsets[] | null): Promise<string[]> {
+  const { target, original, report } = plan;
+  await new OffsetCopy(plan, layout, config).run();
+  const problems = groups === null ? ["the source's token may not list groups; repeat the command with one that may"] : [];
+  for (const offsets of groups ?? []) {
+    const { group } = offsets;
+    const outcome = await advanceGroup(target, offsets);
+    if (outcome === "moved") report(`group ${group} continues where it was`);
+    if (outcome === "hasMembers") problems.push(`group ${group} has members, so it cannot be moved; stop them and repeat the command`);
+  }
+  await copySettings(plan, layout, config);
+  const type = String(config.contentType);
+  if (!isDefaultType(type) && mimeOf(type) !== mimeOf(String(original.config.contentType))) {
+    report(`${target.name} keeps its content type ${type}; the original has ${original.config.contentType}`);
+  }
+  if (original.layout.closed && !original.partitions.some(({ isHeldBack }) => isHeldBack)) await target.close();
+  return problems;
+}
+
+/** A target that has records keeps its own settings. Those of an empty one come first, while a later run can still tell that. */
+async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject): Promise<string[]> {
+  const extents = await mapConcurrently(layout.segments, PARTITIONS_AT_ONCE, ({ id }) =>
+    RemotePartition.of(plan.target, layout, id).extent(),
+  );
+  if (layout.omittedSegments === 0 && extents.every(({ tail }) => tail === 0)) await copySettings(plan, layout, config);
+  await appendRecords(plan, layout);
+  return [];
+}
+
+async function checkOffsetsCanStay({ source, target }: CopyOptions, layout: TopicLayout): Promise<void> {
+  if (layout.kind === "elastic") {
+    throw new Refusal(`${source.name} is an elastic topic, whose segments and offsets cannot be copied`, ["appendByKey"]);
+  }
+  // Only a queue knows which records of its source are finished, so it would run all of a copy's again.
+  const queue = (await queueOf(target)) ?? (source.name === target.name ? await unlessDenied(queueOf(source)) : null);
+  if (queue !== null) throw new Refusal(`${target.name} holds the jobs of queue ${queue}`, ["otherName", "appendAsJobs"]);
+}
+
+/** Returns the name of a queue whose source is this stream, or null. */
+async function queueOf(stream: RemoteStream): Promise<string | null> {
+  const names = await Array.fromAsync(listNames(stream.transport, "/_sys/queues", {}));
+  const sources = await mapConcurrently(names, QUEUES_AT_ONCE, (name) =>
+    stream.get<{ readonly source: string }>(`/_sys/queues/${encodeURIComponent(name)}`).then(
+      ({ source }) => source,
+      (error: unknown) => (isStreamError(error, "not_found") ? null : Promise.reject(error)),
+    ),
+  );
+  return names[sources.indexOf(stream.name)] ?? null;
+}

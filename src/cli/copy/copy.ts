@@ -1,0 +1,138 @@
+/** `pico copy`. Prints a report on stdout, and progress and refusals on stderr. */
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import type { MemoryLimit } from "../../io/memory-limit.ts";
+import { PicoError } from "../../lib/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
+import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
+import { budgetsOf } from "../../node/config/settings.ts";
+import { formatMoment } from "../../node/ops/backup/report.ts";
+import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";
+import { type ClientSettings, RETRY_FLAG, readClientSettings, readRetryMs, toClientOptions } from "../connection/client-flags.ts";
+import { CLUSTER_ID_DEFAULT, readClusterId } from "../connection/cluster-id.ts";
+import { parseStreamOperand } from "../connection/open-stream.ts";
+import { OutageNotice } from "../connection/outage-notice.ts";
+import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
+import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
+import { parseEndpoint } from "../framework/flag-values.ts";
+import { unsupported } from "../framework/format-error.ts";
+import { printNote } from "../framework/print-note.ts";
+import { ProgressLine } from "../framework/progress-line.ts";
+import { toPlainLine } from "../framework/terminal-text.ts";
+import { logToStderr, printLines, printWarnings, readPlace } from "../server/copy-command.ts";
+import { readMoment } from "../server/restore.ts";
+import { chooseMemoryLimit, MEMORY_LIMIT_FLAG } from "../server/serve-memory.ts";
+import { copyStream } from "./copy-stream.ts";
+import { Progress } from "./progress.ts";
+import { describeRemedies, Refusal } from "./refusal.ts";
+import { RemoteStream } from "./remote-stream.ts";
+
+export const COPY_COMMAND: CommandDefinition = {
+  name: "copy",
+  summary: "copy a stream or topic from a backup or another server",
+  description: [
+    "Keeps its partitions, offsets, times, keys, payloads and settings, and without --as also the positions of its groups. Stop its " +
+      "producers and consumers first. The token needs every operation on every stream.",
+    "If the command is interrupted, or the original has grown, run it again: it stores nothing twice. If the name has other records, " +
+      "it copies nothing, and prints the commands that work.",
+  ],
+  operands: [STREAM_OPERAND],
+  flags: [
+    defineCallFlag("--from", "DIR|URI|URL", "an archive or a data directory, or the address of a server's stream listener", null),
+    defineFlag("--from-token", "TOKEN", "bearer token for that server", "none, or --token if both servers are the same"),
+    defineCallFlag("--at", "TIME", "the archive's last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
+    defineFlag("--cluster-id", "NAME", "the cluster whose backup is read", CLUSTER_ID_DEFAULT),
+    defineCallFlag("--as", "NAME", "name of the copy", "that of the original"),
+    defineCallFlag("--append", null, "add the records after those that the name has, at new offsets", null),
+    defineCallFlag("--no-retention", null, "leave out retention, TTL and expiry, which may remove old records at once", null),
+    RETRY_FLAG,
+    MEMORY_LIMIT_FLAG,
+  ],
+  isClient: true,
+  examples: [
+    { line: "pico copy /orders --from s3://backups/pico", description: "bring a deleted topic back from the newest generation" },
+    { line: "pico copy /orders --from s3://backups/pico --at 2d --as /orders-old", description: "copy it as it was two days ago" },
+    { line: "pico copy /orders --from https://old.example.com:4437", description: "move it here from another cluster" },
+  ],
+  run: copy,
+};
+
+type ServerAccess = Pick<ClientSettings, "endpoint" | "token">;
+
+async function copy(call: CommandCall): Promise<number> {
+  const { values, self } = call;
+  const sourceName = parseStreamOperand(call.operands[0] ?? "");
+  const targetName = parseStreamOperand(values.text("--as")?.text ?? sourceName);
+  const settings = await readClientSettings(values, self);
+  if (settings.protocol !== "pico") throw unsupported("pico copy needs the Pico protocol; select its listener, and leave out --protocol");
+  const retryMs = readRetryMs(values);
+  const memoryLimit = chooseMemoryLimit(values, self.readMemoryLimit?.());
+  const budgets = budgetsOf({ memoryLimit });
+  using _guard = new MemoryGuard(self.clock, systemMemory, budgets);
+
+  const line = new ProgressLine(self);
+  const connect = ({ endpoint, token }: ServerAccess, name: string): RemoteStream => {
+    const options = toClientOptions({ endpoint, token, network: settings.network }, new OutageNotice(self, retryMs, line));
+    return new RemoteStream(new Transport(options, picoError), name);
+  };
+  await using opened = new AsyncDisposableStack();
+  const server = readSourceServer(call, settings);
+  const source = connect(server ?? opened.use(await openArchive(call, memoryLimit)), sourceName);
+  const target = connect(settings, targetName);
+  const progress = new Progress(self, line);
+  const report: string[] = [];
+  const finish = async (): Promise<void> => {
+    line.clear();
+    if (report.length > 0) await printLines(self, report);
+    else if (progress.recordCount > 0) printNote(self, `stopped after ${formatCount(progress.recordCount, "record")}, which stay`);
+  };
+  try {
+    await copyStream({
+      source,
+      target,
+      isBackup: server === null,
+      keepsOffsets: !values.isOn("--append"),
+      keepsRetention: !values.isOn("--no-retention"),
+      pageBytes: budgets.copyPageBytes,
+      clock: self.clock,
+      progress,
+      report: (text) => report.push(text),
+    }).finally(finish);
+    return 0;
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    printNote(self, error.message);
+    const remedies = await describeRemedies(error.remedies, { values, sourceName, target });
+    self.errors.write(remedies.map((text) => `${toPlainLine(text)}\n`).join(""));
+    return 1;
+  }
+}
+
+/** Returns null unless `--from` is a URL. The target's token is never sent to another server. */
+function readSourceServer({ values }: CommandCall, target: ServerAccess): ServerAccess | null {
+  const from = values.text("--from");
+  if (from === null || !/^https?:/i.test(from.text)) return null;
+  if (values.isGiven("--at"))
+    throw new PicoError("settings", "--at needs an archive; a server has only its current state", { flag: "--at" });
+  const endpoint = parseEndpoint(from);
+  const addressOf = (url: string): string => new URL(url).href.replace(/\/+$/, "");
+  const isTarget = addressOf(endpoint) === addressOf(target.endpoint);
+  // The variable may still be set for another cluster.
+  const given = isTarget ? values.text("--from-token", []) : values.text("--from-token");
+  return { endpoint, token: given?.text ?? (isTarget ? target.token : null) };
+}
+
+async function openArchive(call: CommandCall, memoryLimit: MemoryLimit | undefined): Promise<OpenedGeneration> {
+  const { values, self } = call;
+  const { clock, random, startNode } = self;
+  const place = readPlace(call, "--from");
+  if (place === undefined) {
+    throw new PicoError("settings", "--from is required; pass a directory, s3://BUCKET/PREFIX or a server's URL", { flag: "--from" });
+  }
+  const budgets = budgetsOf({ memoryLimit });
+  const deps = { clusterId: readClusterId(values), clock, random, log: logToStderr(self), onProgress: () => {}, budgets };
+  const generation = await openGeneration(deps, place, { atMs: readMoment(call), listeners: "pico", memoryLimit, startNode });
+  printWarnings(self, generation.warnings);
+  printNote(self, `opened the backup of ${formatMoment(generation.atMs)}`);
+  return generation;
+}

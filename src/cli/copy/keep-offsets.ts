@@ -1,0 +1,127 @@
+/**
+ * Copies records to their own offsets. The copy's tail is all the progress there is to remember, so no record can be stored twice.
+ *
+ * Invariant: nothing is written unless every partition of the target is the beginning of the original's.
+ */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { formatCount } from "../../lib/format-count.ts";
+import type { JsonObject } from "../../lib/json-value.ts";
+import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+import { type Continuation, findContinuation, type Mismatch } from "./continuation.ts";
+import type { CopyPlan } from "./copy-plan.ts";
+import { isSameStream, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
+import { readParts, withEventTime, withTickets } from "./parts.ts";
+import { Refusal, type Remedy } from "./refusal.ts";
+import { RemotePartition } from "./remote-partition.ts";
+
+export class OffsetCopy {
+  /** The records that this run has given a new append time. */
+  #retimedCount = 0;
+
+  /** `layout` and `config` are the target's. */
+  constructor(
+    private readonly plan: CopyPlan,
+    private readonly layout: TopicLayout,
+    private readonly config: JsonObject,
+  ) {}
+
+  /** Throws `Refusal`. */
+  async run(): Promise<void> {
+    const { original, target, progress, report } = this.plan;
+    await this.#checkShape();
+    const starts = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, async (partition) => {
+      const continuation = await this.#continuationOf(partition);
+      progress.advance(partition, continuation.tail, 0);
+      return { partition, continuation };
+    });
+    await mapConcurrently(starts, PARTITIONS_AT_ONCE, async ({ partition, continuation }) => {
+      for (let from = continuation; !(await this.#copyFrom(partition, from)); ) from = await this.#continuationOf(partition);
+      await this.#trim(partition);
+    });
+    report(`copied ${formatCount(progress.recordCount, "record")} to ${target.name}, at their offsets`);
+    if (this.#retimedCount > 0) {
+      report(`${formatCount(this.#retimedCount, "record")} got a new append time, because a payload cannot keep its own`);
+    }
+    if (starts.some(({ partition, continuation }) => continuation.start > partition.start)) {
+      report(`retention has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`);
+    }
+  }
+
+  async #checkShape(): Promise<void> {
+    const { original, target } = this.plan;
+    const { kind, segments } = this.layout;
+    if (kind === "elastic")
+      throw new Refusal(`${target.name} is an elastic topic, which cannot keep offsets`, ["otherName", "appendByKey"]);
+    const count = original.partitions.length;
+    if (segments.length === count) return;
+    const problem = `${target.name} has ${formatCount(segments.length, "partition")}, and the original has ${count}`;
+    throw new Refusal(problem, await this.#remediesForOtherRecords());
+  }
+
+  async #continuationOf(partition: OriginalPartition): Promise<Continuation> {
+    const target = this.#targetOf(partition);
+    const found = await findContinuation(this.plan, partition, target, this.config);
+    if (found.kind === "continues") return found;
+    throw await this.#refusalOf(found, target);
+  }
+
+  /** Returns false if another append came first. That may be a request of an earlier run. */
+  async #copyFrom(partition: OriginalPartition, { tail, lastTimestampMs }: Continuation): Promise<boolean> {
+    const { source, target, pageBytes, progress } = this.plan;
+    const { remote, producer } = partition;
+    const copy = this.#targetOf(partition);
+    let keptFromMs = lastTimestampMs;
+    for await (const { from, next, records } of readParts(remote, tail, partition.tail, pageBytes)) {
+      let retimedCount = 0;
+      const timed = records.map((record) => {
+        // Append times never decrease, so the new one of a payload applies to all later records too.
+        if (record.payload !== undefined) keptFromMs = Number.POSITIVE_INFINITY;
+        if (record.timestamp >= keptFromMs) return record;
+        retimedCount += 1;
+        return withEventTime(record);
+      });
+      const otherTail = await copy.write({ from, next, records: await withTickets(timed, source, target), producer, append: false });
+      // After a lost response, the tail is `next`. Other appends could move it there too, but not the producer's position.
+      const isStored = otherTail === null || (otherTail === next && (await copy.positionOf(producer)) === next);
+      if (!isStored) return false;
+      this.#retimedCount += retimedCount;
+      progress.advance(partition, next, records.length);
+    }
+    return true;
+  }
+
+  /** Trims only a gap. A repeated copy keeps the records that the original has trimmed in the meantime. */
+  async #trim(partition: OriginalPartition): Promise<void> {
+    if (partition.start === 0 || this.config.protected === true) return;
+    const copy = this.#targetOf(partition);
+    const { start } = await copy.extent();
+    if (start < partition.start && (await copy.lastRecordIn(start, partition.start)) === null) await copy.trim(partition.start);
+  }
+
+  #targetOf({ id }: OriginalPartition): RemotePartition {
+    return RemotePartition.of(this.plan.target, this.layout, id);
+  }
+
+  async #refusalOf(mismatch: Mismatch, { label }: RemotePartition): Promise<Refusal> {
+    switch (mismatch.kind) {
+      case "trimmed": {
+        const problem = `${label} is trimmed up to offset ${mismatch.start}, and records cannot be put before that`;
+        return new Refusal(problem, ["otherNameWithoutRetention"]);
+      }
+      case "ahead":
+        return new Refusal(`${label} already has the original's records, and newer ones`, ["otherName"]);
+      case "differs":
+        return new Refusal(`${label} has records that the original does not have`, await this.#remediesForOtherRecords());
+    }
+  }
+
+  /** Offers only commands that store no record twice. */
+  async #remediesForOtherRecords(): Promise<Remedy[]> {
+    const { original } = this.plan;
+    if (isSameStream(original.layout, this.layout)) return ["otherName"];
+    const shared = original.partitions.slice(0, this.layout.segments.length);
+    const positions = await mapConcurrently(shared, PARTITIONS_AT_ONCE, (each) => this.#targetOf(each).positionOf(each.producer));
+    if (positions.every((position) => position === 0)) return ["otherName", "replace"];
+    return this.layout.segments.length === original.partitions.length ? ["otherName", "append"] : ["otherName"];
+  }
+}

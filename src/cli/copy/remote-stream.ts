@@ -1,0 +1,63 @@
+/** The requests of `pico copy` to a whole stream or topic, on either side. */
+import { isStreamError } from "../../client/core/stream-error.ts";
+import { pathOf, withQuery } from "../../client/core/stream-path.ts";
+import type { HttpRequest, HttpResponse, Transport } from "../../client/http/transport.ts";
+import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import type { JsonObject } from "../../lib/json-value.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
+import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+
+export class RemoteStream {
+  constructor(
+    readonly transport: Transport,
+    readonly name: string,
+  ) {}
+
+  /** Returns null if there is no such stream or topic. */
+  layout(): Promise<TopicLayout | null> {
+    return this.get<TopicLayout>(`/_sys/topics${pathOf(this.name)}`).catch((error: unknown) => {
+      if (isStreamError(error, "not_found")) return null;
+      throw error;
+    });
+  }
+
+  /** The highest stamp that any active segment has of the producer, whose id must be one that the layout lists. */
+  async lastStampOf(producerId: string): Promise<{ readonly epoch: number; readonly lastSeq: number } | null> {
+    const { imports } = await this.get<TopicLayout>(withQuery(`/_sys/topics${pathOf(this.name)}`, { state: "active", imports: "true" }));
+    return imports?.find(({ id }) => id === producerId) ?? null;
+  }
+
+  config(): Promise<JsonObject> {
+    return this.get(`/_streams${pathOf(this.name)}`);
+  }
+
+  async configure(change: JsonObject): Promise<void> {
+    if (Object.keys(change).length > 0) await this.sendJson("PATCH", `/_streams${pathOf(this.name)}`, change);
+  }
+
+  async head(): Promise<Headers> {
+    return (await this.send("HEAD", pathOf(this.name))).headers;
+  }
+
+  async create(headers: NonNullable<HttpRequest["headers"]>): Promise<void> {
+    await this.send("PUT", pathOf(this.name), headers);
+  }
+
+  async close(): Promise<void> {
+    await this.send("POST", pathOf(this.name), { [PICO_HEADERS.closed]: "true" });
+  }
+
+  async get<Document>(path: string): Promise<Document> {
+    return JSON.parse(utf8Decoder.decode((await this.send("GET", path)).body));
+  }
+
+  /** Every request of a copy is safe to repeat. */
+  send(method: HttpRequest["method"], path: string, headers: HttpRequest["headers"] = {}): Promise<HttpResponse> {
+    return this.transport.request({ method, path, headers, isRepeatable: true });
+  }
+
+  sendJson(method: HttpRequest["method"], path: string, document: object): Promise<HttpResponse> {
+    const body = utf8Encoder.encode(JSON.stringify(document));
+    return this.transport.request({ method, path, headers: { "content-type": "application/json" }, body, isRepeatable: true });
+  }
+}

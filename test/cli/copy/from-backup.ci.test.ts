@@ -1,0 +1,161 @@
+/** The accident with which the page on recovery begins, with a real Kafka client and the page's own commands. */
+import { expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { Kafka, logLevel, Partitioners, type Producer } from "kafkajs";
+import { setupIn } from "../../../src/node/ops/backup/setup.ts";
+import { startKafkaNode } from "../../api/kafka/support/nodes.ts";
+import { RawProducer } from "../../api/kafka/transactions/producer.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { Server, until } from "./servers.ts";
+
+const TEST_MS_MAX = 180_000;
+const PARTITIONS = [0, 1, 2];
+const FIRST_TIME_MS = 1_700_000_000_000;
+const PAGE = readFileSync(join(import.meta.dir, "../../../docs/operate/recovery.md"), "utf8");
+
+interface Message {
+  readonly key: string;
+  readonly value: string;
+  readonly timestamp: string;
+}
+
+/** Numbers its messages, and gives each a time of its own. */
+class Writer {
+  readonly acknowledged: Message[] = [];
+  #count = 0;
+
+  constructor(private readonly producer: Producer) {}
+
+  next(keyOf: (number: number) => string, count: number): Message[] {
+    return Array.from({ length: count }, () => {
+      const number = this.#count++;
+      return { key: keyOf(number), value: `order ${number}`, timestamp: String(FIRST_TIME_MS + number) };
+    });
+  }
+
+  /** Each key is new, so compaction keeps all of these. */
+  async send(count: number): Promise<void> {
+    const messages = this.next((number) => `key ${number}`, count);
+    await this.producer.send({ topic: "orders", messages });
+    this.acknowledged.push(...messages);
+  }
+}
+
+async function consume(kafka: Kafka, lastValues: ReadonlySet<string>): Promise<Message[]> {
+  const consumer = kafka.consumer({ groupId: "billing", maxWaitTimeInMs: 100 });
+  const seen: Message[] = [];
+  await consumer.subscribe({ topic: "orders", fromBeginning: true });
+  await consumer.run({
+    eachMessage: async ({ message: { key, value, timestamp } }) => void seen.push({ key: String(key), value: String(value), timestamp }),
+  });
+  await until(async () => lastValues.isSubsetOf(new Set(seen.map(({ value }) => value))));
+  await consumer.disconnect();
+  return seen;
+}
+
+function sorted(messages: readonly Message[]): Message[] {
+  return messages.toSorted((left, right) => Number(left.timestamp) - Number(right.timestamp));
+}
+
+test(
+  "after a topic is deleted under load and created again, the guide gives its group every record that it had not committed",
+  async () => {
+    await using folder = await makeTemporaryFolder();
+    const data = join(folder.path, "data");
+    const archive = join(folder.path, "archive");
+    await using node = await startKafkaNode({ ...setupIn(data, "picomq"), uploadIntervalMs: 200 });
+    const server = new Server(node.http.pico);
+    const kafka = new Kafka({ brokers: [node.bootstrap], logLevel: logLevel.NOTHING, retry: { initialRetryTime: 20, retries: 12 } });
+    const createPartitioner = Partitioners.DefaultPartitioner;
+    const producer = kafka.producer({ createPartitioner });
+    const transactional = kafka.producer({ createPartitioner, transactionalId: "shop", idempotent: true, maxInFlightRequests: 1 });
+    await Promise.all([producer.connect(), transactional.connect()]);
+    const writer = new Writer(producer);
+    const readAll = async () => (await Promise.all(PARTITIONS.map((id) => server.records(`/orders?partition=${id}`)))).flat();
+
+    await server.succeed("create", "/orders", "--partitions", "3", "--compact", "--compact-max-lag", "1s");
+    await writer.send(30);
+    await server.succeed("group", "reset", "billing", "/orders", "--to", "end");
+    const committedCount = writer.acknowledged.length;
+    const updates = writer.next((number) => `updated ${number % 5}`, 50);
+    await producer.send({ topic: "orders", messages: updates });
+    writer.acknowledged.push(...updates.slice(-5));
+    await until(async () => (await readAll()).length === writer.acknowledged.length);
+    for (const outcome of ["abort", "commit", "abort"] as const) {
+      const transaction = await transactional.transaction();
+      const messages = writer.next((number) => `key ${number}`, 9);
+      await transaction.send({ topic: "orders", messages });
+      await transaction[outcome]();
+      if (outcome === "commit") writer.acknowledged.push(...messages);
+      await writer.send(6);
+    }
+    // This transaction is open in the backup, and hides the records after it.
+    const unfinished = await transactional.transaction();
+    await unfinished.send({ topic: "orders", messages: writer.next((number) => `key ${number}`, 9) });
+    await writer.send(12);
+    await server.succeed("backup", "--data-dir", data, "--to", archive);
+    const backedUp = writer.acknowledged.splice(0).slice(committedCount);
+    await unfinished.abort();
+
+    let isLoaded = true;
+    const load = (async () => {
+      while (isLoaded) await writer.send(1).catch(() => {});
+    })();
+    await until(async () => writer.acknowledged.length >= 5);
+    await server.succeed("delete", "/orders");
+    const lostCount = writer.acknowledged.length;
+    await until(async () => writer.acknowledged.length >= lostCount + 20);
+    isLoaded = false;
+    await load;
+    await Promise.all([producer.disconnect(), transactional.disconnect()]);
+    const since = (await server.records("/orders")).map(({ key, body, event_time }) => ({
+      key: String(key),
+      value: String(body),
+      timestamp: String(event_time),
+    }));
+    expect(since).toEqual(expect.arrayContaining(writer.acknowledged.slice(-19)));
+
+    const [first = "", second = ""] = [...PAGE.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, block = ""]) =>
+      block.replaceAll("s3://backups/pico", archive).replaceAll("$PICO_ENDPOINT", server.url),
+    );
+    expect(first).toStartWith(`pico copy /orders --from ${archive}`);
+    expect((await server.pico(["copy", "/orders", "--from", archive])).errors).toContain("has 1 partition, and the original has 3");
+    await server.follow(second);
+
+    const expected = [...backedUp, ...since];
+    expect(sorted(await consume(kafka, new Set(expected.map(({ value }) => value))))).toEqual(sorted(expected));
+    expect(await readAll()).toHaveLength(committedCount + expected.length);
+    expect(await server.json("GET", "/_streams/orders")).toMatchObject({ partitions: 3, compact: true });
+
+    // Compaction works on the copy's gaps too.
+    await server.append("/orders", "updated 0=again");
+    await until(async () => (await readAll()).filter(({ key }) => key === "updated 0").length === 1);
+    expect(await readAll()).toHaveLength(committedCount + expected.length);
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a copy from a server fails while an open transaction hides records, and completes once it has ended",
+  async () => {
+    await using node = await startKafkaNode();
+    const server = new Server(node.http.pico);
+    await server.succeed("create", "/orders");
+    const producer = new RawProducer(await node.connect(), 2);
+    await producer.init();
+    await server.append("/orders", "before");
+    await producer.send("undecided");
+    await server.append("/orders", "hidden");
+    const words = ["copy", "/orders", "--from", server.url, "--as", "/saved"];
+    expect(await server.pico(words)).toMatchObject({
+      exitCode: 1,
+      errors: expect.stringContaining("hides the records of /orders from offset 1"),
+    });
+    await producer.end("abort");
+    await until(async () => (await server.extent("/orders"))[1] === 3);
+    await server.succeed(...words);
+    expect(await server.records("/saved")).toEqual(await server.records("/orders"));
+  },
+  TEST_MS_MAX,
+);
