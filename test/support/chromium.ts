@@ -4,6 +4,8 @@ import { type Browser, chromium } from "playwright-core";
 import { closeSuite } from "./test-report.ts";
 
 export const CHROMIUM_PATH = process.env.PICO_TEST_CHROMIUM ?? "/usr/bin/chromium";
+/** The same engine without the browser's own interface, which takes CPU time for every page. */
+const HEADLESS_SHELL_PATH = "/usr/bin/chromium-headless-shell";
 
 /** Playwright disables these. Chromium reads only the last `--disable-features`, so ours must repeat them. */
 const FEATURES_DISABLED_BY_PLAYWRIGHT = [
@@ -39,6 +41,12 @@ const FLAGS = [
 /** Launches Chromium with any extra flags. Returns null if it is not installed. */
 export async function launchChromium(flags: readonly string[] = []): Promise<Browser | null> {
   return existsSync(CHROMIUM_PATH) ? chromium.launch({ executablePath: CHROMIUM_PATH, args: [...FLAGS, ...flags] }) : null;
+}
+
+/** For suites that open many pages. Launches the headless shell if it is installed and no other browser is selected, and else Chromium. */
+export async function launchLightChromium(): Promise<Browser | null> {
+  const isShellUsable = process.env.PICO_TEST_CHROMIUM === undefined && existsSync(HEADLESS_SHELL_PATH);
+  return isShellUsable ? chromium.launch({ executablePath: HEADLESS_SHELL_PATH, args: FLAGS }) : launchChromium();
 }
 
 /** Ends a suite that found no Chromium: fails if `CI` is set, and otherwise skips with the reason. Returns the exit code. */

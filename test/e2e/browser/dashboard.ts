@@ -6,10 +6,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core";
-import { launchChromium } from "../../support/chromium.ts";
+import { launchLightChromium } from "../../support/chromium.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster/node-process.ts";
 import { program } from "../cluster/test-node.ts";
+import { loadAsBundle } from "./bundle.ts";
 
 /** The default timeout for waits, generous enough for a busy machine. */
 const WAIT_MS_MAX = 90_000;
@@ -47,6 +48,7 @@ export class Dashboard implements AsyncDisposable {
   readonly #contexts: BrowserContext[] = [];
   readonly #expectedFailures: RegExp[] = [];
   #node: NodeProcess;
+  #hasOpenedPage = false;
 
   private constructor(
     readonly ports: Ports,
@@ -68,7 +70,7 @@ export class Dashboard implements AsyncDisposable {
   static async start(given: Pick<NodeOptions, "flags" | "environment"> = {}): Promise<Dashboard> {
     const directory = mkdtempSync(join(tmpdir(), "pico-dashboard-"));
     const ports = await freePorts();
-    if (sharedBrowser?.isConnected() !== true) sharedBrowser = await launchChromium();
+    if (sharedBrowser?.isConnected() !== true) sharedBrowser = await launchLightChromium();
     const browser = sharedBrowser;
     if (browser === null) throw new Error("Chromium is not installed");
     const options = { program, dataDirectory: join(directory, "data"), ports, logPath: join(directory, "log"), ...given };
@@ -93,7 +95,8 @@ export class Dashboard implements AsyncDisposable {
 
   /** Creates a fresh browser session with empty storage. */
   async newContext(options: BrowserContextOptions = {}): Promise<BrowserContext> {
-    const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, ...options });
+    // Without a GPU, an endless animation takes a tenth of a core.
+    const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, reducedMotion: "reduce", ...options });
     context.setDefaultTimeout(WAIT_MS_MAX);
     await context.addInitScript({
       content: "addEventListener('securitypolicyviolation', (e) => console.error('policy: ' + e.violatedDirective + ' ' + e.blockedURI))",
@@ -103,10 +106,12 @@ export class Dashboard implements AsyncDisposable {
     return context;
   }
 
-  /** Opens a monitored page at `#…`. */
+  /** Opens a monitored page at `#…`. The first one loads the node's own modules, and later ones a bundle of them. */
   async open(hash: string, context?: BrowserContext): Promise<Page> {
     const page = await (context ?? (await this.newContext())).newPage();
     this.#watch(page);
+    if (this.#hasOpenedPage) await loadAsBundle(page, this.adminUrl);
+    this.#hasOpenedPage = true;
     await page.goto(`${this.adminUrl}/${hash}`);
     return page;
   }
