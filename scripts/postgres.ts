@@ -9,7 +9,20 @@
  * A server listens on a free loopback port, and the caller must stop it. Postgres refuses to run as root, so under root it
  * runs as `nobody`, from a temporary copy of the installation if that user cannot access the original.
  */
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import postgres from "postgres";
 import { freePort } from "./free-port.ts";
@@ -36,6 +49,7 @@ export const POSTGRES_DATABASE = "picomq";
 /** Credentials of the servers started here, which listen only on loopback. */
 export const POSTGRES_USER = "pico-test";
 export const POSTGRES_PASSWORD = "pico-test-secret/@:";
+const INITDB_FLAGS = ["--auth=scram-sha-256", `--username=${POSTGRES_USER}`, "--encoding=UTF8", "--locale=C", "--no-sync"];
 
 export interface PostgresServer {
   readonly port: number;
@@ -85,7 +99,7 @@ export async function startPostgres(
   try {
     if (runnableHome !== home) copyForUnprivilegedUser(home, runnableHome);
     const isFresh = !existsSync(join(data, "PG_VERSION"));
-    if (isFresh) await initialize(runnableHome, workDirectory, data);
+    if (isFresh) await initialize(runnableHome, workDirectory, data, templatePathOf(home));
     await server.resume();
     if (isFresh) await server.createDatabase(POSTGRES_DATABASE);
     return server;
@@ -198,23 +212,41 @@ class Server implements PostgresServer {
   }
 }
 
-async function initialize(home: string, workDirectory: string, data: string): Promise<void> {
+/** The name changes with the installation, and with the arguments of `initdb`. */
+function templatePathOf(home: string): string {
+  const server = realpathSync(join(home, "bin/postgres"));
+  const key = Bun.hash(JSON.stringify([server, statSync(server).size, INITDB_FLAGS, POSTGRES_PASSWORD])).toString(36);
+  return join(root, ".cache/postgres", `${key}.tar`);
+}
+
+/** Fills the data directory. `initdb` takes several times as long as `tar`, so its first output is kept as a template. */
+async function initialize(home: string, workDirectory: string, data: string, templatePath: string): Promise<void> {
   mkdirSync(data, { recursive: true, mode: 0o700 });
   giveToUnprivilegedUser(data);
   if (!isReachable(data))
     throw new Error(`Postgres runs as the user nobody, which cannot access ${data}; choose a directory that it can access`);
+  if (existsSync(templatePath)) return runUnprivileged(["tar", "-xf", "-"], data, Bun.file(templatePath));
+
   const passwordPath = join(workDirectory, "password");
   writeFileSync(passwordPath, POSTGRES_PASSWORD);
   giveToUnprivilegedUser(passwordPath);
-  const args = ["-D", data, "--auth=scram-sha-256", `--username=${POSTGRES_USER}`, `--pwfile=${passwordPath}`];
-  const child = Bun.spawn([join(home, "bin/initdb"), ...args, "--encoding=UTF8", "--locale=C", "--no-sync"], {
-    ...asUnprivileged(),
-    cwd: data,
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-  const [, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
+  await runUnprivileged([join(home, "bin/initdb"), "-D", data, `--pwfile=${passwordPath}`, ...INITDB_FLAGS], data);
   rmSync(passwordPath);
-  if (exitCode !== 0) throw new Error(`initdb failed: ${errors.slice(-2000)}`);
+  await saveTemplate(data, templatePath);
+}
+
+/** Other processes may read or save the same template concurrently. */
+async function saveTemplate(data: string, templatePath: string): Promise<void> {
+  const partialPath = `${templatePath}.${crypto.randomUUID()}`;
+  mkdirSync(dirname(templatePath), { recursive: true });
+  await Bun.$`tar -cf ${partialPath} -C ${data} .`;
+  renameSync(partialPath, templatePath);
+}
+
+async function runUnprivileged(command: readonly string[], cwd: string, input: Bun.BunFile | "ignore" = "ignore"): Promise<void> {
+  const child = Bun.spawn([...command], { ...asUnprivileged(), cwd, stdio: [input, "ignore", "pipe"] });
+  const [errors, exitCode] = await Promise.all([child.stderr.text(), child.exited]);
+  if (exitCode !== 0) throw new Error(`${command[0]} failed: ${errors.slice(-2000)}`);
 }
 
 /** Returns the server's user and a minimal environment, so that the developer's settings do not affect it. */
