@@ -609,6 +609,8 @@ describe("a client that stalls on a large response", () => {
     const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`, options);
     const response = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s`, resolve));
     response.on("error", () => undefined);
+    // Otherwise the kernel resets a stalled connection minutes later, and the error fails whichever test is running.
+    cleanups.push(() => void response.destroy());
     // Let all buffers along the path fill up.
     await Bun.sleep(300);
     return { response, forwarder: edge.forwarder };

@@ -155,15 +155,15 @@ describe.each(["one node", "proxy"] as const)("%s", (setup) => {
 
   test("offsets survive growth and report what was trimmed, but do not pass to a new stream of the same name", async () => {
     const [t, g] = [await topic(), await group()];
-    await t.batch("a");
-    await g.commit({ [t.name]: 2 });
-    await t.post("", { "pico-trim-seq": "5" });
+    expect(await errorOf(t.batch("a"))).toStartWith("200");
+    expect(await errorOf(g.commit({ [t.name]: 2 }))).toStartWith("204");
+    expect(await errorOf(t.post("", { "pico-trim-seq": "5" }))).toStartWith("20");
     expect(await g.json("GET")).toMatchObject({ state: "Empty", units: [{ unit: t.name, position: 2, nextSeq: 16 }] });
-    await t.patch({ partitions: 2 });
+    expect(await errorOf(t.patch({ partitions: 2 }))).toStartWith("200");
     let member = await g.join(t.name, { incremental: true });
     expect(member.units).toMatchObject([{ unit: `${t.name}?partition=0`, position: 5, skipped: 3 }, { position: null }]);
     const id = member.units[0]?.id;
-    await fetch(t.url, { method: "DELETE" });
+    expect(await errorOf(fetch(t.url, { method: "DELETE" }))).toStartWith("204");
     await t.create({});
     while (member.assignment[0] !== t.name) member = await g.next(member);
     expect([member.units[0]?.position, await g.positions()]).toEqual([null, {}]);

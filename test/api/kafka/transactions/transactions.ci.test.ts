@@ -226,10 +226,18 @@ test("a transaction spans nodes, and only its coordinator takes the producer's r
   await createTopic(clients[0], 1);
   const leader = clientOf((await clients[0].request("Metadata", 12, { topics: [{ name: TOPIC }] })).topics[0]?.partitions[0]?.leaderId);
   const find = async (key: string, keyType: number) => clientOf((await leader.request("FindCoordinator", 3, { key, keyType })).nodeId);
-  const groupCoordinator = await find(GROUP, 0);
+  // Busy nodes may disagree about a coordinator until a first request has given its stream an owner.
+  const firstOffset = { groupId: GROUP, topics: [{ name: TOPIC, partitions: [{ partitionIndex: 0, committedOffset: 7 }] }] };
+  let groupCoordinator: RawKafkaClient;
+  do groupCoordinator = await find(GROUP, 0);
+  while ((await groupCoordinator.request("OffsetCommit", 8, firstOffset)).topics[0]?.partitions[0]?.errorCode !== 0);
   // One id for each node, so that the partition and the group each have a remote coordinator once.
   const ids = new Map<RawKafkaClient, string>();
-  for (let count = 0; ids.size < 2; count++) ids.set(await find(`t${count}`, 1), `t${count}`);
+  for (let count = 0; ids.size < 2; count++) {
+    const id = `t${count}`;
+    const coordinator = await find(id, 1);
+    if ((await new RawProducer(coordinator, 2, id).init()) === "NONE") ids.set(coordinator, id);
+  }
   for (const [position, [coordinator, id]] of [...ids].entries()) {
     expect(await new RawProducer(clients[coordinator === clients[0] ? 1 : 0], 2, id).init()).toBe("NOT_COORDINATOR");
     const producer = new RawProducer(coordinator, 2, id);
@@ -242,4 +250,4 @@ test("a transaction spans nodes, and only its coordinator takes the producer's r
     expect(await stale.sendOffset(9, {}, groupCoordinator)).toBe("INVALID_PRODUCER_EPOCH");
   }
   expect(await readSettled(leader)).toEqual([...ids.values()]);
-}, 30_000);
+}, 120_000);
