@@ -10,7 +10,7 @@ import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
 const THIS_CHECKOUT = join(import.meta.dir, "../..");
-const PACKAGES = ["bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0"];
+const PACKAGES = ["@dbos-inc/dbos-sdk@5.3.0", "bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 
 export interface Job {
