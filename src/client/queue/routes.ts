@@ -182,6 +182,13 @@ export class QueueRoutes {
     return this.#call(this.#handlerRequest(`/messages/${ref}/steps`, json, undefined), readStepExchange);
   }
 
+  /** `json` is the body. A request whose response is null must be sent alone. */
+  async exchangeStepBatch(json: string): Promise<(StepExchange | null)[]> {
+    return this.#call(this.#handlerRequest("/steps", json, undefined), (document) =>
+      readObjects(document, "responses").map((item) => (item.status === "alone" ? null : readStepExchange(item))),
+    );
+  }
+
   #handlerRequest(route: string, json: string, signal: Signal): HttpRequest {
     // As short as an acknowledgement's unless the body is large, because a worker that is stopping waits for it.
     const timeoutMs = Math.min(EXCHANGE_MS_MAX + json.length / SLOW_UPLOAD_BYTES_PER_MS, this.#transport.timeoutMs);

@@ -10,6 +10,7 @@ import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { QueueMessage } from "./message.ts";
 import { isRejection, type Outages } from "./outages.ts";
 import type { QueueRoutes, StepExchange } from "./routes.ts";
+import type { StepBatches } from "./step-batches.ts";
 
 /** Each name has one of each at most: a step's value, the start of a wait, and the end of that wait. */
 export type StepKind = "value" | "start" | "end";
@@ -27,6 +28,7 @@ export interface NewStep {
 export interface StepLogDeps {
   readonly clock: ClientClock;
   readonly routes: Pick<QueueRoutes, "exchangeSteps" | "describe">;
+  readonly batches: StepBatches;
   readonly outages: Outages;
   /** Called if the server says that the lease is over. */
   readonly onStale: () => void;
@@ -87,10 +89,13 @@ export class StepLog {
 
   /** Returns whether the worker has more records than before. */
   async #exchange(step: NewStep | null): Promise<boolean> {
-    const { clock, outages, onStale } = this.deps;
+    const { clock, batches, outages, onStale } = this.deps;
+    const { firstRef, receipt } = this.message;
+    if (firstRef === "") throw unsupported(null);
     const from = this.count;
     const json = step === null ? null : formatStep(step);
-    const response = await outages.repeat(() => this.#send(from, json));
+    const body = `{"receipt":${JSON.stringify(receipt)},"from":${from}${json === null ? "" : `,"step":${json}`}}`;
+    const response = (await batches.exchange(firstRef, body)) ?? (await outages.repeat(() => this.#sendAlone(body)));
     this.respondedAtMs = clock.monotonicMs();
     if (response === null || response.status === "stale") onStale();
     if (response === null || response.next <= from) return false;
@@ -106,12 +111,9 @@ export class StepLog {
   }
 
   /** Returns null if the queue has been deleted. */
-  async #send(from: number, json: string | null): Promise<StepExchange | null> {
-    const { firstRef, receipt } = this.message;
-    const body = `{"receipt":${JSON.stringify(receipt)},"from":${from}${json === null ? "" : `,"step":${json}`}}`;
-    const send = (): Promise<StepExchange> => this.deps.routes.exchangeSteps(firstRef, body);
+  async #sendAlone(body: string): Promise<StepExchange | null> {
+    const send = (): Promise<StepExchange> => this.deps.routes.exchangeSteps(this.message.firstRef, body);
     try {
-      if (firstRef === "") throw unsupported(null);
       return await send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
     } catch (error) {
       const mayPass = isStreamError(error) && !isRejection(error) && error.code !== "internal" && error.code !== "unsupported";

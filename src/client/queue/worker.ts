@@ -24,6 +24,7 @@ import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
 import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
 import { Snoozes } from "./snoozes.ts";
+import { StepBatches } from "./step-batches.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll and the extensions, this stays below a browser's six connections per host. */
@@ -58,6 +59,7 @@ export class QueueWorker {
   /** Output and steps can fail while receives succeed, because creating their streams needs the database. */
   readonly #outputOutages: Outages;
   readonly #outcomes = new Outcomes();
+  readonly #stepBatches = new Map<QueueRoutes, StepBatches>();
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
   #exchangeCount = 0;
@@ -296,9 +298,13 @@ export class QueueWorker {
   }
 
   #openSteps(message: QueueMessage): JobSteps {
+    const routes = this.#routesOf(message);
+    const batches = this.#stepBatches.get(routes) ?? new StepBatches(routes);
+    this.#stepBatches.set(routes, batches);
     const deps = {
       clock: this.#clock,
-      routes: this.#routesOf(message),
+      routes,
+      batches,
       outages: this.#outputOutages,
       onStale: () => this.#leases.noteStale(message),
       checkLease: () => this.#leases.checkNow(message),

@@ -277,6 +277,8 @@ export interface JobService {
   /** Returns the JSON text of the response. */
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
   exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange>;
+  /** A response is null if it is large, or if its request has failed. That request may have taken effect, and can be repeated alone. */
+  exchangeStepBatch(requests: readonly (readonly [ref: string, request: StepRequest])[]): Promise<(StepExchange | null)[]>;
   listSteps(ref: string, from: number): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
   signal(ref: string, name: string, value: string): Promise<boolean>;

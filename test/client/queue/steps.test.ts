@@ -304,3 +304,21 @@ describe("a wait", () => {
     expect([await scene.deliver(handler), values, scene.ran]).toEqual(["succeeded", ["whole"], ["half, aborted: true", "whole"]]);
   });
 });
+
+test("the jobs of one worker share their requests for steps", async () => {
+  await using scene = await Scene.withJob();
+  await Promise.all(Array.from({ length: 19 }, () => scene.queue.send("order")));
+  let requestCount = 0;
+  scene.intercept = (url, _body, send) => {
+    if (url.endsWith("/steps")) requestCount += 1;
+    return send();
+  };
+  const values = [];
+  const stop = new AbortController();
+  const handler = async (message) => {
+    values.push([message.seq, await message.step("a", () => message.seq)]);
+    stop.abort();
+  };
+  await scene.queue.work(handler, { concurrency: 20, signal: stop.signal });
+  expect([values, requestCount]).toEqual([Array.from({ length: 20 }, (_, seq) => [seq, seq]), 2]);
+});

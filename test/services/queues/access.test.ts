@@ -101,3 +101,23 @@ test("a schedule needs the rights to configure and to send, and cannot claim a s
   expect(await statusOf(worker, `${queues}/own?update=true`, { method: "PUT", body: { paused: true } })).toBe(403);
   expect([await statusOf(worker, url, { method: "DELETE" }), await statusOf(owner, url, { method: "DELETE" })]).toEqual([403, 204]);
 });
+
+test.each([
+  ["appendBytesPerSec", "steps"],
+  ["appendBytesPerSec", "signals"],
+  ["readBytesPerSec", "steps"],
+])("%s counts %s", async (limit, route) => {
+  const queue = `${queues}/${limit}-${route}`;
+  const post = (body = {}) => ({ method: "POST", body });
+  await ok(ROOT, queue, { method: "PUT", body: { source: `/own/${limit}-${route}` } });
+  await ok(ROOT, `${queue}/messages`, post({ body: "job" }));
+  const [{ ref, receipt }] = (await ok(ROOT, `${queue}/receive`, post())).messages;
+  const token = await tokenWith(["read", "append"], { limits: { [limit]: 1024 } });
+  const value = "x".repeat(500_000);
+  const url = `${queue}/messages/${ref}/${route}`;
+  const request = post(route === "signals" ? { name: "a", value } : { receipt, from: 0, step: { type: "step", name: "a", value } });
+  await ok(token, url, request);
+  // The repeat of a step returns its value.
+  if (limit === "readBytesPerSec") await ok(token, url, request);
+  expect(await (limit === "readBytesPerSec" ? statusOf(token, url) : statusOf(token, url, request))).toBe(429);
+});

@@ -73,6 +73,9 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>) {
     exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest]) =>
       queue.withJobs(() => queue.steps.exchange(...values), false),
     ),
+    exchangeStepBatch: define("exchangeStepBatch", (queue, [requests]: [(readonly [JobOrigin, StepRequest])[]]) =>
+      queue.withJobs(() => queue.steps.exchangeBatch(requests), false),
+    ),
     listSteps: define("listSteps", (queue, values: [JobOrigin, number]) => queue.withJobs(() => queue.steps.list(...values), false)),
     signal: define("signalJob", (queue, values: [JobOrigin, string, string]) => queue.withJobs(() => queue.steps.signal(...values), false)),
   };
@@ -128,6 +131,11 @@ export class QueueJobs implements JobService {
   async exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange> {
     await this.#enableSteps("consume");
     return this.#call("consume", this.calls.exchangeSteps, [this.#parse(ref), request]);
+  }
+
+  async exchangeStepBatch(requests: readonly (readonly [string, StepRequest])[]): Promise<(StepExchange | null)[]> {
+    await this.#enableSteps("consume");
+    return this.#call("consume", this.calls.exchangeStepBatch, [requests.map(([ref, request]) => [this.#parse(ref), request] as const)]);
   }
 
   async listSteps(ref: string, from: number): Promise<StepPage> {

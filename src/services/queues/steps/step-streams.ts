@@ -89,7 +89,7 @@ export class StepStreams {
   }
 
   /** If `from` is beyond the tail, as it may be after a restore, the page is empty and its `next` is the tail. */
-  async readPage(name: string, from: number): Promise<StepPage> {
+  async readPage(name: string, from: number, pageBytes: number = PAGE_BYTES): Promise<StepPage> {
     const tail = await this.tailOf(name);
     const steps: string[] = [];
     let sizeBytes = 0;
@@ -98,7 +98,7 @@ export class StepStreams {
         steps.push(text);
         sizeBytes += text.length;
       }
-      if (sizeBytes >= PAGE_BYTES && page.next < tail) return { steps, next: page.next, more: true };
+      if (sizeBytes >= pageBytes && page.next < tail) return { steps, next: page.next, more: true };
     }
     return { steps, next: tail, more: false };
   }

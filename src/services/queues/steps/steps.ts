@@ -8,7 +8,7 @@
  * - A worker is told `running` only if its lease is current after its step has been stored.
  */
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { isSameOrigin, type JobOrigin, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { isSameOrigin, type JobOrigin, STEP_BATCH_ITEM_BYTES_MAX, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { advance, unknownReceipt } from "../endings/settlement.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -36,13 +36,13 @@ export class Steps {
   ) {}
 
   /** Stores the request's step if the worker knows all earlier records, and otherwise returns those that it lacks. */
-  async exchange(origin: JobOrigin, { receipt: text, from, step }: StepRequest): Promise<StepExchange> {
+  async exchange(origin: JobOrigin, { receipt: text, from, step }: StepRequest, pageBytes?: number): Promise<StepExchange> {
     const receipt = parseReceipt(text);
     if (receipt === null) throw unknownReceipt(text, false, "stored");
     const find = (): Promise<StepOwner | null> => this.#findDelivered(origin, receipt);
     const result = await this.#withJob(origin, find, async (name) => {
       const isStored = step !== null && (await this.#store(name, receipt, step, from));
-      const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from);
+      const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from, pageBytes);
       // A job must not begin its first step while the database or the disk could not take its value.
       if (step === null && this.#leasedEntry(receipt) !== null) await this.streams.create(name);
       const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > 0;
@@ -53,6 +53,25 @@ export class Steps {
     });
     const ofEndedJob = { status: "stale", stored: false, steps: [], next: from, more: false } as const;
     return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()) };
+  }
+
+  /** One job's failure or size must not affect the others, so its response is null then. */
+  async exchangeBatch(requests: readonly (readonly [JobOrigin, StepRequest])[]): Promise<(StepExchange | null)[]> {
+    const exchange = async (origin: JobOrigin, request: StepRequest): Promise<StepExchange | null> => {
+      try {
+        const response = await this.exchange(origin, request, STEP_BATCH_ITEM_BYTES_MAX);
+        return response.steps.reduce((sum, text) => sum + text.length, 0) < STEP_BATCH_ITEM_BYTES_MAX ? response : null;
+      } catch (error) {
+        if (isPicoError(error)) return null;
+        throw error;
+      }
+    };
+    const responses = await Promise.all(requests.map(([origin, request]) => exchange(origin, request)));
+    // A job may have been cancelled while the batch waited for another.
+    return responses.map((response, at) => {
+      const receipt = parseReceipt(requests[at]?.[1].receipt ?? "");
+      return response === null || (receipt !== null && this.#leasedEntry(receipt) !== null) ? response : { ...response, status: "stale" };
+    });
   }
 
   async list(origin: JobOrigin, from: number): Promise<StepPage> {

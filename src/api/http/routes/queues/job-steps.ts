@@ -1,15 +1,16 @@
 /** The routes for a job's steps and signals. */
 import { type Static, Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../../lib/errors.ts";
-import { membersOf } from "../../../../lib/json-text.ts";
+import { elementsOf, membersOf } from "../../../../lib/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
-import type { NewStep, StepPage } from "../../../../services/queues/queue-service.ts";
-import { STEP_NAME_CHARACTERS_MAX, STEP_TYPES, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
+import type { NewStep, StepPage, StepRequest } from "../../../../services/queues/queue-service.ts";
+import { STEP_BATCH_MAX, STEP_NAME_CHARACTERS_MAX, STEP_TYPES, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Count, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
+import { Ref } from "../../../../wire/schemas/queues.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
-import { FAMILY, jobsOf, OF_QUEUE, WITH_BODY } from "./queues.ts";
+import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, WITH_BODY } from "./queues.ts";
 
 const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "Identifies the step or the wait within its job" });
 const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB, which is stored as it is written" }));
@@ -33,6 +34,22 @@ const pageFields = {
   next: Count("The `from` of the next request"),
   more: t.Boolean({ description: "The page has ended early because of its size" }),
 };
+const requestFields = {
+  receipt: t.String({ description: "As the receive returned it" }),
+  from: Count("0, or the previous `next`"),
+  step: t.Optional(NewStepDocument),
+};
+const BatchItem = t.Object({ ref: Ref, ...requestFields }, { $id: "JobStepBatchItem", additionalProperties: false });
+const StepResponse = t.Object(
+  {
+    status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
+    stored: t.Boolean({ description: "Whether this request has stored its step" }),
+    nowMs: Timestamp("The time by which waits are measured"),
+    ...pageFields,
+  },
+  { $id: "JobStepResponse" },
+);
+const Alone = t.Object({ status: t.Literal("alone") }, { $id: "JobStepAlone", description: "Repeat this request by itself" });
 const PAGE = { steps: [{ type: "step" as const, name: "charge", value: 7, atMs: 1_790_000_000_000 }], next: 1, more: false };
 const AT_LIMITS = {
   409: failure("The job has too many records", "conflict", "the job has 1000 records of steps, waits and signals, which is the limit"),
@@ -50,14 +67,7 @@ const exchange = route({
   description: "`step` is stored only if the job has no records from `from` on. Otherwise the response has those records.",
   body: {
     description: "A worker first sends `from: 0` without a step, to learn what earlier deliveries have stored.",
-    schema: t.Object(
-      {
-        receipt: t.String({ description: "As the receive returned it" }),
-        from: Count("0, or the previous `next`"),
-        step: t.Optional(NewStepDocument),
-      },
-      { $id: "JobStepRequest", additionalProperties: false },
-    ),
+    schema: t.Object(requestFields, { $id: "JobStepRequest", additionalProperties: false }),
     example: { receipt: "12-11-0-1", from: 0, step: { type: "step", name: "charge", value: 7 } },
   },
   responses: {
@@ -65,25 +75,44 @@ const exchange = route({
     ...AT_LIMITS,
     200: {
       description: "A step that was stored is durable",
-      schema: t.Object(
-        {
-          status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
-          stored: t.Boolean({ description: "Whether this request has stored its step" }),
-          nowMs: Timestamp("The time by which waits are measured"),
-          ...pageFields,
-        },
-        { $id: "JobStepResponse" },
-      ),
+      schema: StepResponse,
       example: { status: "running", stored: false, nowMs: 1_790_000_000_000, ...PAGE },
     },
   },
   async handle(call) {
     const { body, text } = await call.bodyWithText();
-    const step = body.step === undefined ? null : toNewStep(body.step, membersOf(text).get("step") ?? "{}");
-    const response = formatPage(await jobsOf(call).exchangeSteps(call.params.ref, { receipt: body.receipt, from: body.from, step }));
-    // The request counts as an append, but a job that starts again reads all of its steps with it.
-    call.exchange.grant?.account.charge("read", Buffer.byteLength(response));
-    return call.respondWithText(response);
+    const response = await jobsOf(call).exchangeSteps(call.params.ref, toStepRequest(body, text));
+    return call.respondWithText(chargedAsRead(call, formatPage(response)));
+  },
+});
+
+const exchangeBatch = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/steps",
+  permission: requireConsume,
+  traffic: "append",
+  summary: "Read or store the steps of several jobs",
+  description: "Makes several requests of `POST /messages/{ref}/steps` in one. One that fails, or whose response is large, gets `alone`.",
+  body: {
+    description: "The requests, which run concurrently.",
+    schema: t.Object({ requests: t.Array(BatchItem, { maxItems: STEP_BATCH_MAX }) }, { $id: "JobStepBatch", additionalProperties: false }),
+    example: { requests: [{ ref: REF, receipt: "12-11-0-1", from: 0 }] },
+  },
+  responses: {
+    ...WITH_BODY,
+    200: {
+      description: "The responses, in the same order",
+      schema: t.Object({ responses: t.Array(t.Union([StepResponse, Alone])) }, { $id: "JobStepBatchResponse" }),
+      example: { responses: [{ status: "alone" }] },
+    },
+  },
+  async handle(call) {
+    const { body, text } = await call.bodyWithText();
+    const texts = elementsOf(membersOf(text).get("requests") ?? "[]");
+    const requests = body.requests.map((item, at) => [item.ref, toStepRequest(item, texts[at] ?? "{}")] as const);
+    const responses = await jobsOf(call).exchangeStepBatch(requests);
+    const items = responses.map((response) => (response === null ? '{"status":"alone"}' : formatPage(response)));
+    return call.respondWithText(chargedAsRead(call, `{"responses":[${items.join(",")}]}`));
   },
 });
 
@@ -129,7 +158,17 @@ const signal = route({
   },
 });
 
-/** `text` is the JSON text of the same document. */
+/** Such a request counts as an append, but a job that starts again reads all of its steps with it. */
+function chargedAsRead({ exchange: { grant } }: QueueCall, response: string): string {
+  grant?.account.charge("read", Buffer.byteLength(response));
+  return response;
+}
+
+/** Here and below, `text` is the JSON text of the same document. */
+function toStepRequest({ receipt, from, step }: Omit<Static<typeof BatchItem>, "ref">, text: string): StepRequest {
+  return { receipt, from, step: step === undefined ? null : toNewStep(step, membersOf(text).get("step") ?? "{}") };
+}
+
 function toNewStep({ type, name, ms }: Static<typeof NewStepDocument>, text: string): NewStep {
   const value = valueTextOf(name, text);
   const isWait = type === "wait" || type === "sleep";
@@ -156,4 +195,4 @@ function formatPage<Page extends StepPage>({ steps, ...others }: Page): string {
   return `${JSON.stringify(others).slice(0, -1)},"steps":[${steps.join(",")}]}`;
 }
 
-export const STEP_ROUTES: RouteFamily["routes"] = [exchange, list, signal];
+export const STEP_ROUTES: RouteFamily["routes"] = [exchange, exchangeBatch, list, signal];

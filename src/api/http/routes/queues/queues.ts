@@ -89,7 +89,7 @@ export const FAMILY = {
   locate: ({ rawPath }: Exchange) => (ROOT.test(rawPath) ? { path: rawPath.replace(/\/$/, "") } : null),
   unknownPath: {
     message:
-      "a queue has only /receive, /settle, /messages, /locate, /schedules, /dead, /redrive and /purge; write a slash in its name as %2F",
+      "a queue has only /receive, /settle, /messages, /steps, /locate, /schedules, /dead, /redrive and /purge; write a slash in its name as %2F",
     allow: "GET, HEAD",
   },
   parameters: {

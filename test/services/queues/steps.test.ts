@@ -1,0 +1,173 @@
+/** What the model of queues leaves out about steps: their stored form, limits, upgrades, several nodes and deep backlogs. */
+import { describe, expect, test } from "bun:test";
+import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { fromStepRecord, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
+import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
+import { PayloadCluster } from "../payloads/payload-cluster.ts";
+import { JobRequests } from "./job-requests.ts";
+
+const DAY_MS = 86_400_000;
+const UPKEEP_MS = 11_000;
+const CHARGE = { type: "step", name: "charge", value: 7 };
+const WAIT = { type: "wait", name: "approval", ms: DAY_MS };
+
+const exchange = (queue, { ref, receipt }, from, step = undefined) => queue.call("POST", `/messages/${ref}/steps`, { receipt, from, step });
+const signal = async (queue, ref, name, value) => (await queue.call("POST", `/messages/${ref}/signals`, { name, value })).accepted;
+const namesOf = async (queue, ref) => (await queue.call("GET", `/messages/${ref}/steps`)).steps.map(({ name }) => name);
+const streamCount = ({ node }) => node.core.metadata.view.listStreams("steps ", null, 100).length;
+const postText = async (queue, path, body) => (await fetch(`${queue.node.url}/_sys/queues/jobs${path}`, { method: "POST", body })).text();
+
+async function leasedJob(cluster, settings = {}) {
+  const queue = await JobRequests.create(cluster, { leaseMs: 3_600_000, ...settings });
+  await queue.post();
+  return { queue, message: await queue.receiveOne() };
+}
+
+describe("the stored form", () => {
+  test.each([
+    [{ type: "step", name: 'a "b"', value: '{"id": 1}', ms: null }, '{"type":"step","name":"a \\"b\\"","value":{"id": 1}}'],
+    [{ type: "step", name: "a", value: null, ms: null }, '{"type":"step","name":"a"}'],
+    [{ type: "sleep", name: "a", value: null, ms: 0 }, '{"type":"sleep","name":"a","ms":0}'],
+    [{ type: "signal", name: "a", value: "null", ms: null }, '{"type":"signal","name":"a","value":null}'],
+  ])("of %j is pinned", (step, text) => {
+    expect(Buffer.from(toStepRecord(step).body).toString()).toBe(text);
+    expect(fromStepRecord({ body: Buffer.from(text), timestampMs: 5 })).toEqual({ ...step, atMs: 5 });
+  });
+
+  test("of a stream's name is pinned", () => {
+    expect(stepStreamName(36 ** 8, { segmentId: 2, offset: 17, timestampMs: 5 })).toBe("steps 100000000-2-17-5");
+  });
+
+  test.each(["firstOrigin", "wait", "isWoken"])("of an entry with the trait %s needs version 4", (trait) => {
+    expect(versionOfRecord({ entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { [trait]: true }]] })).toBe(4);
+  });
+});
+
+test("values keep their digits, and a repeated signal is compared by all of them", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  const step = '{"type":"step","name":"a","value":9007199254740993}';
+  await postText(queue, "/steps", `{"requests":[{"ref":"${message.ref}","receipt":"${message.receipt}","from":0,"step":${step}}]}`);
+  const send = (value) => postText(queue, `/messages/${message.ref}/signals`, `{"name":"b","value":${value}}`);
+  const values = ['{"id":9007199254740993,"n":1}', '{ "n": 1.0,\n "id": 9007199254740993 }', '{"id":9007199254740992,"n":1}'];
+  const responses = [];
+  for (const value of values) responses.push(JSON.parse(await send(value)).accepted);
+  expect(responses).toEqual([true, true, false]);
+  expect((await (await queue.fetch("GET", `/messages/${message.ref}/steps`)).text()).match(/9007199254740993/g)).toHaveLength(2);
+});
+
+test.each([
+  [{ type: "wait", name: "a" }, '400 the wait record "a" has no ms'],
+  [{ type: "elapsed", name: "a", value: 1 }, '400 the elapsed record "a" has a value'],
+  [{ type: "step", name: "a", ms: 1 }, '400 the step record "a" has ms'],
+  [{ type: "signal", name: "a" }, "400"],
+  [{ type: "step", name: "a", value: "x".repeat(1 << 20) }, '413 the value of "a" has 1048578 bytes, and the limit is 1048576'],
+])("an invalid record is refused, and nothing is stored (%#)", async (step, error) => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  expect(await queue.errorOf("POST", `/messages/${message.ref}/steps`, { receipt: message.receipt, from: 0, step })).toStartWith(error);
+  expect(await namesOf(queue, message.ref)).toEqual([]);
+});
+
+test("the receipt of another job stores nothing", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  const ref = await queue.post();
+  expect(await exchange(queue, { ref, receipt: message.receipt }, 0, CHARGE)).toMatchObject({ status: "stale", stored: false });
+  expect([await namesOf(queue, ref), await namesOf(queue, message.ref)]).toEqual([[], []]);
+});
+
+test("at the limit of records, only the waits that have begun can end", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  await exchange(queue, message, 0, WAIT);
+  await exchange(queue, message, 1, { type: "sleep", name: "rest", ms: 0 });
+  for (let first = 2; first < 1000; first += 100) {
+    const count = Math.min(100, 1000 - first);
+    const requests = Array.from({ length: count }, (_, at) => ({ ...message, from: first + at, step: { type: "step", name: `s${first + at}` } }));
+    await queue.call("POST", "/steps", { requests: requests.map(({ ref, receipt, from, step }) => ({ ref, receipt, from, step })) });
+  }
+  const { ref, receipt } = message;
+  const full = "409 the job has 1000 records of steps, waits and signals, which is the limit";
+  expect(await queue.errorOf("POST", `/messages/${ref}/steps`, { receipt, from: 1000, step: CHARGE })).toStartWith(full);
+  expect(await queue.errorOf("POST", `/messages/${ref}/signals`, { name: "other" })).toStartWith(full);
+  const batch = await queue.call("POST", "/steps", { requests: [{ ref, receipt, from: 1000, step: CHARGE }, { ref, receipt, from: 1000 }] });
+  expect(batch.responses.map(({ status }) => status)).toEqual(["alone", "running"]);
+  expect((await exchange(queue, message, 1000, { type: "elapsed", name: "rest" })).stored).toBe(true);
+  expect(await signal(queue, ref, "approval", 1)).toBe(true);
+});
+
+test("a wait that would outlast the retention makes a dead letter that names it, and a redrive goes on after the steps", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  await fetch(`${queue.node.url}/_streams/jobs`, { method: "PATCH", body: JSON.stringify({ retentionMs: DAY_MS / 2 }) });
+  await exchange(queue, message, 0, CHARGE);
+  await exchange(queue, message, 1, WAIT);
+  await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  expect((await queue.dead())[0].error).toMatch(/would outlast the retention.*redrive.*the job reached its wait "approval"$/);
+  await queue.call("POST", "/redrive");
+  expect((await exchange(queue, await queue.receiveOne(), 0)).steps).toMatchObject([CHARGE, WAIT]);
+});
+
+test("steps wait until no older node is live", async () => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, 11);
+  const { queue, message } = await leasedJob(cluster);
+  const older = "503 the steps and signals of jobs cannot be used yet: node 2 runs an older version";
+  expect(await queue.errorOf("POST", `/messages/${message.ref}/steps`, { receipt: message.receipt, from: 0 })).toStartWith(older);
+  expect(await queue.errorOf("POST", `/messages/${message.ref}/signals`, { name: "a" })).toStartWith(older);
+  expect([await namesOf(queue, message.ref), streamCount(queue)]).toEqual([[], 0]);
+  await cluster.start(2);
+  expect((await exchange(queue, message, 0, CHARGE)).stored).toBe(true);
+});
+
+test("a start, the upkeep and the list of sleeping jobs open none of their streams", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue: before, message } = await leasedJob(cluster);
+  await exchange(before, message, 0, WAIT);
+  await before.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  const queue = await before.restart();
+  expect((await queue.call("GET", "/messages?state=delayed")).messages).toMatchObject([{ snoozed: true, wait: { name: "approval" } }]);
+  await cluster.clock.advance(UPKEEP_MS);
+  const [{ streamId }] = queue.node.core.metadata.view.listStreams("steps ", null, 1);
+  expect(queue.node.core.streams.inspect(streamId)).toBeNull();
+});
+
+test("a job still counts as snoozed after a step of the clock, so its signal wakes it", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  await exchange(queue, message, 0, WAIT);
+  await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  await cluster.skip(3_600_000);
+  await signal(queue, message.ref, "approval", 1);
+  expect(await queue.refsReceived()).toEqual([message.ref]);
+});
+
+test("the steps of a moved job stay while its copy waits behind a long backlog", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue: before, message } = await leasedJob(cluster);
+  await new JobRequests(cluster, before.node, "letters").call("PUT", "", { source: "/jobs/dead", trim: true });
+  await exchange(before, message, 0, CHARGE);
+  await before.settle({ reject: [{ receipt: message.receipt }] });
+  for (let sent = 0; sent < 3 * QUEUE_LOOKAHEAD; sent += 5000) await before.sendAll(Array(5000).fill("x"));
+  expect(await before.call("POST", "/redrive")).toEqual({ redriven: 1 });
+  const queue = await before.restart();
+  await queue.describe();
+  await cluster.clock.advance(UPKEEP_MS);
+  expect([await signal(queue, message.ref, "approval", 1), await namesOf(queue, message.ref)]).toEqual([true, ["charge", "approval"]]);
+  await queue.call("POST", "/purge");
+  await cluster.clock.advance(UPKEEP_MS);
+  expect([streamCount(queue), await signal(queue, message.ref, "approval", 1)]).toEqual([0, false]);
+});
+
+test("the steps of a deleted queue go even if the node crashes directly after the delete", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue: before, message } = await leasedJob(cluster);
+  const other = new JobRequests(cluster, before.node, "other");
+  await other.call("PUT", "", {});
+  await signal(other, await other.post(), "early", 1);
+  await exchange(before, message, 0, CHARGE);
+  await before.fetch("DELETE", "");
+  expect(streamCount(before)).toBe(2);
+  expect(streamCount(await before.restart())).toBe(1);
+});
