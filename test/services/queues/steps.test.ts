@@ -84,14 +84,23 @@ test("at the limit of records, only the waits that have begun can end", async ()
   await exchange(queue, message, 1, { type: "sleep", name: "rest", ms: 0 });
   for (let first = 2; first < 1000; first += 100) {
     const count = Math.min(100, 1000 - first);
-    const requests = Array.from({ length: count }, (_, at) => ({ ...message, from: first + at, step: { type: "step", name: `s${first + at}` } }));
+    const requests = Array.from({ length: count }, (_, at) => ({
+      ...message,
+      from: first + at,
+      step: { type: "step", name: `s${first + at}` },
+    }));
     await queue.call("POST", "/steps", { requests: requests.map(({ ref, receipt, from, step }) => ({ ref, receipt, from, step })) });
   }
   const { ref, receipt } = message;
   const full = "409 the job has 1000 records of steps, waits and signals, which is the limit";
   expect(await queue.errorOf("POST", `/messages/${ref}/steps`, { receipt, from: 1000, step: CHARGE })).toStartWith(full);
   expect(await queue.errorOf("POST", `/messages/${ref}/signals`, { name: "other" })).toStartWith(full);
-  const batch = await queue.call("POST", "/steps", { requests: [{ ref, receipt, from: 1000, step: CHARGE }, { ref, receipt, from: 1000 }] });
+  const batch = await queue.call("POST", "/steps", {
+    requests: [
+      { ref, receipt, from: 1000, step: CHARGE },
+      { ref, receipt, from: 1000 },
+    ],
+  });
   expect(batch.responses.map(({ status }) => status)).toEqual(["alone", "running"]);
   expect((await exchange(queue, message, 1000, { type: "elapsed", name: "rest" })).stored).toBe(true);
   expect(await signal(queue, ref, "approval", 1)).toBe(true);
