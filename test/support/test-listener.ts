@@ -12,6 +12,7 @@ import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.
 import { systemRandom } from "../../src/lib/random.ts";
 import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
+import { NO_EFFECTS } from "../../src/services/streams/protection.ts";
 import type { StreamService } from "../../src/services/streams/stream-service.ts";
 import { notFound } from "../../src/services/streams/stream-service.ts";
 import { fakeService } from "./fake-service.ts";
@@ -51,7 +52,7 @@ export function testContext(
 ): ProtocolContext {
   return {
     service,
-    topics: fakeService("topics", { find: () => null, lookUp: () => null }),
+    topics: fakeService("topics", { find: () => null, lookUp: () => null, reviewChange: async () => NO_EFFECTS }),
     search: fakeService("search", {}),
     schemas: fakeService("schemas", { lookUpFor: () => async () => new Map() }),
     files: fakeService("files", { status: async () => null, columnsOf: () => [] }),

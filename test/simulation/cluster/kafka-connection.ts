@@ -9,6 +9,7 @@ import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { NO_AUDITOR } from "../../../src/services/audit/acts.ts";
 import { isRejection } from "../clients/client.ts";
 import type { World } from "../world/world.ts";
 
@@ -34,6 +35,7 @@ export function kafkaContextOf(core: NodeCore, clock: Clock, world: World) {
   const { metadata, streams, router, gate, transactions } = core;
   return {
     clock,
+    auditor: NO_AUDITOR,
     engine: core.engine,
     settings: { requestBytesMax: REQUEST_BYTES_DEFAULT, budgets: AMPLE_BUDGETS },
     metadata,

@@ -8,6 +8,7 @@ import { transactionHandlers } from "../../../../src/api/kafka/transactions/hand
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
+import { NO_AUDITOR } from "../../../../src/services/audit/acts.ts";
 import { create, NodeGroup } from "../../../services/ownership/node-group.ts";
 import { NO_ADDRESSES } from "../../../support/core-settings.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
@@ -43,6 +44,7 @@ async function start(nodes: NodeGroup) {
     groups,
     transactions,
     log: silentLog,
+    auditor: NO_AUDITOR,
     notices: new Notices(clock, silentLog),
     settings: { clusterId: "test", rebalanceDelayMs: 0, sessionTimeoutMs: 45_000 },
     responses: { shareBytes: MIB },
