@@ -179,7 +179,7 @@ test("describing subscriptions and queues calls no webhook, and appends no wake 
   }
   const queue = opened.client.queue("ticking");
   const [schedule] = await Array.fromAsync(queue.schedules());
-  await eventually("a tick is overdue", async () => Date.now() > (schedule?.nextAtMs ?? 0) + 2 * TICK_MS);
+  await Bun.sleep(2 * TICK_MS);
   expect(await Array.fromAsync(queue.schedules())).toEqual([schedule]);
   expect(await look()).toEqual(before);
 });
