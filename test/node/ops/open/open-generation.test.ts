@@ -92,6 +92,24 @@ test("records that retention or expiry was about to remove stay readable", async
   }
 });
 
+test("one node serves the streams of all nodes, although those had no slots", async () => {
+  await using site = await makeSite();
+  {
+    await using first = await FileNode.start(site.data, { slots: 0 });
+    await using second = await FileNode.start(site.data, { slots: 0, nodeId: 2, wal: setupIn(site.newPath(), "picomq").wal });
+    for (const [name, node] of Object.entries({ first, second })) {
+      await node.create(`/${name}`);
+      await node.write(`/${name}`, name);
+    }
+  }
+  expect(await site.backUp("--keep", "1")).toStartWith("0 ");
+
+  await using opened = await open(site.archive);
+  using reader = await connectKafka(opened);
+  expect(await opened.bodies("/first")).toEqual(["first"]);
+  expect((await fetchFrom(reader, { topic: "second", offset: 0 })).values).toEqual(["second"]);
+});
+
 test("a transaction that was open is aborted before the first read, with its offsets", async () => {
   await using site = await makeSite();
   await using node = await startKafkaNode(setupIn(site.data, "picomq"));
