@@ -40,7 +40,7 @@ export abstract class CoordinatorSampler<Core extends CoordinatingCore, Sample> 
   constructor(
     protected readonly clock: Clock,
     private readonly log: Logger,
-    private readonly core: () => Core | null,
+    protected readonly core: () => Core | null,
   ) {}
 
   protected abstract sample(core: Core, name: string): Promise<Sample>;

@@ -11,10 +11,13 @@ import { OutcomeRates } from "./outcome-rates.ts";
 import type { QueueSampler } from "./queue-sampler.ts";
 
 const GROWING_MAX = 10;
+const DEAD_QUEUES_MAX = 10;
 const SAMPLE_SECONDS = SAMPLE_INTERVAL_MS / 1000;
 
 type Query = { readonly kind: "group" | "queue" | "stream"; readonly name?: string };
-type Part = { readonly samples: HistoryRow[]; readonly growing: ReturnType<History["growing"]> };
+type DeadCount = { readonly name: string; readonly value: number };
+/** An older node sends no `dead`. */
+type Part = { readonly samples: HistoryRow[]; readonly growing: ReturnType<History["growing"]>; readonly dead?: DeadCount[] };
 
 export class HistorySampler {
   readonly #histories = { group: new History(), queue: new History(), stream: new History() };
@@ -44,7 +47,7 @@ export class HistorySampler {
     this.#timer.cancel();
   }
 
-  async read(query: Query): Promise<Part & { readonly complete: boolean }> {
+  async read(query: Query): Promise<Required<Part> & { readonly complete: boolean }> {
     const { metadata, router } = this.core;
     const asked = Array.from(metadata.view.unendedRegistrations(), ({ name: node, addresses, commandVersion }) => {
       if (sameRegistration(node, metadata.registration)) return this.#readHere(query);
@@ -60,13 +63,16 @@ export class HistorySampler {
     }
     const samples = [...byTime.values()].sort(([left], [right]) => left - right);
     const growing = parts.flatMap((part) => part?.growing ?? []).sort((left, right) => right.perMinute - left.perMinute);
-    return { samples, growing: growing.slice(0, GROWING_MAX), complete: !parts.includes(null) };
+    const dead = mostDead(parts.flatMap((part) => part?.dead ?? []));
+    return { samples, growing: growing.slice(0, GROWING_MAX), dead, complete: !parts.includes(null) };
   }
 
   #readHere({ kind, name }: Query): Part {
     const history = this.#histories[kind];
     const growing = name || kind === "stream" ? [] : history.growing(this.clock.nowMs());
-    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing };
+    const queues = kind === "queue" && !name ? this.queues.withDeadLetters() : [];
+    const dead = mostDead(queues.map((sample) => ({ name: sample.queue, value: sample.dead })));
+    return { samples: history.rowsOf(name ?? ""), growing: kind === "group" ? this.groups.withFewIdle(growing) : growing, dead };
   }
 
   /** All nodes sample at the same times, so that the rates of a topic's partitions add up. */
@@ -90,4 +96,10 @@ export class HistorySampler {
       this.#timer = this.#schedule();
     });
   }
+}
+
+/** After a move, two nodes may have a count of the same queue. */
+function mostDead(counts: readonly DeadCount[]): DeadCount[] {
+  const byName = new Map(counts.map((count) => [count.name, count]));
+  return [...byName.values()].sort((left, right) => right.value - left.value).slice(0, DEAD_QUEUES_MAX);
 }

@@ -58,6 +58,16 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
     return { queues: this.samples, isTruncated: this.isTruncated };
   }
 
+  /** The queues that had dead letters at their latest check, including those without metrics. */
+  withDeadLetters(): QueueSample[] {
+    const checked = Array.from(this.#checked.values(), ({ sample }) => sample);
+    // A checked queue's entry in `samples` may show an earlier count, as the baseline for alerts.
+    const first = this.samples.filter(({ queue }) => !this.#checked.has(queueStreamName(queue)));
+    const view = this.core()?.metadata.view;
+    const exists = (name: string): boolean => view?.listStreams(name, null, 1)[0]?.name === name;
+    return [...first, ...checked].filter(({ queue, dead }) => dead > 0 && exists(queueStreamName(queue)));
+  }
+
   protected async choose({ metadata }: SampledCore): Promise<Chosen> {
     const entries = metadata.view.listStreams(this.prefix, null, SAMPLED_MAX + 1);
     return { names: entries.slice(0, SAMPLED_MAX).map(({ name }) => name), isTruncated: entries.length > SAMPLED_MAX };

@@ -25,6 +25,9 @@ const HistoryResponse = t.Object({
       "Each has its time in ms, then a group's lag; a queue's ready, leased, delayed, age in ms, successes/min and failed attempts/min; or records/s and bytes/s.",
   }),
   growing: t.Array(t.Object({ name: t.String(), value: t.Number(), perMinute: t.Number() }), { description: "Fastest first." }),
+  dead: t.Array(t.Object({ name: t.String(), value: t.Number() }), {
+    description: "For `queue` without a name, the ten queues that had the most dead letters when they were last sampled.",
+  }),
   complete: t.Boolean({ description: "False if a node did not respond, or the token is limited to other streams." }),
 });
 
@@ -34,13 +37,13 @@ export function historyRoutes(source: AdminService) {
     async ({ request, query }) => {
       const grant = grantOf(request);
       const isVisible = grant?.isConfined !== true || (query.kind === "stream" && grant.covers(query.name ?? ""));
-      return (isVisible ? await source.history()?.read(query) : null) ?? { samples: [], growing: [], complete: false };
+      return (isVisible ? await source.history()?.read(query) : null) ?? { samples: [], growing: [], dead: [], complete: false };
     },
     {
       ...requires("cluster_read"),
       query: HistoryQuery,
       response: {
-        200: response(HistoryResponse, "The history", { samples: [[1_760_000_010_000, 120]], growing: [], complete: true }),
+        200: response(HistoryResponse, "The history", { samples: [[1_760_000_010_000, 120]], growing: [], dead: [], complete: true }),
         400: failure("`kind` is invalid", 'kind of the query is "table": send group, queue or stream'),
       },
       detail: { summary: "Get the last hour of a group, queue or stream", description: "Every node keeps its part in memory." },

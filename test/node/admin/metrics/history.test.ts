@@ -113,6 +113,30 @@ test("a queue that is empty at every sample has a history of its successes and f
   for (const sampler of [queues, history]) sampler.stop();
 });
 
+test("the queues with dead letters are listed, most first, until they are redriven or deleted", async () => {
+  const clock = new ManualClock();
+  const core = await startMemoryCore(clock);
+  const queues = new QueueSampler(clock, silentLog, () => core);
+  const history = new HistorySampler(clock, core, new GroupSampler(clock, silentLog, () => core), queues);
+  queues.start();
+  for (const [name, deadCount] of Object.entries({ few: 1, many: 2, none: 0 })) {
+    await settled(core.queues.create(name, {}));
+    await settled(core.queues.send(name, ["a", "b"].map(record)));
+    const { messages } = await settled(core.queues.receive(name, { max: 2, waitMs: 0, leaseMs: null }, new AbortController().signal));
+    await settled(core.queues.settle(name, { reject: messages.slice(0, deadCount) }));
+  }
+  const listAfterSample = async () => {
+    for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+    return (await history.read({ kind: "queue" })).dead.map(({ name, value }) => `${name} ${value}`);
+  };
+  expect(await listAfterSample()).toEqual(["many 2", "few 1"]);
+  await settled(core.queues.redrive("many"));
+  expect(await listAfterSample()).toEqual(["few 1"]);
+  await settled(core.queues.delete("few"));
+  expect((await history.read({ kind: "queue" })).dead).toEqual([]);
+  for (const sampler of [queues, history]) sampler.stop();
+});
+
 test("the totals that a queue brings from another node are no rate, and a late sample repeats the last rate", () => {
   const rates = new OutcomeRates();
   const ratesAfter = (sample: Parameters<OutcomeRates["update"]>[0][number]) => {
