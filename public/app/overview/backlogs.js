@@ -1,4 +1,4 @@
-/** The overview's tables of the groups that are falling behind and the queues that are growing. */
+/** The overview's tables of the groups that are falling behind, and of the queues that are growing or have dead letters. */
 import { element, renderWhenChanged } from "../dom.js";
 import { formatCompact, formatCount } from "../format.js";
 import { watchHistory } from "../history.js";
@@ -11,21 +11,43 @@ const TABLES = [
 ];
 
 export function makeBacklogs(context) {
-  return TABLES.map(({ kind, title, columns, hrefOf }) => {
+  const deadLetters = makeDeadLetters();
+  const growingPanels = TABLES.map(({ kind, title, columns, hrefOf }) => {
     const body = element("tbody");
     const panel = tablePanel(title, [...columns, "Per minute"], body);
     const row = ({ name, value, perMinute }) =>
       element(
         "tr",
         {},
-        element("th", { scope: "row", class: "wrap" }, element("a", { class: "stream-name mono", href: hrefOf(name) }, name)),
+        nameCell(name, hrefOf),
         [formatCount(value), `+${formatCompact(perMinute)}`].map((text) => element("td", { class: "number" }, text)),
       );
-    watchHistory({ kind }, context, ({ growing, complete }) => {
+    watchHistory({ kind }, context, ({ growing, dead = [], complete }) => {
+      if (kind === "queue") deadLetters.show(dead);
       renderWhenChanged(body, growing, () => growing.map(row));
       const none = complete ? "None in the last five minutes." : "None known: a node did not respond, or the token is limited.";
       panel.showEmpty(growing.length === 0 ? none : null);
     });
     return panel.node;
   });
+  return [deadLetters.node, ...growingPanels];
+}
+
+/** The panel is hidden while no queue has any. */
+function makeDeadLetters() {
+  const body = element("tbody");
+  const { node, showEmpty } = tablePanel("Queues with dead letters", ["Queue", "Dead"], body);
+  node.classList.add("dead-letters-panel");
+  node.hidden = true;
+  showEmpty(null);
+  const row = ({ name, value }) => element("tr", {}, nameCell(name, queueHref), element("td", { class: "number" }, formatCount(value)));
+  const show = (queues) => {
+    renderWhenChanged(body, queues, () => queues.map(row));
+    node.hidden = queues.length === 0;
+  };
+  return { node, show };
+}
+
+function nameCell(name, hrefOf) {
+  return element("th", { scope: "row", class: "wrap" }, element("a", { class: "stream-name mono", href: hrefOf(name) }, name));
 }

@@ -32,6 +32,21 @@ export async function readJobOutput(name, ref, signal) {
   return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
 }
 
+/** Returns `{ steps, next, more }`. A step that has a `value` has it as `valueJson` instead, in which numbers keep all their digits. */
+export async function readJobSteps(name, ref, from, signal) {
+  const { value: page, text } = await sendForJson(`${jobPath(name, ref)}/steps${encodeQuery({ from })}`, { signal });
+  const exact = JSON.parse(text, keepDigits);
+  const steps = page.steps.map(({ value: _rounded, ...step }, at) => ({ ...step, valueJson: JSON.stringify(exact.steps[at].value) }));
+  return { ...page, steps };
+}
+
+/** `valueJson` must be one JSON value, and is sent as it is written. Returns false if the signal is too late. */
+export async function signalJob(name, ref, signalName, valueJson) {
+  const body = `{"name":${JSON.stringify(signalName)},"value":${valueJson}}`;
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+  return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
+}
+
 /** Older browsers give a reviver no context. */
 function keepDigits(_member, value, context) {
   return typeof value === "number" && context !== undefined ? JSON.rawJSON(context.source) : value;
@@ -45,11 +60,11 @@ export async function changeJob(name, ref, action) {
 }
 
 /** Lists the jobs first, so that those which arrive during the changes are left alone. Returns how many it has changed. */
-export async function changeAllJobs(name, state, action) {
+export async function changeAllJobs(name, state, action, isWanted = () => true) {
   const refs = [];
   for (let cursor = ""; cursor !== undefined; ) {
     const { messages, next } = await listJobs(name, { state, cursor, limit: 1000 });
-    if (refs.push(...messages.map(({ ref }) => ref)) > CHANGES_MAX) {
+    if (refs.push(...messages.filter(isWanted).map(({ ref }) => ref)) > CHANGES_MAX) {
       throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; purge the queue, or use the client`);
     }
     cursor = next;

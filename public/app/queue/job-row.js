@@ -1,9 +1,11 @@
-/** One job in the list: a summary with its buttons, which opens to show its body, error, headers and output. */
+/** One job in the list: a summary with its buttons, which opens to show its steps, body, error, headers and output. */
 import { openDialog, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { changeJob, readJobOutput } from "./api.js";
+import { makeTimeline } from "./job-steps.js";
+import { confirmTimeout, describeWait, openSignalDialog, showDelayReason, waitsForSignal } from "./job-wait.js";
 import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
@@ -14,12 +16,13 @@ const UNKNOWN_END = "The queue no longer holds this job, and does not remember h
 /** Returns `{ node, show(job, isOpen) }`. */
 export function makeJobRow(name, refresh, signal) {
   let job;
-  const outcome = element("span", { class: "tag", hidden: true });
+  const tag = element("span", { class: "tag", hidden: true });
   const preview = element("span", { class: "job-preview mono" });
   const facts = element("span", { class: "job-facts" });
   const error = element("span", { class: "job-error" });
   const bar = element("progress", { max: 100, hidden: true, "aria-label": "Progress" });
   const buttons = element("div", { class: "acts" });
+  const timeline = makeTimeline(name, signal);
   const sections = {
     body: makeSection("Body"),
     error: makeSection("Last error"),
@@ -29,7 +32,8 @@ export function makeJobRow(name, refresh, signal) {
   const details = element(
     "details",
     { ontoggle: () => showDetails() },
-    element("summary", {}, outcome, preview, facts, error, bar),
+    element("summary", {}, tag, preview, facts, error, bar),
+    timeline.node,
     Object.values(sections).map(({ node }) => node),
   );
 
@@ -49,6 +53,16 @@ export function makeJobRow(name, refresh, signal) {
         isDanger: true,
         submit: () => change("cancel", "The job is removed"),
       });
+    if (waitsForSignal(job)) {
+      const { ref, wait } = job;
+      const send = () => openSignalDialog(name, ref, wait.name, refresh);
+      const timeOut = () => confirmTimeout(wait.name, () => change("retry", "The job is ready"));
+      return [
+        element("button", { type: "button", onclick: send }, "Send signal"),
+        element("button", { type: "button", onclick: timeOut }, "Time out"),
+        element("button", { type: "button", onclick: cancel }, verb),
+      ];
+    }
     return [
       job.state in RETRY_LABELS && element("button", { type: "button", onclick: retry }, RETRY_LABELS[job.state]),
       job.state !== "done" && element("button", { type: "button", onclick: cancel }, verb),
@@ -67,6 +81,7 @@ export function makeJobRow(name, refresh, signal) {
   const showDetails = () => {
     const isDone = job.state === "done";
     if (details.open) {
+      void timeline.show(job);
       sections.body.show(isDone ? "" : indented(bodyOf(job)));
       sections.error.show(job.error ?? "");
       sections.details.show(detailsOf(job));
@@ -78,13 +93,15 @@ export function makeJobRow(name, refresh, signal) {
     const isDone = current.state === "done";
     job = current;
     details.open ||= isOpen;
-    outcome.hidden = !isDone;
-    showOutcome(outcome, isDone ? (job.outcome ?? "done") : "");
+    if (isDone) {
+      tag.hidden = false;
+      showOutcome(tag, job.outcome ?? "done");
+    } else showDelayReason(tag, job);
     setText(preview, isDone ? job.ref : bodyOf(job).slice(0, PREVIEW_CHARACTERS));
     setText(facts, isDone ? factsOfEnd(job, Date.now()) : factsOf(job, Date.now()));
     setText(error, job.error?.split("\n")[0] ?? "");
     if (job.state !== "leased") bar.hidden = true;
-    renderWhenChanged(buttons, job.state, makeButtons);
+    renderWhenChanged(buttons, [job.state, waitsForSignal(job) && job.wait.name], makeButtons);
     showDetails();
   };
   return { node: element("div", { class: "job" }, details, buttons), show };
@@ -101,13 +118,16 @@ function makeSection(title) {
   return { node, show };
 }
 
-function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt }, nowMs) {
+function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt, wait }, nowMs) {
   const facts = [
     segment === undefined ? `#${seq}` : `#${segment}:${seq}`,
     key !== undefined && `key ${key}`,
     `sent ${formatMoment(timestamp, nowMs)}`,
     attempts > 0 && (state === "leased" ? `attempt ${attempts}` : formatNumberOf(attempts, "failed attempt")),
-    dueAt !== undefined && `${state === "leased" ? "lease ends" : "due"} in ${formatDuration(Math.max(0, dueAt - nowMs))}`,
+    wait !== undefined && describeWait(wait, nowMs),
+    wait === undefined &&
+      dueAt !== undefined &&
+      `${state === "leased" ? "lease ends" : "due"} in ${formatDuration(Math.max(0, dueAt - nowMs))}`,
     deadAt !== undefined && `died ${formatMoment(deadAt, nowMs)}`,
   ];
   return facts.filter(Boolean).join(" · ");

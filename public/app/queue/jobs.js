@@ -5,16 +5,18 @@ import { formatCount, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
 import { changeAllJobs, findJob, listJobs, purgeQueue, redriveQueue } from "./api.js";
 import { makeJobRow } from "./job-row.js";
+import { waitsForSignal } from "./job-wait.js";
 import { makeFocusedList } from "./list-focus.js";
 
 const PAGE_JOBS = 25;
 const TABS = {
   ready: { label: "Ready", emptyText: "No job waits for a worker." },
   leased: { label: "Leased", emptyText: "No job is running." },
-  delayed: { label: "Delayed", emptyText: "No job waits for a delay or a retry." },
+  delayed: { label: "Delayed", emptyText: "No job waits for a delay, a retry or a signal." },
   dead: { label: "Dead", emptyText: "None. A job appears here after its last attempt fails." },
   done: { label: "Finished", emptyText: "None. The latest jobs that succeeded, were cancelled or were duplicates appear here." },
 };
+const RUN_ALL_TEXT = "They become ready one by one, so keep this page open. Sleeps end now. Jobs that wait for a signal keep waiting.";
 const NO_HISTORY = "The queue remembers no finished jobs, because its historyMax is 0.";
 
 /** `refresh` reloads the queue after an action. Returns `{ node, show(queue), find(ref) }`. */
@@ -135,10 +137,24 @@ function buttonsForAll(name, state, refresh) {
       remove("Discard", "They can then no longer be redriven.", discard),
     ];
   }
-  const run = submitting("Ended the wait of", () => changeAllJobs(name, state, "retry"));
+  const run = async () => {
+    showToast(await runAll(name));
+    await refresh();
+  };
   const cancel = submitting("Cancelled", () => changeAllJobs(name, state, "cancel"));
   return [
-    ...(state === "delayed" ? [repeat("Run", "They become ready one by one, so keep this page open.", run)] : []),
+    ...(state === "delayed" ? [repeat("Run", RUN_ALL_TEXT, run)] : []),
     remove("Cancel", "They are cancelled one by one, so keep this page open. Purge empties a large queue faster.", cancel),
   ];
+}
+
+/** Leaves the jobs that wait for a signal, because a retry would time out their waits. Returns what to tell the user. */
+async function runAll(name) {
+  let waitingCount = 0;
+  const count = await changeAllJobs(name, "delayed", "retry", (job) => {
+    if (waitsForSignal(job)) waitingCount += 1;
+    return !waitsForSignal(job);
+  });
+  const done = `Ended the wait of ${formatNumberOf(count, "delayed job")}`;
+  return waitingCount === 0 ? done : `${done}, and left ${formatNumberOf(waitingCount, "job")} waiting for a signal`;
 }

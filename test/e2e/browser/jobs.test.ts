@@ -126,6 +126,55 @@ describeInBrowser("the jobs of a queue", () => {
   );
 
   test(
+    "a job that waits shows its steps once it is opened, outlasts Run all, and gets a signal",
+    async () => {
+      const queue = await createQueue("workflows");
+      const ref = await queue.send("order");
+      await queue.send("nap");
+      const stop = new AbortController();
+      await queue.work(
+        async (message) => {
+          if (message.json() === "nap") {
+            stop.abort();
+            await message.sleep("rest", HOUR_MS);
+          }
+          await message.step(HOSTILE, () => HOSTILE.repeat(100));
+          await message.waitFor("approval", HOUR_MS);
+        },
+        { signal: stop.signal },
+      );
+      const context = await dashboard.newContext();
+      const stepRequests: string[] = [];
+      context.on("request", (request) => request.url().includes("/steps") && stepRequests.push(request.url()));
+      const page = await dashboard.open("#/queues/workflows", context);
+      await page.getByText('waits for the signal "approval" until').waitFor();
+      await page.getByText('sleeps in "rest" until').waitFor();
+      expect(await page.locator(".job .tag").allTextContents()).toEqual(["waiting", "sleeping"]);
+      await page.getByRole("button", { name: "Run all" }).click();
+      await page.getByRole("button", { name: "Run", exact: true }).click();
+      await page.getByText("Ended the wait of 1 delayed job, and left 1 job waiting for a signal").waitFor();
+      expect(stepRequests).toEqual([]);
+
+      await rowOf(page, "order").locator("summary").click();
+      const steps = page.getByRole("list", { name: "Steps" }).getByRole("listitem");
+      await steps.getByText("approval").waitFor();
+      expect(await steps.allTextContents()).toEqual([expect.stringContaining("… (pico queue steps"), expect.stringContaining("wait for")]);
+      await page.getByRole("button", { name: "Send signal" }).click();
+      const send = async (text: string) => {
+        await page.getByRole("dialog").getByLabel("Value").fill(text);
+        await page.getByRole("button", { name: "Send", exact: true }).click();
+      };
+      await send("yes");
+      await page.getByText("The value is not JSON").waitFor();
+      await send("1234567890123456789");
+      await page.getByText("The signal is sent").waitFor();
+      expect((await queue.job(ref).steps({ parse: String })).at(-1)).toMatchObject({ name: "approval", value: "1234567890123456789" });
+      expect(await dashboard.hasRun(page)).toBe(false);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "a schedule shows its last run, which leads to the job, and can still be edited",
     async () => {
       const queue = await createQueue("nightly");

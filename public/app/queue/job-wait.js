@@ -1,0 +1,69 @@
+/** Why a delayed job waits, and the dialogs that end its wait for a signal. */
+import { openDialog, showToast } from "../dialogs.js";
+import { element, field, setState, setText } from "../dom.js";
+import { formatDuration, formatMoment } from "../format.js";
+import { signalJob } from "./api.js";
+
+/** A wait without a timeout is stored as one of 100 years. */
+const ENDLESS_MS = 50 * 365 * 86_400_000;
+
+export function waitsForSignal({ wait }) {
+  return wait?.type === "wait";
+}
+
+/** Hides the tag unless the job is delayed and has run. */
+export function showDelayReason(tag, job) {
+  const reason = job.state === "delayed" ? delayReasonOf(job) : null;
+  tag.hidden = reason === null;
+  setText(tag, reason?.label ?? "");
+  setState(tag, reason?.state ?? "neutral");
+}
+
+function delayReasonOf(job) {
+  if (waitsForSignal(job)) return { label: "waiting", state: "warn" };
+  if (job.snoozed) return { label: job.wait === undefined ? "snoozed" : "sleeping", state: "asleep" };
+  return job.attempts > 0 ? { label: "backoff", state: "bad" } : null;
+}
+
+export function describeWait({ type, name, untilMs }, nowMs) {
+  const what = type === "wait" ? `waits for the signal "${name}"` : `sleeps in "${name}"`;
+  const leftMs = Math.max(0, untilMs - nowMs);
+  return leftMs > ENDLESS_MS ? `${what} ${formatEnd(untilMs, nowMs)}` : `${what} ${formatEnd(untilMs, nowMs)} (${formatDuration(leftMs)})`;
+}
+
+export function formatEnd(untilMs, nowMs) {
+  return untilMs - nowMs > ENDLESS_MS ? "without a timeout" : `until ${formatMoment(untilMs, nowMs)}`;
+}
+
+/** `refresh` reloads the queue. */
+export function openSignalDialog(queue, ref, signalName, refresh) {
+  const value = element("textarea", { class: "mono short", rows: "3", spellcheck: "false", autocapitalize: "off", placeholder: "null" });
+  const submit = async () => {
+    const isAccepted = await signalJob(queue, ref, signalName, readJson(value.value));
+    if (!isAccepted) throw new Error("It is too late: the job has ended, or this wait has timed out or got another value.");
+    showToast("The signal is sent");
+    await refresh();
+  };
+  const content = [
+    element("p", { class: "signal-name" }, "This ends the job's wait for ", element("code", {}, signalName), ". It cannot be undone."),
+    field("Value", value, 'Optional JSON, such as true, "yes" or {"id": 7}.'),
+  ];
+  openDialog({ title: "Send the signal", content, submitLabel: "Send", submit });
+}
+
+/** A retry takes the branch of the timeout, which may be a refund, so it needs a confirmation. */
+export function confirmTimeout(signalName, submit) {
+  const text = ["The job goes on without the signal ", element("code", {}, signalName), ", as if its time were up. It cannot be undone."];
+  const content = element("p", { class: "signal-name" }, text);
+  openDialog({ title: "Time out the wait", content, submitLabel: "Time out", isDanger: true, submit });
+}
+
+function readJson(text) {
+  if (text.trim() === "") return "null";
+  try {
+    JSON.parse(text);
+    return text;
+  } catch (error) {
+    throw new Error(`The value is not JSON (${error.message}). Put a string in double quotes.`, { cause: error });
+  }
+}
