@@ -2,7 +2,7 @@
  * Runs the simulator. `bun test/simulation/run.ts --seeds 200 --from 1` runs a range of seeds and `--seed 17` runs one.
  * `--verbose` prints every step, and `--cluster` simulates several nodes. Each feature has a fixed share of the seeds
  * (`scenario/seed-options.ts`). With `--topics`, `--groups`, `--queues`, `--kafka`, `--transactions`,
- * `--outbox`, `--compaction`, `--payloads` or `--files`,
+ * `--outbox`, `--copies`, `--compaction`, `--payloads` or `--files`,
  * every seed has that feature.
  * Seeds are spread over one process per core. The last line reports how many passed and failed.
  */
@@ -66,6 +66,8 @@ interface Arguments {
   readonly hasTransactions: boolean;
   /** Give every seed an outbox. */
   readonly hasOutbox: boolean;
+  /** Give copies of streams to every seed that has neither groups nor a steady load. */
+  readonly hasCopies: boolean;
   /** Give every seed compacted streams. */
   readonly hasCompaction: boolean;
   readonly jobs: number;
@@ -106,6 +108,7 @@ function readArguments(argv: readonly string[]): Arguments {
       kafka: { type: "boolean", default: false },
       transactions: { type: "boolean", default: false },
       outbox: { type: "boolean", default: false },
+      copies: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       verbose: { type: "boolean", default: false },
       worker: { type: "string" },
@@ -126,6 +129,7 @@ function readArguments(argv: readonly string[]): Arguments {
     hasKafka: values.kafka,
     hasTransactions: values.transactions,
     hasOutbox: values.outbox,
+    hasCopies: values.copies,
     hasCompaction: values.compaction,
     jobs: Math.max(1, parseCount(values.jobs, "--jobs")),
     isVerbose: values.verbose,
@@ -249,6 +253,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
   if (hasKafka) flags.push("--kafka");
   if (args.hasTransactions) flags.push("--transactions");
   if (args.hasOutbox) flags.push("--outbox");
+  if (args.hasCopies) flags.push("--copies");
   const child = Bun.spawn([process.execPath, import.meta.path, ...flags], {
     env: { ...process.env, ...WORKER_ENVIRONMENT, BUN_JSC_useFTLJIT: seeds / jobs >= LAST_COMPILER_SEEDS_MIN ? "1" : "0" },
     stdout: "pipe",
@@ -274,7 +279,7 @@ async function runProcess(args: Arguments, take: (result: SeedReport) => void): 
 }
 
 function printFailure(result: SeedReport, args: Arguments): void {
-  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
+  const flags = `${args.isCluster ? " --cluster" : ""}${args.hasTopics ? " --topics" : ""}${args.hasGroups ? " --groups" : ""}${args.hasQueues ? " --queues" : ""}${args.hasPayloads ? " --payloads" : ""}${args.hasFiles ? " --files" : ""}${args.hasCompaction ? " --compaction" : ""}${args.hasKafka ? " --kafka" : ""}${args.hasTransactions ? " --transactions" : ""}${args.hasOutbox ? " --outbox" : ""}${args.hasCopies ? " --copies" : ""}${args.operations === null ? "" : ` --operations ${args.operations}`}${args.variant === null ? "" : ` --variant ${args.variant}`}`;
   console.log(`\nFAILED seed ${result.seed}\noptions ${describeOptions(optionsOf(result.seed, args))}`);
   for (const line of result.recent) console.log(`  ${line}`);
   console.log(`${result.failure}\nreplay: bun test/simulation/run.ts --seed ${result.seed}${flags} --verbose\n`);

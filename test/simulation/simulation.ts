@@ -22,6 +22,7 @@ import { TopicHistory } from "./model/topics/topic-history.ts";
 import { TopicModel } from "./model/topics/topic-model.ts";
 import { createActors, drawPlans } from "./scenario/cast.ts";
 import { CompactionScenario } from "./scenario/compaction-scenario.ts";
+import { CopyScenario } from "./scenario/copy-scenario.ts";
 import { loseDatabase } from "./scenario/database-loss.ts";
 import { FileScenario } from "./scenario/file-scenario.ts";
 import { FullVolume } from "./scenario/full-volume.ts";
@@ -141,6 +142,8 @@ class Run {
   readonly #compaction: CompactionScenario | null;
   /** Null in a run without an outbox. */
   readonly #outbox: OutboxScenario | null;
+  /** Null in a run without copies. */
+  readonly #copies: CopyScenario | null;
   #laggingPeer: LaggingPeer | null = null;
   /** True time at which the faults ended. */
   #faultsEndedMs = Number.POSITIVE_INFINITY;
@@ -184,6 +187,7 @@ class Run {
     this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
     this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
     this.#outbox = options.hasOutbox === true ? new OutboxScenario(topicDeps) : null;
+    this.#copies = options.hasCopies === true ? new CopyScenario(topicDeps, options.thinkMs) : null;
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
   }
 
@@ -214,6 +218,7 @@ class Run {
       this.#kafka,
       this.#transactions,
       this.#outbox,
+      this.#copies,
     ];
     const actors = [...streamActors, ...parts.flatMap((part) => part?.createActors() ?? [])];
     this.#groups?.startConsumers();
@@ -325,6 +330,7 @@ class Run {
       await this.#kafka?.readBack();
       await this.#transactions?.readBack();
       await this.#compaction?.readBack();
+      await this.#copies?.readBack();
       this.#checker.checkLiveObjects();
       checkInvariants(this.#checker.state);
       this.#checkStates();

@@ -16,6 +16,7 @@ import type {
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
+import { COPY_PREFIX } from "../checkers/copy-checker.ts";
 import type { Batch } from "../model/batch.ts";
 import { isCertain, type Model } from "../model/model.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
@@ -179,7 +180,7 @@ export class Requests {
       for (const item of response.value.items) {
         this.world.check(after === null || item.name > after, () => `list: ${item.name} is listed after ${after}`);
         if (
-          ![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM, OUTBOX_PREFIX].some((prefix) =>
+          ![TOPIC_PREFIX, PAYLOAD_PREFIX, QUEUE_SOURCE, COMPACTED_STREAM, KAFKA_STREAM, OUTBOX_PREFIX, COPY_PREFIX].some((prefix) =>
             item.name.startsWith(prefix),
           )
         )

@@ -1,4 +1,4 @@
-/** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox and notices from those that the model of plain streams follows. */
+/** Tells the streams of groups, queues, subscriptions, compaction, Kafka, the outbox, copies and notices from those that the model of plain streams follows. */
 import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import { isLossNotice } from "../../../src/services/coordination/history-break.ts";
 import { groupStreamName } from "../../../src/services/groups/group-service.ts";
@@ -8,6 +8,7 @@ import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordina
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
+import { COPY_PREFIX } from "../checkers/copy-checker.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
@@ -23,6 +24,7 @@ export function isHiddenStream(name: string): boolean {
     COMPACTED_STREAM,
     KAFKA_STREAM,
     OUTBOX_PREFIX,
+    COPY_PREFIX,
     ABORTED_PAGES_PREFIX,
     ...COORDINATOR_STREAMS,
   ].some((prefix) => name.startsWith(prefix));

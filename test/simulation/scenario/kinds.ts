@@ -108,6 +108,8 @@ const COMMON_KINDS: readonly string[] = [
   "queue worker stalls",
   "queue source reshaped",
   "queue loaded from a snapshot",
+  "copied part stored",
+  "copied part refused",
   "outbox row relayed",
   "fault outbox response lost",
   "subscription webhook",

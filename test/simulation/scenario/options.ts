@@ -34,6 +34,8 @@ export interface SimulationOptions {
   readonly hasKafka: boolean;
   /** Whether an application sends rows through the outbox. @default false */
   readonly hasOutbox?: boolean;
+  /** Whether streams are copied in. @default false */
+  readonly hasCopies?: boolean;
   /** Whether transactional producers take part. @default false */
   readonly hasTransactions?: boolean;
   /** When the coordinators of transactions and groups write a snapshot, if not by the server's default. */

@@ -63,12 +63,17 @@ export interface RunKind {
   readonly hasCompaction?: boolean;
   readonly hasTransactions?: boolean;
   readonly hasOutbox?: boolean;
+  readonly hasCopies?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
   // A seed that is not a number has no share.
   const [share, files] = SHARES[Number(seed) % SHARES.length] ?? ["plain"];
-  const options = drawWithFeature(seed, chooseFeature(share, kind), kind.isCluster, fixed);
+  const feature = chooseFeature(share, kind);
+  const drawn = drawWithFeature(seed, feature, kind.isCluster, fixed);
+  // A steady load allows no other traffic, and the subscriptions of `groups` would follow the copies, which their model lacks.
+  const hasCopies = kind.hasCopies === true ? feature !== "steady" && feature !== "groups" : feature === "outbox";
+  const options = hasCopies ? { ...drawn, hasCopies } : drawn;
   return kind.hasFiles || files !== undefined ? withFiles(options) : options;
 }
 
