@@ -108,7 +108,7 @@ const SIZES = {
   /** The objects that a backup or a restore holds together. A larger one is copied alone. */
   copyBytes: mebibytes(16, 64, 128),
   /** One page of `pico copy`. It holds two for each of four partitions, as text and parsed. */
-  copyPageBytes: kibibytes(256, 1024, 2048),
+  copyPageBytes: kibibytes(256, 512, 1024),
 } satisfies Record<string, Sizes>;
 
 export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, number>> {

@@ -6,6 +6,7 @@ import type { PayloadReference } from "../../client/payload/download.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { KIB } from "../../lib/limits.ts";
+import { freeBuffer } from "../../lib/memory.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import type { RemoteStream } from "./remote-stream.ts";
@@ -80,7 +81,9 @@ export class RemotePartition {
       const next = Math.min(end, Number(headers.get(PICO_HEADERS.nextSeq)));
       if (!(next > from)) throw new PicoError("conflict", `${this.label} now ends at offset ${from}, not ${end}; it was replaced`);
       const records: JsonRecord[] = JSON.parse(utf8Decoder.decode(body));
-      return { records: records.filter(({ seq }) => seq < next), next, jsonBytes: body.length };
+      const jsonBytes = body.length;
+      freeBuffer(body);
+      return { records: records.filter(({ seq }) => seq < next), next, jsonBytes };
     } catch (error) {
       const start = isStreamError(error, "offset_gone") ? error.facts.start : undefined;
       if (start === undefined) throw error;

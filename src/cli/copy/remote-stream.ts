@@ -4,14 +4,21 @@ import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../../client/http/transport.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
+import { freeBuffer } from "../../lib/memory.ts";
+import { isLoopback } from "../../node/config/settings.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 
 export class RemoteStream {
+  /** Compressing a page for the same machine would only cost time. */
+  readonly #acceptedEncoding: string | undefined;
+
   constructor(
     readonly transport: Transport,
     readonly name: string,
-  ) {}
+  ) {
+    this.#acceptedEncoding = isLoopback(new URL(transport.origin).hostname) ? "identity" : undefined;
+  }
 
   /** Returns null if there is no such stream or topic. */
   layout(): Promise<TopicLayout | null> {
@@ -53,11 +60,12 @@ export class RemoteStream {
 
   /** Every request of a copy is safe to repeat. */
   send(method: HttpRequest["method"], path: string, headers: HttpRequest["headers"] = {}): Promise<HttpResponse> {
-    return this.transport.request({ method, path, headers, isRepeatable: true });
+    return this.transport.request({ method, path, headers: { "accept-encoding": this.#acceptedEncoding, ...headers }, isRepeatable: true });
   }
 
-  sendJson(method: HttpRequest["method"], path: string, document: object): Promise<HttpResponse> {
+  async sendJson(method: HttpRequest["method"], path: string, document: object): Promise<void> {
     const body = utf8Encoder.encode(JSON.stringify(document));
-    return this.transport.request({ method, path, headers: { "content-type": "application/json" }, body, isRepeatable: true });
+    await this.transport.request({ method, path, headers: { "content-type": "application/json" }, body, isRepeatable: true });
+    freeBuffer(body);
   }
 }

@@ -1,6 +1,7 @@
 /** `POST /_sys/copy/{name}`: stores a part of another stream, for `pico copy`. */
 import { Type as t } from "@sinclair/typebox";
 import { parseBody } from "../../../lib/async/work-queue.ts";
+import { freeBuffer } from "../../../lib/memory.ts";
 import { hasOldRecords, OLD_RECORDS_OPTION } from "../../../metadata/commands/stream-options.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { type CopiedPart, copyRequest, copyStamp } from "../../../services/streams/copy-request.ts";
@@ -88,6 +89,8 @@ async function copyToStream(call: CopyCall, name: string): Promise<Response> {
   }
   const request = await work.run("parse", copyRequest(name, part));
   await service.append({ ...request, payloads });
+  // Until now, a change of owner could have needed the body.
+  if (call.exchange.body !== null) freeBuffer(call.exchange.body);
   return call.respond(204);
 }
 
