@@ -194,8 +194,8 @@ export class TailFold {
   }
 
   /**
-   * A gap's batch states that it has no records, so readers need the aborted range only as a sign that the stream has gaps. One range
-   * is enough for that, and never leaves the state without a trace. The copy of a compacted stream may have millions of gaps.
+   * A gap's batch states that it has no records, so readers need an aborted range only as a sign that the stream has gaps. One is
+   * enough, because `mayHaveAborted` never turns false again. The copy of a compacted stream may have millions of gaps.
    */
   #applyGap({ baseOffset, nextOffset }: TailChange): void {
     if (!mayHaveAborted(this.#transactions)) this.#transactions = withGaps(this.#transactions, [baseOffset, nextOffset]);

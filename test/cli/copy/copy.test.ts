@@ -1,8 +1,9 @@
 /** `pico copy` between two nodes. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { HASH_SPACE, hashKey } from "../../../src/lib/key-hash.ts";
 import { AUTH, issue, ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { type CommandEnd, proxyTo, remedyOf, Server } from "./servers.ts";
+import { type CommandEnd, proxyTo, remedyOf, Server, until } from "./servers.ts";
 
 setDefaultTimeout(60_000);
 
@@ -159,13 +160,13 @@ describe("a copy at the original's offsets", () => {
     expect(await here.json("GET", "/_streams/ledger")).toMatchObject({ protected: true });
   });
 
-  test("can be repeated after retention has trimmed it", async () => {
+  test("loses its expired records although it is new, and can be repeated after that", async () => {
     await fill(old, "/aged", []);
     const records = [0, 1].map((seq) => ({ seq, timestamp: Date.now() - 9 * DAY_MS, body: "expired" }));
     await old.json("POST", "/_sys/copy/aged", { from: 0, next: 2, records });
     await copied("/aged");
     await here.json("PATCH", "/_streams/aged", { retentionMs: DAY_MS });
-    await here.payloads.trim("/aged", 2);
+    await until(async () => (await here.extent("/aged"))[0] === 2);
     await old.append("/aged", "recent");
     expect(await copied("/aged")).toContain("retention has removed the oldest records");
     expect(await here.records("/aged")).toMatchObject([{ seq: 2, body: "recent" }]);
@@ -257,6 +258,21 @@ describe("--append", () => {
     expect(await copied(name, "--append")).toStartWith("appended 1 record to");
     const bodies = (await here.succeed("read", name)).match(/k\d=\w+/g) ?? [];
     expect(byKey(bodies)).toEqual(byKey(["k1=own", ...MANY, "k1=new"]));
+  });
+
+  test("completes a part that only one segment of an elastic topic has stored, although the original has grown", async () => {
+    await fill(old, "/torn", MANY.slice(0, 21));
+    await fill(here, "/torn", [], "--segments", "2..2");
+    using proxy = proxyTo(here.url, async (pass, body) => {
+      const part: { records: { key: string }[] } = JSON.parse(body);
+      await pass(JSON.stringify({ ...part, records: part.records.filter(({ key }) => hashKey(Buffer.from(key)) < HASH_SPACE / 2) }));
+      return new Response(null, { status: 502 });
+    });
+    expect(await copy("/torn", "--append", "--endpoint", proxy.url, "--retry-sec", "0")).toMatchObject({ exitCode: 1 });
+    expect((await here.bodies("/torn")).length).toBeWithin(1, 21);
+    await old.append("/torn", ...MANY.slice(21, 28));
+    await copied("/torn", "--append");
+    expect(byKey(await here.bodies("/torn"))).toEqual(byKey(MANY.slice(0, 28)));
   });
 
   test("keeps each record's partition and time, and the target's settings", async () => {

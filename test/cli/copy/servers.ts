@@ -99,8 +99,11 @@ export async function until(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await Bun.sleep(20);
 }
 
-/** Passes requests on to `url`. `intercept` gets each copy request that has records, and a function that passes it on. */
-export function proxyTo(url: string, intercept: (pass: () => Promise<Response>) => Promise<Response>): Disposable & { url: string } {
+/** Gets a function that passes the request on, with its own body or another, and the body. */
+type Intercept = (pass: (body?: string) => Promise<Response>, body: string) => Promise<Response>;
+
+/** Passes requests on to `url`. Copy requests that have records go through `intercept`. */
+export function proxyTo(url: string, intercept: Intercept): Disposable & { url: string } {
   const server = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -111,8 +114,9 @@ export function proxyTo(url: string, intercept: (pass: () => Promise<Response>) 
       const headers = new Headers(request.headers);
       headers.delete("host");
       headers.set("accept-encoding", "identity");
-      const pass = () => fetch(url + pathname + search, { method, headers, ...(body !== "" && { body }) });
-      return pathname.startsWith("/_sys/copy") && !body.includes('"records":[]') ? intercept(pass) : pass();
+      headers.delete("content-length");
+      const pass = (sent = body) => fetch(url + pathname + search, { method, headers, ...(sent !== "" && { body: sent }) });
+      return pathname.startsWith("/_sys/copy") && !body.includes('"records":[]') ? intercept(pass, body) : pass();
     },
   });
   return { url: server.url.origin, [Symbol.dispose]: () => void server.stop(true) };

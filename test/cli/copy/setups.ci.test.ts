@@ -1,10 +1,10 @@
-/** The accident with which the page on recovery begins, with a real Kafka client and the page's own commands. */
+/** `pico copy` with backups, transactions and clusters. The first test runs the commands with which the page on recovery begins. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Kafka, logLevel, Partitioners, type Producer } from "kafkajs";
 import { setupIn } from "../../../src/node/ops/backup/setup.ts";
-import { startKafkaNode } from "../../api/kafka/support/nodes.ts";
+import { startKafkaCluster, startKafkaNode } from "../../api/kafka/support/nodes.ts";
 import { RawProducer } from "../../api/kafka/transactions/producer.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { Server, until } from "./servers.ts";
@@ -156,6 +156,28 @@ test(
     await until(async () => (await server.extent("/orders"))[1] === 3);
     await server.succeed(...words);
     expect(await server.records("/saved")).toEqual(await server.records("/orders"));
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "a copy reaches partitions and segments on other nodes",
+  async () => {
+    await using cluster = await startKafkaCluster({ slots: 1 });
+    const first = new Server(cluster.first.http.pico);
+    const second = new Server(cluster.second.http.pico);
+    await first.succeed("create", "/orders", "--partitions", "4");
+    await first.succeed("create", "/elastic", "--segments", "4..4");
+    await first.append("/orders", ...Array.from({ length: 40 }, (_, at) => `key ${at}=${at}`));
+    await first.payloads.store("/orders", "a film");
+    await second.succeed("copy", "/orders", "--from", first.url, "--as", "/kept");
+    await second.succeed("copy", "/orders", "--from", first.url, "--as", "/elastic", "--append");
+    const contentOf = async (name: string) => (await first.records(name)).map(({ body, payload }) => (payload ? "payload" : body)).sort();
+    for (const name of ["/kept", "/elastic"]) {
+      const { segments } = (await first.json("GET", `/_sys/topics${name}`)) as { segments: { owner: number }[] };
+      expect(new Set(segments.map(({ owner }) => owner)).size).toBe(2);
+      expect(await contentOf(name)).toEqual(await contentOf("/orders"));
+    }
   },
   TEST_MS_MAX,
 );
