@@ -6,7 +6,6 @@
  * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
-import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts";
 import type { LogRow, SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
 import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { apply } from "../../../src/metadata/apply/apply.ts";
@@ -49,7 +48,7 @@ export class LogChecker implements StreamHistory {
   readonly #hashes = new Map<number, HashedRows>();
   readonly #incarnations = new Map<number, StreamIncarnation>();
   readonly #incarnationsOf = new Map<string, StreamIncarnation[]>();
-  /** The streams of payloads and the pages of aborted offsets, which are deleted but have no incarnations. */
+  /** The streams of payloads and the hidden streams, which may be deleted but have no incarnations. */
   readonly #unmodelledStreamIds = new Set<number>();
   readonly store: StoreChecker;
   readonly cluster: ClusterWatch;
@@ -229,10 +228,8 @@ export class LogChecker implements StreamHistory {
         break;
       case "create_stream":
         // A stream that is to be grown belongs to the topics' history from the start.
-        if (command.name.startsWith(PAYLOAD_PREFIX) || command.name.startsWith(ABORTED_PAGES_PREFIX))
-          this.#unmodelledStreamIds.add(command.streamId);
-        else if (!command.name.startsWith(TOPIC_PREFIX) && !isHiddenStream(command.name))
-          this.#created(command, this.#databaseTime(row.atMs));
+        if (command.name.startsWith(PAYLOAD_PREFIX) || isHiddenStream(command.name)) this.#unmodelledStreamIds.add(command.streamId);
+        else if (!command.name.startsWith(TOPIC_PREFIX)) this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
         if (!this.#unmodelledStreamIds.has(command.streamId)) this.#removed(command.streamId, null, isFromDeadProcess);

@@ -3,6 +3,7 @@ import { ABORTED_PAGES_PREFIX } from "../../../src/engine/read/aborted-pages.ts"
 import { isLossNotice } from "../../../src/services/coordination/history-break.ts";
 import { groupStreamName } from "../../../src/services/groups/group-service.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
+import { STEP_STREAM_PREFIX } from "../../../src/services/queues/steps/step-format.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../../src/services/subscriptions/subscription-service.ts";
 import { COORDINATOR_STREAMS } from "../../../src/services/transactions/coordinator-table.ts";
 import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
@@ -12,13 +13,14 @@ import { COPY_PREFIX } from "../checkers/copy-checker.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
-/** No run deletes such a stream, except for pages of aborted offsets, so its name identifies it. */
+/** Only pages of aborted offsets, and the streams of jobs with steps, are ever deleted. The name of any other identifies it. */
 export function isHiddenStream(name: string): boolean {
   if (isLossNotice(name)) return true;
   return [
     groupStreamName(""),
     queueStreamName(""),
     QUEUE_SOURCE,
+    STEP_STREAM_PREFIX,
     SUBSCRIPTION_STREAM_PREFIX,
     WAKE_STREAM_PREFIX,
     COMPACTED_STREAM,

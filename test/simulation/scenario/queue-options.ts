@@ -29,10 +29,12 @@ export interface QueueOptions {
   readonly snapshotAfterBytes: number;
   /** Mean time between transfers of the queue's stream, or null for never. Only for clusters. */
   readonly moveEveryMs: number | null;
+  /** Whether the queue of the jobs with steps has one, so that a redrive moves them. */
+  readonly hasDeadLetterQueue: boolean;
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */
-const QUEUE_OPERATIONS = 300;
+const QUEUE_OPERATIONS = 600;
 
 export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptions> = {}): SimulationOptions {
   const prng = new Prng(`queue options ${options.seed}`);
@@ -57,6 +59,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     snapshotAfterBytes: Math.round(prng.magnitude(500, 50_000)),
     moveEveryMs: prng.chance(0.8) ? Math.round(prng.magnitude(500, 10_000)) : null,
     tickEveryMs: prng.pick([null, 1000, 5000]),
+    hasDeadLetterQueue: prng.chance(0.5),
   };
   const limits = { concurrencyMax: prng.pick([null, null, 6]), keyConcurrencyMax: drawn.settings.ordered ? null : prng.pick([null, 1, 2]) };
   const queues = { ...drawn, settings: { ...drawn.settings, ...limits }, ...fixed };

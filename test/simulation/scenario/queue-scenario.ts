@@ -16,6 +16,7 @@ import { QueueRequests } from "../clients/queue-requests.ts";
 import type { Actor } from "../clients/stage.ts";
 import { patchMethod } from "../variants/patch-method.ts";
 import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "./queue-options.ts";
+import { StepScenario } from "./step-scenario.ts";
 import type { TopicScenarioDeps } from "./topic-scenario.ts";
 
 /** How far a node's estimate of the database's clock may be off, apart from the steps of that clock. */
@@ -28,6 +29,7 @@ export class QueueScenario {
   /** Undoes the patch that makes snapshots frequent. */
   readonly dispose: () => void;
   readonly #requests: QueueRequests;
+  readonly #steps: StepScenario;
   readonly #clockErrorMs: () => number;
   #isDrained = false;
 
@@ -45,6 +47,7 @@ export class QueueScenario {
     const isDeadLetterStream = (streamId: number) => checker.state.streamById(streamId)?.name === defaultDeadLetters(QUEUE_SOURCE);
     const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
     this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps), new OutcomeChecker(world, this.#clockErrorMs));
+    this.#steps = new StepScenario(deps, options, this.#requests, () => STUCK_MS + this.#clockErrorMs());
     this.dispose = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
       const coordinator = await load(coordinatorDeps, streamName);
@@ -61,6 +64,7 @@ export class QueueScenario {
       new QueueKeeper(this.deps, options, this.#requests),
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
       ...Array.from({ length: options.workers }, (_, at) => new QueueWorker(stage, `queue worker ${at}`, options, this.#requests)),
+      ...this.#steps.createActors(),
     ];
     const { nodes, peers } = cluster;
     if (nodes.length === 1) return actors;
@@ -100,6 +104,7 @@ export class QueueScenario {
     }
     this.#requests.checker.checkAllAcknowledged();
     await this.#checkHistory();
+    await this.#steps.drain();
     this.#isDrained = true;
   }
 

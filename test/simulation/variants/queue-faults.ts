@@ -37,3 +37,15 @@ export function skipFailedMessage(): () => void {
       },
   );
 }
+
+/** A signal that comes during a lease does not cut the snooze of that lease short. */
+export function loseWake(): () => void {
+  return patchMethod(
+    EntryTable.prototype,
+    "changeTraits",
+    (changeTraits) =>
+      function (this: EntryTable, entry, changes) {
+        changeTraits.call(this, entry, { ...changes, isWoken: undefined });
+      },
+  );
+}

@@ -35,7 +35,7 @@ import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
-import { repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
+import { loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
@@ -547,6 +547,13 @@ export const VARIANTS: readonly Variant[] = [
     factory: composeNodeFactory(),
     queues: { failChance: 0.4, settings: { leaseMs: 5000, attemptsMax: null, backoffMs: 2000, backoffMaxMs: 5000, ordered: true } },
     install: skipFailedMessage,
+  },
+  {
+    name: "wake-lost",
+    fault: "a job goes to sleep although its signal has come during the lease",
+    factory: composeNodeFactory(),
+    queues: { thinkMs: 200 },
+    install: loseWake,
   },
   {
     name: "sweep-ignores-fork",
