@@ -14,7 +14,7 @@ const PLACEMENTS = ["the records", "the readers' state", "the dead letters", "al
 const OTHER_NODES = ["running", "stopped", "crashed"];
 const ARCHIVE = "s3://archive";
 /** An operator, or a service manager, takes at least this long to react. */
-const REACTION_MS = 3000;
+export const REACTION_MS = 3000;
 
 export const ACCIDENTS = DAMAGES.flatMap((damage) =>
   REMEDIES.flatMap((remedy) => PLACEMENTS.flatMap((placement) => OTHER_NODES.map((other) => ({ damage, remedy, placement, other })))),
@@ -133,7 +133,7 @@ async function startNodes(cluster, mayAccept) {
   return cluster;
 }
 
-const REMEDY_STEPS = {
+export const REMEDY_STEPS = {
   async "--accept-missing"(cluster, { damage }) {
     await cluster.start(1, { acceptsMissing: true });
     if (cluster.nodes.get(2).phase !== "serving") await cluster.start(2, { acceptsMissing: damage === "a rolled-back database" });
