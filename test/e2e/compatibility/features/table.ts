@@ -8,6 +8,7 @@ import { payloads } from "./payloads.ts";
 import { lastRuns, queueHistory } from "./queue-history.ts";
 import { queues } from "./queues.ts";
 import { sqs } from "./sqs.ts";
+import { steps } from "./steps.ts";
 import { exactColumns, files, schemaFormats, tables } from "./tables.ts";
 import { signatures, sqsKeys, subjects, tokenLimits, tokens, viewTokens } from "./tokens.ts";
 import { compaction, topics } from "./topics.ts";
@@ -34,6 +35,7 @@ const FEATURES = {
   signatures,
   sqs,
   sqsKeys,
+  steps,
   subjects,
   subscriptions,
   tables,
