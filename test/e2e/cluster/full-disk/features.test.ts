@@ -3,6 +3,7 @@ import { expect } from "bun:test";
 import { createHash, randomBytes } from "node:crypto";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { PicoClient } from "../../../../src/client/index.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
 import { fetchFrom, produceBody } from "../../../api/kafka/data/requests.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
@@ -70,6 +71,8 @@ test("workers settle jobs and a new group commits, for longer than the WAL's fil
 
   type Received = { messages: { ref: string; receipt: string }[] };
   const [good, bad] = (await small.call<Received>("POST", "/_sys/queues/jobs/receive", { max: 2, leaseMs: 600_000 })).messages;
+  const step = { receipt: good?.receipt, from: 0, step: { type: "step", name: "charge" } };
+  expect(await small.call("POST", `/_sys/queues/jobs/messages/${good?.ref}/steps`, step)).toMatchObject({ stored: true });
   const reported = await small.call("POST", `/_sys/queues/jobs/messages/${good?.ref}/output`, { receipt: good?.receipt, result: 42 });
   expect(reported).toEqual({ status: "finished" });
   await small.call("POST", "/_sys/queues/jobs/settle", { ack: [good?.receipt], reject: [{ receipt: bad?.receipt, error: "no" }] });
@@ -79,12 +82,58 @@ test("workers settle jobs and a new group commits, for longer than the WAL's fil
     await small.call("PUT", "/_groups/readers/offsets", { offsets: { "/events": { position: 0, metadata: String(commit) } } });
   }
   await small.call("POST", "/events", undefined, { "pico-closed": "true" });
+  const countStepStreams = async () => JSON.parse((await node.admin("/admin/space?prefix=steps%20")).body.toString()).count;
+  await eventually("the steps of the finished job are deleted", async () => (await countStepStreams()) === 0);
 
   await node.restart();
   expect(await small.call<object>("GET", "/_groups/readers/offsets")).toEqual({
     offsets: { "/events": { position: 0, metadata: "6000" } },
   });
   expect(await small.call<object>("GET", "/_sys/queues/jobs/messages?state=leased")).toMatchObject({ messages: [] });
+});
+
+test("a step or a signal that does not fit is refused, and the worker stores its value once there is space", async () => {
+  await using small = await SmallNode.create(128);
+  await small.node.start();
+  const url = `http://127.0.0.1:${small.node.ports.pico}`;
+  const queue = new PicoClient({ url }).queue("jobs");
+  await queue.create({ leaseMs: 600_000 });
+  const ref = await queue.send("report");
+  const filler = await fillCompletely(small);
+
+  // Together the values are larger than the part of the reserve that steps may use.
+  const names = Array.from({ length: 16 }, (_, at) => `page ${at}`);
+  const largeValue = () => randomBytes(600_000).toString("base64");
+  const called: string[] = [];
+  const returned: string[] = [];
+  const errors: unknown[] = [];
+  const stopping = new AbortController();
+  await using cleanup = new AsyncDisposableStack();
+  const working = queue.work(
+    async (message) => {
+      for (const name of names) {
+        await message.step(name, () => {
+          called.push(name);
+          return largeValue();
+        });
+        returned.push(name);
+      }
+    },
+    { signal: stopping.signal, onError: (error) => void errors.push(error) },
+  );
+  cleanup.defer(() => {
+    stopping.abort();
+    return working;
+  });
+  await eventually("the worker reports the disk", async () => errors.some((error) => String(error).includes(small.fullMessage)), 120_000);
+  const signal = { name: "approval", value: largeValue() };
+  await expect(small.call("POST", `/_sys/queues/jobs/messages/${ref}/signals`, signal)).rejects.toThrow(small.fullMessage);
+  expect((await queue.job(ref).steps()).map(({ name }) => name)).toEqual(returned);
+  expect(called).toHaveLength(returned.length + 1);
+
+  filler.free();
+  await eventually("the job has succeeded", async () => (await queue.describe()).succeeded === 1, 120_000);
+  expect(called).toEqual(names);
 });
 
 test("payloads stop before the disk is full, also if they were reserved earlier, and deleting their stream frees space", async () => {
