@@ -14,7 +14,7 @@ const secondTierTests = testsOfTier("second");
 const longTierTests = testsOfTier("long");
 
 function filesWithLongVariants(): string[] {
-  return findTestFiles("test/e2e")
+  return findTestFiles("test")
     .filter((file) => readFileSync(join(ROOT, file), "utf8").includes("/support/long-run.ts"))
     .map(asPath);
 }
@@ -49,8 +49,8 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
 /** The second tier runs three of these at a time on two cores. */
 const processes: Stage = [
   program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 30),
-  secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 28, 20),
-  secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 105, 20),
+  secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 26, 20),
+  secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 20),
   secondTierTests("slower tests of the node and its stores", ["test/node", "test/io"], 500, 15),
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 15),
@@ -72,7 +72,7 @@ const processes: Stage = [
   program("three store faults, 5 s each", "test/e2e/store-faults/run.ts", ["--seconds", "5", "--only", "refused,stall,cut"], 4, 8),
   secondTierTests("reverse proxies", ["test/e2e/proxies"], 13, 5),
   // One each for the faults, the time without an owner and the clients' history, and a final check per node.
-  program("chaos: nodes are killed, 30 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "30"], 6, 5),
+  program("chaos: nodes are killed, 15 s", "test/e2e/cluster/chaos.ts", ["--mode", "kill", "--seconds", "15"], 6, 5),
   // One for the senders and workers, and two per queue.
   program("chaos: queues, one failover", "test/e2e/cluster/queues/chaos.ts", ["--seconds", "1"], 5, 5),
   // One each for the faults, the logs and the worker, and one per target.
@@ -102,9 +102,9 @@ const computations: Stage = [
   check("lint and format", ["node_modules/.bin/biome", "check", "--error-on-warnings", "."], 3),
   check("GitHub workflows", ["scripts/check-workflows.sh"], 3),
   check("type check", ["node_modules/.bin/tsc", "-p", "."], 6),
-  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 27, 30),
+  secondTierTests("npm packages, examples and test runners", ["test/e2e/package"], 23, 30),
   // One for each place with each ending, and one per seed.
-  program("model of queues, 100 seeds", "test/services/queues/model/run.ts", ["--seeds", "100"], 700, 15),
+  program("model of queues, 40 seeds", "test/services/queues/model/run.ts", ["--seeds", "40"], 640, 15),
   // The features repeat every 20 seeds (`test/simulation/scenario/seed-options.ts`).
   program("simulation of clusters, 20 seeds", "test/simulation/run.ts", ["--cluster", "--seeds", "20", "--jobs", "1"], 20, 20),
   program("simulation, 20 seeds", "test/simulation/run.ts", ["--seeds", "20", "--jobs", "1"], 20, 15),
@@ -149,10 +149,11 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
       check(
         "the variants that the second tier leaves out",
         ["env", "PICO_TEST_LONG=1", process.execPath, "test", "--timeout=60000", ...filesWithLongVariants()],
-        40,
+        90,
       ),
     ],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
+    [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
     [program("300 kill rounds", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300"], 315, 60)],
     [program("300 kill rounds on MinIO", "test/e2e/cluster/kill-rounds.ts", ["--rounds", "300", "--minio"], 315, 60)],

@@ -1,6 +1,6 @@
 /**
  * For a file of the second tier with costly variants of a test, which only the long tier runs. That tier runs each file that imports this
- * one again, with `PICO_TEST_LONG=1`. Another test in the file must cover the same feature in the second tier.
+ * one again, with `PICO_TEST_LONG=1`. Another test must cover the same feature in the second tier.
  */
 import { test } from "bun:test";
 

@@ -4,6 +4,7 @@ import { DurableStream, IdempotentProducer } from "@durable-streams/client";
 import { BATCH_RECORDS_MAX, MIB } from "../../../src/lib/limits.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { gate } from "../../support/gated-wal.ts";
+import { inLongRun } from "../../support/long-run.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";
 
@@ -53,7 +54,7 @@ describe("a JSON array with more values than one record batch holds", () => {
     expect(await readAll(url)).toBe(digits(20_000));
   });
 
-  test.each(["POST", "PUT"])("%s: 1 MiB of one-digit values survives a crash and an upload", async (method) => {
+  test.each(["POST", ...inLongRun("PUT")])("%s: 1 MiB of one-digit values survives a crash and an upload", async (method) => {
     const node = await new TestNode().start(1);
     if (method === "POST") await node.create("/j", { contentType: "application/json" });
     const values = digits(MIB);

@@ -3,6 +3,7 @@ import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import { rmSync, utimesSync } from "node:fs";
 import { IMPORT_PRODUCER_PREFIX } from "../../../src/lib/import-producer.ts";
 import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);
@@ -127,7 +128,7 @@ describe("an import that an earlier version began", () => {
     expect((await bodiesOf("/bare")).sort()).toEqual(ALL_IDS.map((id) => `{"id":"${id}"}`));
   });
 
-  test.each(SHAPES)("is finished if the server cannot list producers: %s", async (kind, shape) => {
+  test.each(IS_LONG_RUN ? SHAPES : SHAPES.slice(0, 2))("is finished if the server cannot list producers: %s", async (kind, shape) => {
     const name = `unlisted-${kind}`;
     await using server = withImports(() => undefined);
     await begin(name, shape, DIRECTORY_ID);

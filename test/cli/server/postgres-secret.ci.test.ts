@@ -1,6 +1,7 @@
 /** An invalid Postgres URL never reveals its password, wherever it is passed. */
 import { expect, test } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
+import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { FakeProcess } from "../fake-process.ts";
 
 const SECRET = "hunter2";
@@ -61,9 +62,15 @@ function casesOf(command: readonly string[]): Case[] {
   ];
 }
 
+/** The commands share their parsers, so outside a long run only `serve` gets every case. The step is coprime to the ways of giving a URL. */
+function sampleOf(command: readonly string[]): Case[] {
+  const cases = casesOf(command);
+  return IS_LONG_RUN || command[0] === "serve" ? cases : cases.filter((_, at) => at % 7 === 0 || at >= cases.length - 3);
+}
+
 for (const command of COMMANDS) {
   test(`pico ${command[0]} rejects an invalid Postgres URL without printing its password`, async () => {
-    for (const { words, environment = {} } of casesOf(command)) {
+    for (const { words, environment = {} } of sampleOf(command)) {
       const self = new FakeProcess({ environment });
       const exitCode = await runProgram(words, self);
       const printed = self.outputText + self.errorText;

@@ -180,7 +180,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "a group and a subscription whose WAL was copied later than their stream's get every record that is appended after the restore",
       async () => {
         await using backup = await setUp("readers-ahead", NO_UPLOADS);
@@ -312,7 +312,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "a database rollback stops every node, and they refuse to start until the newest database is restored",
       async () => {
         await using backup = await setUp("set-back", NO_UPLOADS);
@@ -332,7 +332,7 @@ describeWithPostgresTools("a cluster on Postgres", (server, home) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "after a database rollback, one start with --accept-missing loses only the streams created since",
       async () => {
         await using backup = await setUp("set-back-for-good", NO_UPLOADS);

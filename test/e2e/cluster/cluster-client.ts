@@ -87,9 +87,10 @@ export class ClusterProducer {
   constructor(
     ports: readonly number[],
     readonly stream: string,
+    pauseMs = 0,
   ) {
     this.#client = new ClusterClient(ports);
-    this.#running = this.#run();
+    this.#running = this.#run(pauseMs);
     // On failure, reject the callers that wait for an acknowledgement. `stop` throws the error too.
     this.#running.catch((error: unknown) => {
       this.#next.promise.catch(() => {});
@@ -109,7 +110,7 @@ export class ClusterProducer {
     this.#client.close();
   }
 
-  async #run(): Promise<void> {
+  async #run(pauseMs: number): Promise<void> {
     for (let seq = 0; !this.#isStopped; seq++) {
       const body = producedBody(this.stream, seq);
       const headers = {
@@ -126,6 +127,7 @@ export class ClusterProducer {
       this.origin = this.#client.origin;
       this.#next.resolve();
       this.#next = Promise.withResolvers();
+      if (pauseMs > 0) await Bun.sleep(pauseMs);
     }
   }
 }

@@ -18,6 +18,9 @@ const READERS = 4;
 const CREATORS = 2;
 const VERIFIERS = 8;
 
+/** A pause after each request, for tests that mostly wait. Without one, the clients take all the CPU time that there is. */
+export const LIGHT_LOAD_PAUSE_MS = 100;
+
 export class ClusterLoad {
   readonly producers: ClusterProducer[] = [];
   /** Invalid responses that clients received. */
@@ -26,22 +29,24 @@ export class ClusterLoad {
   /** The streams whose creation was acknowledged. Each contains its own name. */
   readonly #created: string[] = [];
   readonly #cluster: PostgresCluster;
+  readonly #pauseMs: number;
   #clients: Promise<void>[] = [];
   #isStopped = false;
 
-  private constructor(cluster: PostgresCluster) {
+  private constructor(cluster: PostgresCluster, pauseMs: number) {
     this.#cluster = cluster;
+    this.#pauseMs = pauseMs;
   }
 
   /** Creates `streamCount` streams on the nodes round-robin, and starts the clients. */
-  static async start(cluster: PostgresCluster, streamCount: number): Promise<ClusterLoad> {
-    const load = new ClusterLoad(cluster);
+  static async start(cluster: PostgresCluster, streamCount: number, pauseMs = 0): Promise<ClusterLoad> {
+    const load = new ClusterLoad(cluster, pauseMs);
     const size = cluster.nodes.length;
     for (let stream = 0; stream < streamCount; stream++) {
       const name = `/load/${stream}`;
       await cluster.node(1 + (stream % size)).create(name);
       // Some producers start at a node other than the owner.
-      load.producers.push(new ClusterProducer(cluster.portsFrom(1 + (Math.floor(stream / size) % size)), name));
+      load.producers.push(new ClusterProducer(cluster.portsFrom(1 + (Math.floor(stream / size) % size)), name, pauseMs));
     }
     for (let reader = 0; reader < READERS; reader++) load.#clients.push(load.#run((client) => load.#follow(client, reader)));
     for (let reader = 0; reader < READERS; reader++) load.#clients.push(load.#run((client) => load.#sample(client, reader)));
@@ -132,6 +137,7 @@ export class ClusterLoad {
     for (let at = reader; !this.#isStopped; at++) {
       const producer = this.producers[at % this.producers.length];
       if (producer !== undefined) await this.#read(client, producer, Math.max(0, producer.acknowledged.length - 20), "");
+      if (this.#pauseMs > 0) await Bun.sleep(this.#pauseMs);
     }
   }
 
@@ -153,7 +159,7 @@ export class ClusterLoad {
       const response = await client.request({ method: "PUT", path: name, headers: TEXT, body: name });
       if (response.status === 201 || response.status === 200) this.#created.push(name);
       else this.problems.push(`creating ${name}: ${describe(response)}`);
-      await Bun.sleep(CREATE_PAUSE_MS);
+      await Bun.sleep(CREATE_PAUSE_MS + this.#pauseMs);
     }
   }
 }

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { closeSync, cpSync, openSync, readSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
 import { basename, join } from "node:path";
 import { checksum64 } from "../../../src/lib/checksum.ts";
+import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
 import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
 
@@ -78,7 +79,7 @@ async function corruptStreams(node: TestNode): Promise<string[]> {
 }
 
 /** Relative positions in a data object that hit the magic, a block, the leaf or top index, the filter, tail states and the footer. */
-const OBJECT_POSITIONS = [0, 0.02, 0.3, 0.6, 0.9, 0.96, 0.98, 0.99, 0.999];
+const OBJECT_POSITIONS = [0, 0.3, 0.96, 0.999, ...inLongRun(0.02, 0.6, 0.9, 0.98, 0.99)];
 
 test.each(OBJECT_POSITIONS)(
   "a bit flip at %f of a data object fails at most its own stream, with an error that names the object",
@@ -205,7 +206,7 @@ test(
     const pages = statSync(join(golden.dataDirectory, "meta.db")).size / SQLITE_PAGE_BYTES;
     expect(pages).toBeGreaterThan(4);
     let rejections = 0;
-    for (let page = 1; page < pages; page++) {
+    for (let page = 1; page < pages; page += IS_LONG_RUN ? 1 : 3) {
       await using node = await copyOfGolden();
       const path = join(node.dataDirectory, "meta.db");
       changeBytes(path, page * SQLITE_PAGE_BYTES, (bytes) => bytes.fill(0xa5), SQLITE_PAGE_BYTES);

@@ -11,7 +11,10 @@ const root = join(import.meta.dir, "../../..");
 
 /** Long enough for a busy machine. A node that takes longer is broken. */
 const START_MS_MAX = 30_000;
-const READY_POLL_MS = 3;
+/** Polls grow apart as a start takes longer, so that they do not take its CPU time. The measured time is too long by at most this share. */
+const READY_POLL_SHARE = 0.05;
+const READY_POLL_MS_MIN = 3;
+const READY_POLL_MS_MAX = 100;
 
 /** The command that runs `pico`: the executable built by `./compile.sh`, or Bun with the sources. */
 export type Program = readonly string[];
@@ -112,7 +115,8 @@ export class NodeProcess {
         const response = await connection.request({ method: "GET", path: "/ready", timeoutMs: limitMs });
         if (response?.status === 200) return performance.now() - this.startedMs;
         if (this.hasExited) throw new Error(`the node exited before it was ready: ${this.logTail()}`);
-        await Bun.sleep(READY_POLL_MS);
+        const pauseMs = READY_POLL_SHARE * (performance.now() - this.startedMs);
+        await Bun.sleep(Math.min(READY_POLL_MS_MAX, Math.max(READY_POLL_MS_MIN, pauseMs)));
       }
       throw new Error(`the node was not ready after ${limitMs} ms: ${this.logTail()}`);
     } finally {

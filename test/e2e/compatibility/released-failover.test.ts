@@ -2,14 +2,16 @@
 import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
+import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ClusterLoad } from "../cluster/cluster-load.ts";
+import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster/cluster-load.ts";
 import { PostgresCluster } from "../cluster/postgres-cluster.ts";
 import { program } from "../cluster/test-node.ts";
 import { awaitAcquaintance, awaitFences, type LoggedFence } from "../cluster/wal-meta/fence-log.ts";
 import { extractRelease, FOURTH_RELEASE, isReleaseThere } from "./release.ts";
 
+const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 300_000;
 const FLAGS = ["--wal", "meta?allowUnsafe=true", "--long-poll-timeout-sec", "1"];
 
@@ -25,7 +27,7 @@ async function killLast(server: PostgresServer, ages: readonly ("old" | "new")[]
     flagsOf: () => FLAGS,
   });
   await awaitAcquaintance(cluster);
-  const load = await ClusterLoad.start(cluster, 2 * ages.length);
+  const load = await ClusterLoad.start(cluster, 2 * ages.length, PAUSE_MS);
   try {
     await load.untilAppended();
     await cluster.node(ages.length).process.kill();

@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, s
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
-import { inLongRun } from "../../support/long-run.ts";
+import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
 import { waitUntil } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout } from "./install.ts";
 import { testPythonWorker } from "./python-worker.ts";
@@ -80,7 +80,8 @@ describe("package linters", () => {
     await installInto(machine, tools, ["--ignore-scripts", ...TOOLS]);
   });
 
-  test.each(["picomq", "picomq-client"])("publint and attw find no problem in %s", async (name) => {
+  // Both packages have the same build of the client.
+  test.each(["picomq", ...inLongRun("picomq-client")])("publint and attw find no problem in %s", async (name) => {
     expect(await machine.mustRun(["node_modules/.bin/publint", "--strict", tarballOf(name)], tools)).toContain("All good");
     expect(await machine.mustRun(["node_modules/.bin/attw", "--no-definitely-typed", tarballOf(name)], tools)).toContain(
       "No problems found",
@@ -201,6 +202,8 @@ describe.each([...RUNNERS])("picomq/testing under $name", (runner) => {
     expect(await child.exited).toBe(0);
     await waitUntil("the data is removed", async () => dataDirectories().length === 0);
   });
+
+  if (!IS_LONG_RUN && runner.name !== "Jest") return;
 
   test("kill -9 of the runner's process group leaves no node and no data", async () => {
     const { child, output, temporary, dataDirectories } = start(`

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { SizePosition } from "../../../src/engine/search/size-search.ts";
 import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { inLongRun } from "../../support/long-run.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { TestNode } from "../../support/test-node.ts";
 import { bodyOf, changeRandomly, type ModelStream, SearchFixture } from "./search-fixture.ts";
@@ -30,21 +31,24 @@ async function uploadObject(fixture: SearchFixture, stream: ModelStream): Promis
 }
 
 describe("SizeSearch", () => {
-  test.each([1, 2, 3, 4, 5, 6])("is exact for small sizes across the log cache, objects, trims and forks (seed %d)", async (seed) => {
-    const random = new SeededRandom(seed);
-    const fixture = new SearchFixture({ blockBytesTarget: 2000, leafBytes: 128 });
-    await changeRandomly(fixture, random, 500, 1000);
-    const { sizes } = fixture.node();
-    for (const stream of fixture.streams) {
-      const entry = fixture.entry(stream);
-      const total = bytesFrom(stream, entry.startOffset);
-      for (const bytes of [0, 1, total, total + 1, ...Array.from({ length: 20 }, () => random.below(total))]) {
-        expect(await sizes.find(entry, stream.records.length, bytes)).toEqual(expectedPosition(stream, entry.startOffset, bytes));
+  test.each([1, 2, ...inLongRun(3, 4, 5, 6)])(
+    "is exact for small sizes across the log cache, objects, trims and forks (seed %d)",
+    async (seed) => {
+      const random = new SeededRandom(seed);
+      const fixture = new SearchFixture({ blockBytesTarget: 2000, leafBytes: 128 });
+      await changeRandomly(fixture, random, 500, 1000);
+      const { sizes } = fixture.node();
+      for (const stream of fixture.streams) {
+        const entry = fixture.entry(stream);
+        const total = bytesFrom(stream, entry.startOffset);
+        for (const bytes of [0, 1, total, total + 1, ...Array.from({ length: 20 }, () => random.below(total))]) {
+          expect(await sizes.find(entry, stream.records.length, bytes)).toEqual(expectedPosition(stream, entry.startOffset, bytes));
+        }
       }
-    }
-  });
+    },
+  );
 
-  test.each([1, 2, 3])("stays exact while streams change between searches (seed %d)", async (seed) => {
+  test.each([1, ...inLongRun(2, 3)])("stays exact while streams change between searches (seed %d)", async (seed) => {
     const random = new SeededRandom(seed);
     const fixture = new SearchFixture({ blockBytesTarget: 2000 });
     const { sizes } = fixture.node();
@@ -58,7 +62,7 @@ describe("SizeSearch", () => {
     }
   });
 
-  test.each([1, 2, 3, 4])("is close for large sizes of irregular records (seed %d)", async (seed) => {
+  test.each([1, 2, ...inLongRun(3, 4)])("is close for large sizes of irregular records (seed %d)", async (seed) => {
     const random = new SeededRandom(seed);
     const fixture = new SearchFixture({ blockBytesTarget: 8 * KIB, leafBytes: 512 });
     await changeRandomly(fixture, random, 400, 500);

@@ -4,11 +4,12 @@ import { ColumnExtractor } from "../../../src/services/export/formats/column-ext
 import { type ColumnValue, converterOf } from "../../../src/services/values/column-values.ts";
 import { plainRecord } from "../../engine/records/record-fixtures.ts";
 import { extractColumns } from "../../support/extracted-columns.ts";
+import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { matching } from "./filter-results.ts";
 import { PATH, TYPES, type TypedCondition, typedCases } from "./typed-cases.ts";
 
-const SEED_COUNT = 25;
+const SEED_COUNT = IS_LONG_RUN ? 25 : 8;
 
 function holds(left: ColumnValue, operator: TypedCondition["operator"], right: ColumnValue): boolean {
   const isText = typeof left === "string" && typeof right === "string";

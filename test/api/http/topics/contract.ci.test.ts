@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { hashKey, partitionOf } from "../../../../src/lib/key-hash.ts";
 import { EventReader } from "../../../support/event-stream.ts";
+import { inLongRun } from "../../../support/long-run.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { startSplitCluster } from "../../../support/split-cluster.ts";
 import { bodiesByKey, type Endpoints, errorOf, everyKeyHas, KEYS, producer, TopicRequests } from "./topic-requests.ts";
@@ -14,7 +15,7 @@ async function until(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await Bun.sleep(100);
 }
 
-describe.each(["one node", "redirect", "proxy"] as const)("%s", (setup) => {
+describe.each(["one node", "proxy", ...inLongRun("redirect" as const)] as const)("%s", (setup) => {
   let endpoints: Endpoints;
   let stop: () => Promise<unknown>;
   const topic = () => new TopicRequests(endpoints);

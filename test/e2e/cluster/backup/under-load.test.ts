@@ -1,5 +1,6 @@
 /** `pico backup` of three busy nodes, and `pico restore --from` after the database and the bucket are lost. */
 import { expect, test } from "bun:test";
+import { inLongRun } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { emptyBucket } from "../cluster-copies.ts";
@@ -24,7 +25,7 @@ describeOnPostgres("a cluster under load", (server) => {
 
     test.each([
       ["to one moment with the WAL in its database", "meta"],
-      ["with all that was acknowledged with the WAL on the bucket", "bucket"],
+      ...inLongRun(["with all that was acknowledged with the WAL on the bucket", "bucket"]),
     ])(
       "%s",
       async (_, kind) => {

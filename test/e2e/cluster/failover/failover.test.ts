@@ -3,15 +3,18 @@ import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
 import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
 import { startLatencyProxy } from "../../../io/sql/postgres/wire.ts";
+import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { ClusterClient, ClusterProducer } from "../cluster-client.ts";
+import { LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
 
 const TEST_MS = 180_000;
 const STREAMS = 12;
+const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEXT = { "content-type": "text/plain" };
 
 const timings: string[] = [];
@@ -30,7 +33,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       for (let stream = 0; stream < STREAMS; stream++) {
         const name = `/s${stream}`;
         await cluster.node(ownerId).create(name);
-        producers.push(new ClusterProducer(cluster.portsFrom(1 + (stream % 3)), name));
+        producers.push(new ClusterProducer(cluster.portsFrom(1 + (stream % 3)), name, PAUSE_MS));
       }
       return producers;
     }
@@ -115,7 +118,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       TEST_MS,
     );
 
-    test(
+    longTest(
       "a busy owner that can reach the bucket but not the database is fenced, and other nodes take over",
       async () => {
         const metadata = server().url(await server().makeDatabase());

@@ -5,6 +5,7 @@ import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { CopyObjectCommand, ListObjectsV2Command, type S3Client } from "@aws-sdk/client-s3";
 import { MINIO_BUCKET } from "../../../../scripts/minio.ts";
+import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { type CommandEnd, PicoCommand } from "../pico-command.ts";
 import { TestNode } from "../test-node.ts";
@@ -12,7 +13,7 @@ import { TestNode } from "../test-node.ts";
 const TEST_MS = 180_000;
 /** The mirror lags by a little over a second. */
 const MIRRORED_MS = 3000;
-const ROUNDS = 3;
+const ROUNDS = IS_LONG_RUN ? 3 : 2;
 
 /** Runs `pico restore`, and kills it after `killMs` unless that is null. */
 async function restore(flags: readonly string[], killMs: number | null): Promise<CommandEnd> {
@@ -141,7 +142,7 @@ test(
 );
 
 describeOnMinio("restore from a bucket", (minio) => {
-  test(
+  longTest(
     "keeps acknowledged records across repeated losses of the database",
     async () => {
       await using node = await TestNode.create();

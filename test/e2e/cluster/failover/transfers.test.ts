@@ -1,11 +1,13 @@
 /** Three real nodes on one host: transfers under appends, a drain and a rolling restart. */
 import { expect, test } from "bun:test";
 import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
+import { IS_LONG_RUN } from "../../../support/long-run.ts";
+import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 240_000;
-const STREAMS = 2000;
+const STREAMS = IS_LONG_RUN ? 2000 : 400;
 const PRODUCERS = 12;
 /** Large enough to span many pages. */
 const WHOLE_MIB = 24;
@@ -194,7 +196,7 @@ async function verify(cluster: Cluster, producers: readonly Producer[]): Promise
 }
 
 test(
-  "draining a node moves its 2,000 streams under appends, after which it can be stopped and removed",
+  "draining a node moves its streams under appends, after which it can be stopped and removed",
   async () => {
     await using cluster = await Cluster.start();
     for (const nodeId of [2, 3]) await cluster.admin(1, "POST", `/admin/nodes/${nodeId}`, { slots: 0 });
@@ -216,9 +218,14 @@ test(
     const { moves } = (await cluster.admin(2, "GET", "/admin/cluster")).body as typeof ClusterResponse.static;
     const moved = moves.filter(({ fromNode }) => fromNode === 1).reduce((sum, { streamCount }) => sum + streamCount, 0);
     expect(moved).toBeGreaterThanOrEqual(STREAMS + PRODUCERS);
-    for (const at of [0, 999, STREAMS - 1]) {
+    for (const at of [0, STREAMS / 2 - 1, STREAMS - 1]) {
       expect(await (await fetch(`http://127.0.0.1:${cluster.ports()[0]}/s${at}?format=raw`)).text()).toBe(`s${at}`);
     }
+    await eventually(
+      "every producer has made progress",
+      async () => producers.every(({ acknowledged }) => acknowledged.length > 10),
+      TEST_MS,
+    );
     await verify(cluster, producers);
     expect((await cluster.admin(2, "DELETE", "/admin/nodes/1")).status).toBe(409);
     expect(await cluster.node(1).process.stop()).toBe(0);

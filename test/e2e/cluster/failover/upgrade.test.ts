@@ -3,12 +3,12 @@ import { expect, test } from "bun:test";
 import { Kafka, logLevel, type Transaction } from "kafkajs";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { longTest } from "../../../support/long-run.ts";
+import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
 import { extractRelease, isReleaseThere, RELEASE_MISSING, SECOND_RELEASE, THIRD_RELEASE } from "../../compatibility/release.ts";
-import { ClusterLoad } from "../cluster-load.ts";
+import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import { eventually } from "../eventually.ts";
 import type { HttpRequest } from "../http-connection.ts";
 import type { Program } from "../node-process.ts";
@@ -17,6 +17,7 @@ import { program } from "../test-node.ts";
 import { settingsRequest } from "../topics/topic-requests.ts";
 import { WrittenTopic } from "../topics/written-topic.ts";
 
+const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 400_000;
 const START_MS_MAX = 90_000;
 const STREAMS = 6;
@@ -212,7 +213,7 @@ describeOnPostgres("a cluster of a release", (server) => {
         using orders = new WrittenTopic(cluster.portsFrom(LAST_NODE), "/orders");
         await orders.create({});
         await orders.write();
-        const load = await ClusterLoad.start(cluster, STREAMS);
+        const load = await ClusterLoad.start(cluster, STREAMS, PAUSE_MS);
         const streams = [orders.name, ...load.producers.map(({ stream }) => stream)];
         try {
           await replace(cluster, load, 1, program);
@@ -254,7 +255,7 @@ describeOnPostgres("a cluster of a release", (server) => {
         using orders = new WrittenTopic(cluster.portsFrom(1), "/orders");
         await orders.create({ "pico-partitions": "4" });
         await orders.write();
-        const load = await ClusterLoad.start(cluster, STREAMS);
+        const load = await ClusterLoad.start(cluster, STREAMS, PAUSE_MS);
         try {
           for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
             await replace(cluster, load, nodeId, next);
@@ -280,7 +281,7 @@ describeOnPostgres("a cluster of a release", (server) => {
         const flagsOf = (nodeId: number) => ["--kafka-listen", brokers[nodeId - 1]];
         await using cluster = await PostgresCluster.start({ ...locations, program: release.program, size: 2, flagsOf });
         const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, retry: { retries: 20, maxRetryTime: 1000 } });
-        const load = await ClusterLoad.start(cluster, 2);
+        const load = await ClusterLoad.start(cluster, 2, PAUSE_MS);
         try {
           for (const [round, [nodeId, next]] of stepsWithRollback(release.program).entries()) {
             const begun = [1, 2].flatMap((home) => [

@@ -5,15 +5,17 @@ import { freePort } from "../../../../scripts/free-port.ts";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../../src/lib/limits.ts";
 import { startLatencyProxy } from "../../../io/sql/postgres/wire.ts";
+import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { ClusterLoad } from "../cluster-load.ts";
+import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { type ClusterOptions, PostgresCluster } from "../postgres-cluster.ts";
 import { connectionNameOf, cutConnections } from "./connections.ts";
 import { awaitAcquaintance, awaitFences } from "./fence-log.ts";
 
+const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 240_000;
 const SURVIVOR = 1;
 const VICTIM = 2;
@@ -40,7 +42,7 @@ async function startStage(server: PostgresServer, { size = 2, flagsOf }: Pick<Cl
     }),
   );
   await awaitAcquaintance(cluster);
-  const load = cleanup.adopt(await ClusterLoad.start(cluster, 4), (started) => started.stop());
+  const load = cleanup.adopt(await ClusterLoad.start(cluster, 4, PAUSE_MS), (started) => started.stop());
   await load.untilAppended();
   const owned = cleanup.move();
   return { cluster, database, load, [Symbol.asyncDispose]: () => owned.disposeAsync() };

@@ -3,13 +3,15 @@ import { expect, test } from "bun:test";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { checkWal } from "../../../../src/node/ops/doctor/wal.ts";
 import { settingsOf } from "../../../deploy/launch.ts";
+import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { ClusterLoad } from "../cluster-load.ts";
+import { ClusterLoad, LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
 import { startReplicatedPostgres } from "./replicated-postgres.ts";
 
+const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEST_MS = 240_000;
 /** So that the load's readers stop soon. */
 const SHORT_POLLS = ["--long-poll-timeout-sec", "1"];
@@ -33,7 +35,7 @@ describeOnPostgres("--wal meta", (server) => {
       const flagsOf = (): string[] => ["--wal", "meta", "--wal-upload-interval-ms", "0", ...SHORT_POLLS];
       await using cluster = await PostgresCluster.start({ metadata: postgres.url, storage: `1@file://${folder.path}`, flagsOf });
       expect(await doctorLevel(postgres.url)).toBe("ok");
-      const load = await ClusterLoad.start(cluster, 6);
+      const load = await ClusterLoad.start(cluster, 6, PAUSE_MS);
       await awaitAppends(load);
       // Node 3 dies with the primary, as in the loss of a zone, so its records can come only from the standby.
       await Promise.all([postgres.failOver(), cluster.node(3).process.kill()]);
@@ -59,7 +61,7 @@ describeOnPostgres("--wal meta", (server) => {
         let walFlags: readonly string[] = [];
         const flagsOf = (): string[] => [...walFlags, ...SHORT_POLLS];
         await using cluster = await PostgresCluster.start({ metadata: server().url(), storage: minio().uri("/moved"), size: 2, flagsOf });
-        const load = await ClusterLoad.start(cluster, 4);
+        const load = await ClusterLoad.start(cluster, 4, PAUSE_MS);
         for (walFlags of [["--wal", "meta?allowUnsafe=true"], []]) {
           for (const nodeId of [1, 2]) {
             await awaitAppends(load);

@@ -3,6 +3,7 @@
  * has every kind of kill once. With `PICO_CHAOS_SECONDS`, it goes on for that long, with pauses and graceful restarts too.
  */
 import { beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { inLongRun } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
@@ -42,7 +43,7 @@ async function injectFaults(cluster: PostgresCluster, load: TopicLoad, operator:
 
 describeOnPostgres("the continuous export", (server) => {
   describeOnMinio("of a cluster", (minio) => {
-    test.each(["bucket", "directory"])("has every acknowledged record exactly once in a %s", async (root) => {
+    test.each(["bucket", ...inLongRun("directory")])("has every acknowledged record exactly once in a %s", async (root) => {
       const seed = Date.now() % 1_000_000;
       await using directory = await makeTemporaryFolder();
       await using cluster = await PostgresCluster.start({

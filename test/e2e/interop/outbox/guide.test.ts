@@ -5,9 +5,9 @@ import { join } from "node:path";
 import type { Sql } from "postgres";
 import { PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
 import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { CURRENT_PROGRAM, CURRENT_PROGRAM_IN_SHELL } from "../../../support/pico-program.ts";
 import { describeWithPostgresTools } from "../../../support/postgres.ts";
 import { eventually } from "../../cluster/eventually.ts";
-import { SOURCES } from "../../cluster/node-process.ts";
 import { TestNode } from "../../cluster/test-node.ts";
 import { installOnce, installPythonDriver, runTool } from "../clients/install.ts";
 
@@ -19,7 +19,7 @@ const INSTALL_MS_MAX = 480_000;
 const TEST_MS_MAX = 180_000;
 /** Stands in for `pico`. The test starts the node itself, on free ports, with the flags that the page gives it. */
 const PICO_FUNCTION = `pico() {
-  if [ "$1" = serve ]; then printf '%s\\n' "\${@:2}" > serve-flags; else "${process.execPath}" "${ROOT}/src/cli/main.ts" "$@"; fi
+  if [ "$1" = serve ]; then printf '%s\\n' "\${@:2}" > serve-flags; else ${CURRENT_PROGRAM_IN_SHELL} "$@"; fi
 }`;
 
 const page = readFileSync(join(ROOT, "docs/guides/outbox.md"), "utf8");
@@ -41,7 +41,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
 
   beforeAll(async () => {
     node = await TestNode.create();
-    node.program = SOURCES;
+    node.program = CURRENT_PROGRAM;
     url = `http://127.0.0.1:${node.ports.pico}`;
     client = new PicoClient({ url });
     sql = server().client();

@@ -5,6 +5,7 @@ import { systemClock } from "../../../../src/lib/clock.ts";
 import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX, MIB } from "../../../../src/lib/limits.ts";
 import { buildBatch, decodeNow, textRecord } from "../../../api/kafka/support/batches.ts";
 import { CountingStore } from "../../../support/counting-store.ts";
+import { inLongRun } from "../../../support/long-run.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { TestNode } from "../../../support/test-node.ts";
 
@@ -35,7 +36,7 @@ async function createTimes(node: TestNode, name: string): Promise<number[]> {
   return slices.flatMap(({ batch, from, to }) => Array.from({ length: to - from }, (_, i) => batch.cursorAt(from + i).createTimeMs));
 }
 
-test.each([1, 2, 3, 4, 5, 6])("a search by create time agrees with a scan (seed %d)", async (seed) => {
+test.each([1, 2, ...inLongRun(3, 4, 5, 6)])("a search by create time agrees with a scan (seed %d)", async (seed) => {
   const random = new SeededRandom(seed);
   let node = await new TestNode().start(1);
   await node.create("/0");

@@ -9,6 +9,7 @@ import { s3ConfigFromUri } from "../../../../../src/node/config/s3-uri.ts";
 import { setupIn } from "../../../../../src/node/ops/backup/setup.ts";
 import { backUpToDirectory } from "../../../../../src/node/ops/restore/copy-setup.ts";
 import { NO_ADDRESSES } from "../../../../support/core-settings.ts";
+import { IS_LONG_RUN } from "../../../../support/long-run.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";
 import { collectedLog } from "../../../../support/node-logs.ts";
 import { Application } from "./application.ts";
@@ -119,8 +120,14 @@ const INHERITED = {
   },
 };
 
+/** Outside a long run, each location is inherited with one form of backup, and all of them together with both. */
+const SAMPLE = {
+  "an archive": ["nothing", "all locations", "--storage", "--wal and --files under other names"],
+  "a data directory": ["all locations", "--wal", "--files"],
+};
+
 describe.each(Object.keys(FORMS))("a copy from %s", (form) => {
-  test.each(Object.keys(INHERITED))("with %s of the original", async (inherited) => {
+  test.each(IS_LONG_RUN ? Object.keys(INHERITED) : SAMPLE[form])("with %s of the original", async (inherited) => {
     await using world = await World.create();
     const original = await startOriginal(world);
     const copy = await FORMS[form](original.cluster, INHERITED[inherited](original.cluster));
