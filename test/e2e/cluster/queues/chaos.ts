@@ -1,11 +1,11 @@
 /**
  * Runs three nodes on a real Postgres and MinIO, and three worker processes whose handlers are slow or throw now and then. They work off
- * a queue with a stream of its own, and an ordered one on an elastic topic whose segments are split, merged and moved throughout. Each
- * round kills a worker, and kills, pauses or restarts a queue's coordinator.
+ * a queue with a stream of its own, and an ordered one on an elastic topic whose segments are split, merged and moved throughout. The jobs
+ * of a third have steps and wait for signals. Each round kills a worker, pauses another, and kills, pauses or restarts a queue's coordinator.
  *
  *   bun test/e2e/cluster/queues/chaos.ts [--seconds N] [--seed N]
  *
- * It lasts `--seconds`, and at least one round, in which the coordinator is killed and fenced. `job-check.ts` and `outcome-check.ts` have the checks.
+ * It lasts `--seconds`, and at least one round, in which the coordinator is killed and fenced. The files named `*-check.ts` have the checks.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,9 +14,13 @@ import { PicoClient, type PicoQueue } from "../../../../src/client/index.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos } from "../chaos-run.ts";
 import { eventually } from "../eventually.ts";
+import { freezeDuring } from "../freeze.ts";
+import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { type Fault, NodeFaults } from "../topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../topics/operator.ts";
+import { FLOW_QUEUE, type FlowEvent, type SentFlow, sendFlow } from "./flow.ts";
+import { describeRepeats, findFlowProblems } from "./flow-check.ts";
 import { type Entry, findProblems, type Job } from "./job-check.ts";
 import { findOutcomeProblems, hasOutput, type SentJob } from "./outcome-check.ts";
 
@@ -24,6 +28,11 @@ const QUEUES = ["plain", "ordered"] as const;
 const FAULTS: readonly Fault[] = ["kill -9 until fenced", "pause until fenced", "graceful restart", "kill -9"];
 const KEYS = 12;
 const SEND_PAUSE_MS = 60;
+const FLOW_SENDERS = 6;
+/** Longer than a lease. */
+const WORKER_PAUSE_MS = 2500;
+/** A shorter run does not wait for the upkeep that deletes the steps of ended jobs. It deletes their queue instead. */
+const UPKEEP_SECONDS_MIN = 30;
 const PROGRESS_MS_MAX = 120_000;
 const RETRY = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: PROGRESS_MS_MAX, pauseMsMax: 500 };
 
@@ -43,10 +52,13 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     await clientAt(0)
       .queue(name)
       .create({ ...settings, ordered: name === "ordered" });
+  const flowQueue = clientAt(0).queue(FLOW_QUEUE);
+  await flowQueue.create({ ...settings, deduplicationMs: 3_600_000 });
   const path = join(cluster.node(1).folder, "jobs.jsonl");
-  writeFileSync(path, "");
+  const flowPath = join(cluster.node(1).folder, "flows.jsonl");
+  for (const each of [path, flowPath]) writeFileSync(each, "");
   const startWorker = (at: number) =>
-    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", path, ...QUEUES], {
+    Bun.spawn([process.execPath, join(import.meta.dir, "worker.ts"), urls[at] ?? "", path, flowPath, ...QUEUES], {
       stdio: ["ignore", "ignore", "inherit"],
     });
   const workers = urls.map((_, at) => startWorker(at));
@@ -57,12 +69,14 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   const senders = QUEUES.flatMap((name) =>
     Array.from({ length: KEYS }, (_, at) => sendJobs(clientAt(at).queue(name), `k${at}`, sent[name] ?? [], stopping.signal)),
   );
-  const sending = problemsOf(() => Promise.all(senders).then(() => []));
-  const readEntries = (): Entry[] =>
-    readFileSync(path, "utf8")
-      .split("\n")
-      .slice(0, -1)
-      .map((line) => JSON.parse(line));
+  const flows: SentFlow[] = [];
+  const flowSenders = Array.from({ length: FLOW_SENDERS }, async (_, at) => {
+    const queues = [clientAt(at).queue(FLOW_QUEUE), clientAt(at + 1).queue(FLOW_QUEUE)] as const;
+    const delays = new SeededRandom(seed + at + 1);
+    for (let number = 0; !stopping.signal.aborted; number++) flows.push(await sendFlow(`${at}/${number}`, queues, delays));
+  });
+  const sending = problemsOf(() => Promise.all([...senders, ...flowSenders]).then(() => []));
+  const readEntries = (): Entry[] => readLines(path);
   const untilRecovered = (what: string, condition: () => Promise<boolean>) => {
     const poll = () =>
       Bun.sleep(200)
@@ -70,6 +84,17 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
         .then(condition);
     return eventually(what, poll, PROGRESS_MS_MAX);
   };
+  /** A client repeats its requests at one node, which a slow machine may have fenced meanwhile. */
+  const whileRecovering = async <Result>(what: string, work: Promise<Result>): Promise<Result> => {
+    const settled = Promise.allSettled([work]).then(() => true);
+    const poll = async (): Promise<boolean> => {
+      await faults.restartFenced();
+      return Promise.race([settled, Bun.sleep(200).then(() => false)]);
+    };
+    await eventually(what, poll, PROGRESS_MS_MAX);
+    return work;
+  };
+  const describe = (name: string) => whileRecovering(`the queue ${name} is described`, clientAt(0).queue(name).describe());
 
   const runRounds = async (): Promise<void> => {
     for (let round = 0, endMs = performance.now() + seconds * 1000; round === 0 || performance.now() < endMs; round++) {
@@ -81,24 +106,28 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
             .flatMap(({ event, queue }) => (event === "acknowledged" ? queue : [])),
         );
       await untilRecovered("both queues make progress", async () => acknowledged().size === QUEUES.length);
-      const { nodeId: coordinator } = await clientAt(0).queue(random.pick(QUEUES)).describe();
+      const { nodeId: coordinator } = await describe(random.pick([...QUEUES, FLOW_QUEUE]));
       const at = random.below(workers.length);
       if (workers[at]?.exitCode !== null) throw new Error(`a worker exited with ${workers[at]?.exitCode}`);
       workers[at]?.kill("SIGKILL");
       workers[at] = startWorker(at);
-      await faults.inject(FAULTS[round] ?? random.pick(FAULTS), coordinator);
+      const next = workers[(at + 1) % workers.length];
+      await Promise.all([
+        freezeDuring(next === undefined ? [] : [next.pid], () => Bun.sleep(WORKER_PAUSE_MS)),
+        faults.inject(FAULTS[round] ?? random.pick(FAULTS), coordinator),
+      ]);
     }
   };
   const isEmpty = async (name: string) => {
-    const { ready, leased, delayed } = await clientAt(0).queue(name).describe();
+    const { ready, leased, delayed } = await describe(name);
     return ready + leased + delayed === 0;
   };
   const runProblems = await problemsOf(async () => {
     await runRounds().finally(() => {
       stopping.abort();
-      return Promise.all([operator.stop(), sending]);
+      return whileRecovering("the senders stop", Promise.all([operator.stop(), sending]));
     });
-    for (const name of QUEUES) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
+    for (const name of [...QUEUES, FLOW_QUEUE]) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
     for (const worker of workers) worker.kill("SIGTERM");
     const exitCodes = await Promise.all(workers.map(({ exited }) => exited));
     // A worker that is still starting does not handle the signal yet.
@@ -119,6 +148,16 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const problems = await problemsOf(() => findOutcomeProblems(clientAt(0).queue(name), history.sent));
     verdicts.judge(`${name}: every finished job has succeeded once, and has its result`, problems);
   }
+  const flowEvents = readLines<FlowEvent>(flowPath);
+  const acceptedCount = flows.flatMap(({ accepted }) => accepted).length;
+  console.log(`${FLOW_QUEUE}: ${flows.length} jobs, ${acceptedCount} accepted signals, ${describeRepeats(flowEvents)}`);
+  verdicts.judge("jobs with steps finish, keep their values and get their accepted signals", findFlowProblems(flows, flowEvents));
+  const leftoverProblems = await problemsOf(async () => {
+    if (seconds < UPKEEP_SECONDS_MIN) await flowQueue.delete();
+    await untilRecovered("the steps are deleted", async () => (await countStepStreams(cluster)) === 0);
+    return [];
+  });
+  verdicts.judge("no steps remain", leftoverProblems);
   console.log(
     `${operator.reshapeCount} requests to reshape; faults: ${[...faults.counts].map(([fault, count]) => `${fault}: ${count}`).join(", ")}`,
   );
@@ -130,4 +169,17 @@ async function sendJobs(queue: PicoQueue<Job>, key: string, sent: SentJob[], sto
     sent.push({ ...job, ref: await queue.send(job, { key, output: hasOutput(job) }) });
     await Bun.sleep(SEND_PAUSE_MS);
   }
+}
+
+function readLines<Line>(path: string): Line[] {
+  return readFileSync(path, "utf8")
+    .split("\n")
+    .slice(0, -1)
+    .map((line) => JSON.parse(line));
+}
+
+/** Returns undefined if the node cannot tell now. */
+async function countStepStreams(cluster: PostgresCluster): Promise<number | undefined> {
+  const { body } = await cluster.node(1).admin("/admin/space?prefix=steps%20");
+  return JSON.parse(body.toString()).count;
 }

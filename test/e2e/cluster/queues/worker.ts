@@ -1,17 +1,20 @@
 /**
- * A worker process of the chaos test. It works off each queue named, and appends what it sees to a file that all workers share.
+ * A worker process of the chaos test. It works off each queue named and that of the jobs with steps, and appends what it sees to two files
+ * that all workers share.
  *
- *   bun test/e2e/cluster/queues/worker.ts URL FILE QUEUE...
+ *   bun test/e2e/cluster/queues/worker.ts URL FILE FLOW_FILE QUEUE...
  */
 import { appendFileSync } from "node:fs";
 import { type Fetch, PermanentError, PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
+import { FLOW_QUEUE, type FlowEvent, runFlow } from "./flow.ts";
 import { type Entry, isPoison, type Job } from "./job-check.ts";
 
 const SLOW_MS = 3000;
 
-const [url = "", path = "", ...queues] = process.argv.slice(2);
+const [url = "", path = "", flowPath = "", ...queues] = process.argv.slice(2);
 const unsettled = new Map<string, Entry>();
 const record = (entry: Entry) => appendFileSync(path, `${JSON.stringify(entry)}\n`);
+const recordFlow = (event: FlowEvent) => appendFileSync(flowPath, `${JSON.stringify(event)}\n`);
 
 /** Records the acknowledgements that the server confirms. */
 const watched: Fetch = async (target, init) => {
@@ -44,4 +47,7 @@ const stopping = new AbortController();
 process.on("SIGTERM", () => stopping.abort());
 const client = new PicoClient({ url, seams: { fetch: watched } });
 const options = { concurrency: 8, signal: stopping.signal, onError: () => {} };
-await Promise.all(queues.map((queue) => client.queue<Job>(queue).work((message) => handle(queue, message), options)));
+await Promise.all([
+  ...queues.map((queue) => client.queue<Job>(queue).work((message) => handle(queue, message), options)),
+  client.queue<string>(FLOW_QUEUE).work((message) => runFlow(message, recordFlow), options),
+]);
