@@ -20,7 +20,7 @@ import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { SimDatabase } from "../backends/sim-database.ts";
 import type { DatabaseTime, StreamHistory, StreamIncarnation } from "../model/stream-history.ts";
 import type { TopicHistory } from "../model/topics/topic-history.ts";
-import { isHiddenStream } from "../scenario/hidden-streams.ts";
+import { isDeletableHiddenStream, isHiddenStream } from "../scenario/hidden-streams.ts";
 import { PAYLOAD_PREFIX } from "../scenario/payload-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
@@ -48,7 +48,7 @@ export class LogChecker implements StreamHistory {
   readonly #hashes = new Map<number, HashedRows>();
   readonly #incarnations = new Map<number, StreamIncarnation>();
   readonly #incarnationsOf = new Map<string, StreamIncarnation[]>();
-  /** The streams of payloads and the hidden streams, which may be deleted but have no incarnations. */
+  /** The streams of payloads and the hidden ones that may be deleted. They have no incarnations. */
   readonly #unmodelledStreamIds = new Set<number>();
   readonly store: StoreChecker;
   readonly cluster: ClusterWatch;
@@ -228,8 +228,10 @@ export class LogChecker implements StreamHistory {
         break;
       case "create_stream":
         // A stream that is to be grown belongs to the topics' history from the start.
-        if (command.name.startsWith(PAYLOAD_PREFIX) || isHiddenStream(command.name)) this.#unmodelledStreamIds.add(command.streamId);
-        else if (!command.name.startsWith(TOPIC_PREFIX)) this.#created(command, this.#databaseTime(row.atMs));
+        if (command.name.startsWith(PAYLOAD_PREFIX) || isDeletableHiddenStream(command.name))
+          this.#unmodelledStreamIds.add(command.streamId);
+        else if (!command.name.startsWith(TOPIC_PREFIX) && !isHiddenStream(command.name))
+          this.#created(command, this.#databaseTime(row.atMs));
         break;
       case "delete_stream":
         if (!this.#unmodelledStreamIds.has(command.streamId)) this.#removed(command.streamId, null, isFromDeadProcess);

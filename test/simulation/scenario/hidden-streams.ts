@@ -10,10 +10,16 @@ import { COMPACTED_STREAM } from "../actors/compaction/compacted-stream.ts";
 import { KAFKA_STREAM } from "../actors/kafka/kafka-stage.ts";
 import { OUTBOX_PREFIX } from "../actors/outbox/outbox-keeper.ts";
 import { COPY_PREFIX } from "../checkers/copy-checker.ts";
-import { QUEUE_SOURCE } from "./queue-options.ts";
+import { QUEUE_SOURCE, STEP_QUEUE_PREFIX } from "./queue-options.ts";
 import { WAKE_STREAM_PREFIX } from "./subscription-options.ts";
 
-/** Only pages of aborted offsets, and the streams of jobs with steps, are ever deleted. The name of any other identifies it. */
+/** These are the pages of aborted offsets, and the streams of the queues whose jobs have steps. */
+export function isDeletableHiddenStream(name: string): boolean {
+  const prefixes = [ABORTED_PAGES_PREFIX, STEP_STREAM_PREFIX, queueStreamName(STEP_QUEUE_PREFIX), `${QUEUE_SOURCE}-${STEP_QUEUE_PREFIX}`];
+  return prefixes.some((prefix) => name.startsWith(prefix));
+}
+
+/** No run deletes such a stream, except for those above, so its name identifies it. */
 export function isHiddenStream(name: string): boolean {
   if (isLossNotice(name)) return true;
   return [

@@ -7,6 +7,8 @@ import type { SimulationOptions } from "./options.ts";
 export const QUEUE = "jobs";
 /** The names of the source and of the dead letters begin with it. */
 export const QUEUE_SOURCE = "/queue-source";
+/** The queues of the jobs with steps are numbered, because each is deleted in time. */
+export const STEP_QUEUE_PREFIX = "flows-";
 
 export interface QueueOptions {
   /** Null if the queue creates a plain stream. */

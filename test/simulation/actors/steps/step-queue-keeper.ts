@@ -8,7 +8,7 @@ import { defaultDeadLetters } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import type { StepRequests } from "../../clients/step-requests.ts";
-import { QUEUE_SOURCE, type QueueOptions } from "../../scenario/queue-options.ts";
+import { QUEUE_SOURCE, type QueueOptions, STEP_QUEUE_PREFIX } from "../../scenario/queue-options.ts";
 import type { TopicScenarioDeps } from "../../scenario/topic-scenario.ts";
 
 const DAY_MS = 86_400_000;
@@ -28,7 +28,7 @@ export class StepQueueKeeper extends ClientActor {
   }
 
   get #queue(): string {
-    return `flows-${this.#queueNumber}`;
+    return `${STEP_QUEUE_PREFIX}${this.#queueNumber}`;
   }
 
   protected async act(): Promise<void> {
