@@ -138,6 +138,10 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   for (const worker of workers) worker.kill("SIGKILL");
   verdicts.judge("senders and workers ride out every fault", [...runProblems, ...operator.problems, ...(await sending)]);
 
+  const flowEvents = readLines<FlowEvent>(flowPath);
+  const acceptedCount = flows.flatMap(({ accepted }) => accepted).length;
+  console.log(`${FLOW_QUEUE}: ${flows.length} jobs, ${acceptedCount} accepted signals, ${describeRepeats(flowEvents)}`);
+  verdicts.judge("jobs with steps finish, keep their values and get their accepted signals", findFlowProblems(flows, flowEvents));
   for (const name of QUEUES) {
     const entries = readEntries().filter(({ queue }) => queue === name);
     const dead = (await Array.fromAsync(clientAt(0).queue<Job>(name).deadLetters())).map((letter) => letter.json());
@@ -148,10 +152,6 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const problems = await problemsOf(() => findOutcomeProblems(clientAt(0).queue(name), history.sent));
     verdicts.judge(`${name}: every finished job has succeeded once, and has its result`, problems);
   }
-  const flowEvents = readLines<FlowEvent>(flowPath);
-  const acceptedCount = flows.flatMap(({ accepted }) => accepted).length;
-  console.log(`${FLOW_QUEUE}: ${flows.length} jobs, ${acceptedCount} accepted signals, ${describeRepeats(flowEvents)}`);
-  verdicts.judge("jobs with steps finish, keep their values and get their accepted signals", findFlowProblems(flows, flowEvents));
   const leftoverProblems = await problemsOf(async () => {
     if (seconds < UPKEEP_SECONDS_MIN) await flowQueue.delete();
     await untilRecovered("the steps are deleted", async () => (await countStepStreams(cluster)) === 0);
