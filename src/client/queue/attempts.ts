@@ -12,7 +12,6 @@
 import { MIB } from "../../lib/limits.ts";
 import type { ClientClock } from "../core/environment.ts";
 import { acceptingSignal } from "../core/signal-arguments.ts";
-import { isStreamError } from "../core/stream-error.ts";
 import { endsWithin } from "./ends-within.ts";
 import { errorReport, errorWithoutStack } from "./error-text.ts";
 import type { Isolation } from "./isolation.ts";
@@ -22,6 +21,7 @@ import type { Leases } from "./leases.ts";
 import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "./message.ts";
 import type { Outcomes } from "./outcomes.ts";
 import type { Snoozes } from "./snoozes.ts";
+import { isLackOfSteps } from "./step-log.ts";
 import type { QueueHandler } from "./work-options.ts";
 
 /** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */
@@ -177,7 +177,7 @@ export class Attempts {
     const { leases, outcomes, snoozes, isolation, freeSlot, onError } = this.deps;
     const isSnooze = error instanceof SnoozeError;
     // The server is too old for steps. No job can run, and none must use up its attempts for that.
-    const lacksSteps = isStreamError(error, "unsupported") && QueueMessage.abortReasonOf(message) === error;
+    const lacksSteps = isLackOfSteps(error);
     if (lacksSteps) this.deps.onFatal(error);
     // A handler that ends because its job was cancelled has not failed.
     else if (!isSnooze && !leases.isRemoved(message)) onError(error, message);

@@ -1,36 +1,47 @@
 /**
  * Runs the steps, sleeps and waits of one delivery of a job.
  *
- * A delivery *halts* when it reaches a wait that is not over, when its lease is lost, or when a step cannot be stored.
+ * A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts* once nothing is left but parked
+ * waits, which then throw. It also halts if its lease is lost, if a step cannot be stored, or if the handler goes on after a step has failed.
  *
  * Invariants:
  * - A handler gets only values that are stored, and gets them as parsed JSON even in the run that has made them.
  * - After a halt, no step starts. Those that are running are still stored.
  * - The halt is the delivery's outcome, whatever the handler catches or returns.
+ * - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
+ *   and would then ship the order that this one has refunded.
  */
-import { utf8Decoder } from "../../lib/bytes.ts";
-import { type JobStep, STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../wire/jobs.ts";
-import { type CallContext, nativeCallContext } from "../core/environment.ts";
-import { describeValue } from "../core/input.ts";
-import { encodeJson } from "../core/json-input.ts";
-import { isStreamError, type StreamErrorCode } from "../core/stream-error.ts";
-import { errorText, errorWithoutStack } from "./error-text.ts";
-import { PermanentError, QueueMessage, SnoozeError } from "./message.ts";
-import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
+import { type CallContext, type ClientTimer, nativeCallContext } from "../core/environment.ts";
+import { endsWithin } from "./ends-within.ts";
+import { errorWithoutStack } from "./error-text.ts";
+import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "./message.ts";
+import { checkMayRun, checkName, encodeValue, permanentIfRefused, toWaitMs } from "./step-checks.ts";
+import { type KnownStep, type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import type { StepMethods } from "./step-methods.ts";
+import { StepOrder } from "./step-order.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
 const CONFIRMED_MS = 100;
-/** The server would refuse such a record in every attempt. */
-const REFUSALS: readonly StreamErrorCode[] = ["bad_request", "conflict", "payload_too_large"];
+/** A branch may await something else between two steps, which cannot be seen from here. So a handler with branches gets this long. */
+const BRANCH_PAUSE_MS = 250;
 
 /** One call of `step` or `wait`. */
 interface Call {
   readonly steps: JobSteps;
-  /** The step whose function has made this call, if the runtime can tell. */
-  readonly parent: Call | undefined;
+  readonly name: string;
+  /** The steps within whose functions this call was made, as far as the runtime can tell. */
+  readonly ancestors: readonly Call[];
+  /** The names of the calls within its own function. */
+  readonly innerNames: string[];
   /** A call within its function has been halted. If the function catches that, what it returns is only a part of its value. */
   isCutShort: boolean;
+}
+
+interface ParkedWait {
+  /** By the server's clock. */
+  readonly untilMs: number;
+  /** Makes the wait look again at whether it is over. */
+  readonly resume: () => void;
 }
 
 /** Undefined until a step runs, because tracking calls slows down all promises in some runtimes. */
@@ -41,17 +52,23 @@ export interface JobStepsDeps extends StepLogDeps {
   readonly checkLease: () => void;
   /** Called when the queue has started to count the job's attempts again. */
   readonly onProgress: () => void;
+  readonly onWarning: (warning: JobWarning) => void;
 }
 
 export class JobSteps implements StepMethods {
   readonly #log: StepLog;
+  readonly #order = new StepOrder(() => this.#haltIfBlocked());
   readonly #usedNames = new Set<string>();
-  /** The promises never reject. */
-  readonly #running = new Map<Call, Promise<unknown>>();
-  /** What the functions of steps have thrown. */
-  readonly #errors = new Set<unknown>();
+  /** The calls that have not ended, including the parked ones. The promises never reject. */
+  readonly #calls = new Map<Call, Promise<unknown>>();
+  readonly #parked = new Map<Call, ParkedWait>();
+  /** What the functions of steps have thrown, by their names. */
+  readonly #failures = new Map<string, unknown>();
   #halt: { readonly reason: unknown } | null = null;
   #loading: Promise<void> | null = null;
+  /** Runs until a parked wait is over, or the pause for branches is. */
+  #timer: ClientTimer | null = null;
+  #hasBranches = false;
   #hasHandlerEnded = false;
 
   constructor(
@@ -63,164 +80,197 @@ export class JobSteps implements StepMethods {
 
   step(name: string, run: () => unknown): Promise<unknown> {
     return this.#call(name, async (call) => {
-      const known = this.#log.find("value", name);
-      if (known !== undefined) return known.value;
-      if (typeof run !== "function") this.#reject(name, `has ${describeValue(run)} in place of a function; write step(name, () => …)`);
-      if (this.deps.clock.monotonicMs() - this.#log.respondedAtMs > CONFIRMED_MS) await this.#request(name, this.#log.read());
-      return (this.#log.find("value", name) ?? (await this.#runAndStore(call, name, run))).value;
+      const isConfirmed = this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
+      if (!isConfirmed && this.#log.find("value", name) === undefined) await this.#request(name, this.#log.read());
+      return this.#log.find("value", name) ?? this.#runAndStore(call, run);
     });
   }
 
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown> {
-    return this.#call(name, async () => {
-      if (typeof ms !== "number" || Number.isNaN(ms)) this.#reject(name, `lasts ${describeValue(ms)}; pass a number of milliseconds`);
-      const findEnd = (): JobStep | undefined => this.#log.find("end", name);
-      if (findEnd() === undefined) {
-        const start = await this.#store({ type, name, ms: Math.min(Math.max(0, Math.ceil(ms)), STEP_WAIT_MS_MAX) });
-        const leftMs = start.atMs + (start.ms ?? 0) - this.#log.serverNowMs;
-        if (findEnd() === undefined && leftMs > 0) this.#stop(new SnoozeError(leftMs));
-      }
-      return (findEnd() ?? (await this.#store({ type: "elapsed", name }))).value;
+    return this.#call(name, async (call) => {
+      const wholeMs = toWaitMs(name, ms);
+      const findEnd = (): KnownStep | undefined => this.#log.find("end", name);
+      const start = findEnd() ?? (await this.#store({ type, name, ms: wholeMs }));
+      const untilMs = start.atMs + (start.ms ?? 0);
+      while (findEnd() === undefined && untilMs > this.#log.serverNowMs) await this.#park(call, untilMs);
+      return findEnd() ?? this.#store({ type: "elapsed", name });
     });
   }
 
   /** Takes the handler's promise, and settles as the delivery does once the steps that still run are stored. */
   async finish(handler: Promise<unknown>): Promise<unknown> {
-    const [outcome] = await Promise.allSettled([handler]);
+    await Promise.allSettled([handler]);
+    // From here on, a halt only ends what the handler has left behind, such as the wait that has lost a race.
+    const wasHalted = this.#halt !== null;
     this.#hasHandlerEnded = true;
-    while (this.#running.size > 0) await Promise.all(this.#running.values());
-    const halt = this.#halt;
-    // A step that has failed next to a wait must be tried again after its backoff, and not only once the wait is over.
-    const hasFailedStep = outcome.status === "rejected" && this.#errors.has(outcome.reason);
-    if (halt !== null && !(hasFailedStep && halt.reason instanceof SnoozeError)) throw halt.reason;
+    if (this.#parked.size > 0) this.#order.wake();
+    // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
+    const hasAbandoned = this.#calls.size > 0 && !wasHalted && this.#failures.size === 0;
+    if (!hasAbandoned) await this.#allCallsEnded();
+    else await endsWithin(this.deps.clock, this.message.leaseMs, () => this.#allCallsEnded());
+    this.#cancelTimer();
+    // A step that has had its effect and cannot be stored must not run again, whatever else has failed.
+    if (wasHalted || this.#halt?.reason instanceof PermanentError) throw this.#halt?.reason;
     return handler;
   }
 
-  async #runAndStore(call: Call, name: string, run: () => unknown): Promise<JobStep> {
-    this.#requireLease();
-    if (this.#log.count >= STEP_RECORDS_MAX) {
-      this.#reject(
-        name,
-        `cannot start: the job has ${STEP_RECORDS_MAX} records of steps, waits and signals, which is the limit; go on in a new job`,
-      );
-    }
-    let value: unknown;
-    try {
-      currentCall ??= nativeCallContext();
-      value = await (currentCall === null ? run() : currentCall.run(call, run));
-    } catch (error) {
-      if (!call.isCutShort) this.#noteFailure(name, error);
-      throw error;
-    }
-    // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
-    if (call.isCutShort || QueueMessage.isInterrupted(this.message)) this.#stop(this.#reasonToStop);
-    return this.#store({ type: "step", name, value: this.#encode(name, value) });
+  async #allCallsEnded(): Promise<void> {
+    while (this.#calls.size > 0) await Promise.all(this.#calls.values());
   }
 
-  #noteFailure(name: string, error: unknown): void {
-    // The handler may catch the error and try the step again.
-    this.#usedNames.delete(name);
-    this.#errors.add(error);
-    // After a halt, the handler is past the point where it would have seen the error.
-    if (this.#halt !== null && !(error instanceof SnoozeError)) this.#noteHalt(error);
-  }
-
-  #call(name: string, body: (call: Call) => Promise<unknown>): Promise<unknown> {
+  #call(name: string, findOrStore: (call: Call) => Promise<KnownStep>): Promise<unknown> {
     const outer = currentCall?.getStore();
-    const call: Call = { steps: this, parent: outer?.steps === this ? outer : undefined, isCutShort: false };
-    const working = this.#begin(name, call).then(() => body(call));
+    const ancestors = outer?.steps === this ? [...outer.ancestors, outer] : [];
+    const call: Call = { steps: this, name, ancestors, innerNames: [], isCutShort: false };
+    this.#hasBranches ||= this.#calls.size > ancestors.length;
+    if (this.#parked.size > 0) this.#order.wake();
+    const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
       // Of two waits that are started together and awaited in turn, the second is never awaited. That must not end the process.
-      if (this.#halt !== null) result.catch(() => {});
+      if (!this.#failures.has(name)) result.catch(() => {});
       throw error;
     });
-    const left = working.then(
-      () => this.#leave(call, false),
-      () => this.#leave(call, this.#halt !== null),
-    );
-    this.#running.set(call, left);
+    const leave = (): void => this.#leave(call);
+    this.#calls.set(call, working.then(leave, leave));
     return result;
   }
 
-  async #begin(name: string, { parent }: Call): Promise<void> {
-    if (this.#halt !== null) throw this.#halt.reason;
-    if (this.#hasHandlerEnded && parent === undefined) throw errorWithoutStack("the handler has ended before this step; await each step");
-    if (typeof name !== "string" || name === "" || name.length > STEP_NAME_CHARACTERS_MAX) {
-      this.#stop(new PermanentError(`the name of a step is ${describeValue(name)}; pass 1 to ${STEP_NAME_CHARACTERS_MAX} characters`));
+  /** Any error but that of a step's own function halts the delivery. */
+  async #work(call: Call, findOrStore: (call: Call) => Promise<KnownStep>): Promise<unknown> {
+    try {
+      this.#admit(call);
+      this.#loading ??= this.#request(call.name, this.#log.read());
+      await this.#loading;
+      const record = await findOrStore(call);
+      await this.#order.turnOf(record.index);
+      return record.value;
+    } catch (error) {
+      if (this.#failures.has(call.name) && this.#failures.get(call.name) === error) throw error;
+      for (const ancestor of call.ancestors) ancestor.isCutShort = true;
+      this.#noteHalt(error);
+      throw error;
     }
-    if (this.#usedNames.has(name)) this.#reject(name, "is used twice; in a loop, add the item's id to the name");
+  }
+
+  #admit({ name, ancestors }: Call): void {
+    if (this.#halt !== null) throw this.#halt.reason;
+    if (this.#hasHandlerEnded && ancestors.length === 0) throw errorWithoutStack("the handler has ended before this step; await each step");
+    this.#failures.delete(name);
+    if (this.#failures.size > 0) throw this.#explainFailure();
+    checkName(name, this.#usedNames);
     this.#usedNames.add(name);
+    for (const { innerNames } of ancestors) innerNames.push(name);
     this.#requireLease();
-    this.#loading ??= this.#request(name, this.#log.read());
-    await this.#loading;
+  }
+
+  /** Call it if the handler goes on after a step has failed. Returns that step's error. */
+  #explainFailure(): unknown {
+    const [[name, error] = []] = this.#failures;
+    const problem = `the step ${JSON.stringify(name)} has failed, so the job cannot go on in this attempt, although its handler does`;
+    this.deps.onWarning(new JobWarning(`${problem}; to go on after a failure, catch the error inside the step's function, and return a value`));
+    return error;
+  }
+
+  async #runAndStore(call: Call, run: () => unknown): Promise<KnownStep> {
+    const { name } = call;
+    this.#requireLease();
+    checkMayRun(name, run, this.#log.count);
+    currentCall ??= nativeCallContext();
+    const [outcome] = await Promise.allSettled([(async () => (currentCall ? currentCall.run(call, run) : run()))()]);
+    for (const innerName of call.innerNames) this.#failures.delete(innerName);
+    // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
+    if (call.isCutShort) throw this.#reasonToStop;
+    if (outcome.status === "fulfilled" && QueueMessage.isInterrupted(this.message)) throw this.#reasonToStop;
+    if (outcome.status === "fulfilled") return this.#store({ type: "step", name, value: encodeValue(name, outcome.value) });
+    // The handler may try the step again.
+    for (const usedName of [name, ...call.innerNames]) this.#usedNames.delete(usedName);
+    this.#failures.set(name, outcome.reason);
+    throw outcome.reason;
+  }
+
+  /** Resolves when the wait may be over, and rejects if the delivery halts first. */
+  async #park(call: Call, untilMs: number): Promise<void> {
+    if (this.#halt === null) {
+      this.#order.wake();
+      await new Promise<void>((resume) => this.#parked.set(call, { untilMs, resume }));
+    }
+    if (this.#halt !== null) throw this.#halt.reason;
+  }
+
+  #resumeWaits(isWanted: (name: string, untilMs: number) => boolean): void {
+    for (const [call, { untilMs, resume }] of this.#parked) {
+      if (!isWanted(call.name, untilMs)) continue;
+      this.#parked.delete(call);
+      resume();
+    }
+  }
+
+  #resumeEndedWaits(): void {
+    this.#resumeWaits((name, untilMs) => this.#log.find("end", name) !== undefined || untilMs <= this.#log.serverNowMs);
+  }
+
+  /** Puts the job to sleep if nothing is left that could go on. */
+  #haltIfBlocked(hasPaused = false): void {
+    this.#cancelTimer();
+    this.#resumeEndedWaits();
+    if (this.#parked.size === 0 || !this.#order.isIdle) return;
+    const blocked = new Set([...this.#parked.keys()].flatMap((call) => [call, ...call.ancestors]));
+    // Without a context, a step that is running may be the one that contains the wait.
+    const isBusy = currentCall !== null && [...this.#calls.keys()].some((call) => !blocked.has(call));
+    const leftMs = Math.min(...Array.from(this.#parked.values(), ({ untilMs }) => untilMs)) - this.#log.serverNowMs;
+    const { clock } = this.deps;
+    if (isBusy) this.#timer = clock.schedule(leftMs, () => this.#haltIfBlocked());
+    else if (this.#hasHandlerEnded) this.#noteHalt(errorWithoutStack("the handler has ended before this wait; await each wait"));
+    else if (this.#hasBranches && !hasPaused) this.#timer = clock.schedule(BRANCH_PAUSE_MS, () => this.#haltIfBlocked(true));
+    else this.#noteHalt(this.#failures.size > 0 ? this.#explainFailure() : new SnoozeError(leftMs));
+  }
+
+  #cancelTimer(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
   }
 
   /** Code that catches every error, such as an agent's loop over its tools, stops only for the message's signal. */
-  #leave(call: Call, isHalted: boolean): void {
-    this.#running.delete(call);
-    for (let each = call.parent; isHalted && each !== undefined; each = each.parent) each.isCutShort = true;
-    const mayStoreMore = [...this.#running.keys()].some(({ isCutShort }) => !isCutShort);
-    if (this.#halt !== null && !mayStoreMore) QueueMessage.abort(this.message, this.#halt.reason as Error);
+  #leave(call: Call): void {
+    this.#calls.delete(call);
+    if (this.#parked.size > 0) this.#order.wake();
+    if (this.#halt === null || this.#hasHandlerEnded) return;
+    const mayStoreMore = [...this.#calls.keys()].some(({ isCutShort }) => !isCutShort);
+    if (!mayStoreMore) QueueMessage.abort(this.message, this.#halt.reason as Error);
   }
 
   /** Returns the record that counts. A value is stored even after the lease is lost, but the handler does not get it then. */
-  async #store(step: NewStep): Promise<JobStep> {
+  async #store(step: NewStep): Promise<KnownStep> {
     const countBefore = this.#log.count;
     const stored = await this.#request(step.name, this.#log.store(step));
     if (this.#log.count > countBefore) this.deps.onProgress();
     this.#requireLease();
-    return stored ?? this.#stop(this.#reasonToStop);
+    if (stored === null) throw this.#reasonToStop;
+    return stored;
   }
 
   async #request<Result>(name: string, request: Promise<Result>): Promise<Result> {
-    try {
-      return await request;
-    } catch (error) {
-      if (isStreamError(error) && REFUSALS.includes(error.code)) this.#reject(name, `cannot be stored: ${error.message}`);
-      return this.#stop(error);
-    }
-  }
-
-  /** A retry would repeat the step's effect and then fail in the same way, so the job dies. */
-  #encode(name: string, value: unknown): string | undefined {
-    if (value === undefined) return undefined;
-    const problem = "has run, but its value cannot be stored";
-    let json: Uint8Array;
-    try {
-      json = encodeJson(value);
-    } catch (error) {
-      return this.#reject(name, `${problem}: ${isStreamError(error) ? error.message : errorText(error)}`);
-    }
-    if (json.length <= STEP_VALUE_BYTES_MAX) return utf8Decoder.decode(json);
-    return this.#reject(
-      name,
-      `${problem}: it has ${json.length} bytes, and the limit is 1 MiB; store it elsewhere, and return a reference`,
-    );
+    const result = await request.catch((error: unknown) => Promise.reject(permanentIfRefused(name, error)));
+    // The response may have brought a signal, whose record then comes before that of the request.
+    this.#resumeEndedWaits();
+    return result;
   }
 
   #requireLease(): void {
     this.deps.checkLease();
     const reason = QueueMessage.abortReasonOf(this.message);
-    if (reason !== null) this.#stop(reason);
+    if (reason !== null) throw reason;
   }
 
   get #reasonToStop(): unknown {
     return QueueMessage.abortReasonOf(this.message) ?? this.#halt?.reason ?? errorWithoutStack("the lease was lost");
   }
 
-  #reject(name: string, problem: string): never {
-    return this.#stop(new PermanentError(`the step ${JSON.stringify(name)} ${problem}`));
-  }
-
-  #stop(reason: unknown): never {
-    this.#noteHalt(reason);
-    throw reason;
-  }
-
-  /** Of several snoozes the shortest counts, and any other reason comes before a snooze. */
+  /** The first reason counts, except that any other comes before a snooze. */
   #noteHalt(reason: unknown): void {
-    const before = this.#halt?.reason;
-    const replaces = before instanceof SnoozeError && (!(reason instanceof SnoozeError) || reason.delayMs < before.delayMs);
-    if (this.#halt === null || replaces) this.#halt = { reason };
+    const replacesSnooze = this.#halt?.reason instanceof SnoozeError && !(reason instanceof SnoozeError);
+    if (this.#halt === null || replacesSnooze) this.#halt = { reason };
+    this.#cancelTimer();
+    this.#resumeWaits(() => true);
   }
 }

@@ -92,7 +92,8 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   /**
    * In `work`, calls `run` and stores its value as JSON, unless an earlier delivery of the job has. Returns the stored value either way.
    * `name` must be unique within the job. If the worker dies before the value is stored, `run` is called again, so give its effect an
-   * idempotency key, such as `firstRef` with the name.
+   * idempotency key, such as `firstRef` with the name. If `run` throws, no other step starts in this delivery, so catch within `run` what
+   * the job should go on after.
    */
   step<Result>(name: string, run: () => Result): Promise<Stored<Awaited<Result>>> {
     return this.#steps.step(name, run) as Promise<Stored<Awaited<Result>>>;

@@ -17,6 +17,11 @@ export type StepKind = "value" | "start" | "end";
 
 const KINDS: Readonly<Record<JobStep["type"], StepKind>> = { step: "value", wait: "start", sleep: "start", signal: "end", elapsed: "end" };
 
+/** `index` is the record's place among those that count. */
+export type KnownStep = JobStep & { readonly index: number };
+
+const lacksOfSteps = new WeakSet<StreamError>();
+
 export interface NewStep {
   readonly type: Exclude<JobStep["type"], "signal">;
   readonly name: string;
@@ -40,7 +45,7 @@ export class StepLog {
   /** The monotonic time of the last response. */
   respondedAtMs = Number.NEGATIVE_INFINITY;
   /** The first record of each kind and name, which is the one that counts. */
-  readonly #first = new Map<string, JobStep>();
+  readonly #first = new Map<string, KnownStep>();
   /** The server's time less this machine's monotonic one. */
   #clockOffsetMs = 0;
   /** Resolves once the last request has ended. It never rejects. */
@@ -57,7 +62,7 @@ export class StepLog {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
   }
 
-  find(kind: StepKind, name: string): JobStep | undefined {
+  find(kind: StepKind, name: string): KnownStep | undefined {
     return this.#first.get(`${kind} ${name}`);
   }
 
@@ -72,7 +77,7 @@ export class StepLog {
   }
 
   /** Returns the record of this kind and name that counts, which may be another writer's. Returns null if the server takes no more. */
-  store(step: NewStep): Promise<JobStep | null> {
+  store(step: NewStep): Promise<KnownStep | null> {
     const kind = KINDS[step.type];
     return this.#inTurn(async () => {
       let hasNews = true;
@@ -103,7 +108,7 @@ export class StepLog {
     const records = response.stored && json !== null ? [{ ...JSON.parse(json), atMs: response.nowMs }] : response.steps;
     for (const record of records as readonly JobStep[]) {
       const key = `${KINDS[record.type]} ${record.name}`;
-      if (!this.#first.has(key)) this.#first.set(key, record);
+      if (!this.#first.has(key)) this.#first.set(key, { ...record, index: this.#first.size });
     }
     this.count = response.next;
     if (response.more) await this.#exchange(null);
@@ -139,5 +144,12 @@ function formatStep({ value, ...others }: NewStep): string {
 }
 
 function unsupported(cause: unknown): StreamError {
-  return new StreamError("unsupported", "the server does not support the steps of jobs; upgrade it to 0.6.0 or later", { cause });
+  const error = new StreamError("unsupported", "the server does not support the steps of jobs; upgrade it to 0.6.0 or later", { cause });
+  lacksOfSteps.add(error);
+  return error;
+}
+
+/** A handler may get `unsupported` from a call of its own too, which is an ordinary failure. */
+export function isLackOfSteps(error: unknown): boolean {
+  return isStreamError(error) && lacksOfSteps.has(error);
 }

@@ -308,6 +308,7 @@ export class QueueWorker {
       outages: this.#outputOutages,
       onStale: () => this.#leases.noteStale(message),
       checkLease: () => this.#leases.checkNow(message),
+      onWarning: (warning: Error) => this.#report(warning, message),
       onProgress: () => this.#leases.noteProgress(message),
     };
     return new JobSteps(deps, message);

@@ -22,8 +22,8 @@ class Scene {
       nowMs: () => Date.now(),
       monotonicMs: () => scene.pausedMs,
       schedule(delayMs, run) {
-        // Only the pauses between retries are this short. No lease or request of these tests may time out.
-        const handle = delayMs <= 1000 ? setTimeout(run, 1) : undefined;
+        // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
+        const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
         return { cancel: () => clearTimeout(handle) };
       },
     };
@@ -111,6 +111,40 @@ describe("a step", () => {
   test("whose function has failed can be tried again within the delivery", async () => {
     await using scene = await Scene.withJob();
     expect(await scene.deliver((message) => message.step("a", fail).catch(() => message.step("a", () => 1)))).toBe("succeeded");
+  });
+
+  test("that has failed keeps later steps from starting, so that no delivery undoes what a later one then does", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const ship = message.attempt === 1 ? fail : scene.does("ship");
+      await message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")).catch(() => {}));
+    };
+    expect([await scene.deliver(handler), await scene.deliver(handler), scene.ran]).toEqual(["ready", "succeeded", ["ship"]]);
+    expect(scene.errors).toEqual([expect.stringContaining("catch the error inside the step's function"), "no luck"]);
+  });
+
+  test("may catch the failure of one within it, and may be tried again with the steps within it", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const outer = (last) => message.step("outer", () => message.step("inner", scene.does("inner")).then(last));
+      await outer(fail).catch(() => outer(() => message.step("bad", fail).catch(() => "caught")));
+      await message.step("next", scene.does("next"));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["inner", "next"]]);
+  });
+
+  test("that has won a race wins it in every delivery", async () => {
+    await using scene = await Scene.withJob();
+    const winners = [];
+    const handler = async (message) => {
+      const fast = message.step("fast", () => "fast");
+      winners.push(await Promise.race([message.step("slow", () => fast.then(() => "slow")), fast]));
+      await fail();
+    };
+    const replay = async (message) => {
+      winners.push(await Promise.race([message.step("slow", fail), message.step("fast", fail)]));
+    };
+    expect([await scene.deliver(handler), await scene.deliver(replay), winners]).toEqual(["ready", "succeeded", ["fast", "fast"]]);
   });
 
   test("is stored once if its response is lost", async () => {
@@ -286,6 +320,78 @@ describe("a wait", () => {
     await scene.deliver(handler);
     expect((await scene.records()).sort()).toEqual(["sleep soon", "step a", "wait late"]);
     expect(await scene.job.describe()).toMatchObject({ dueAtMs: scene.cluster.clock.nowMs() + 5000, wait: { name: "late" } });
+  });
+
+  test("in one branch does not hold up the steps and waits of another", async () => {
+    await using scene = await Scene.withJob();
+    const item = async (message, name, prepare) => {
+      await message.step(`prepare ${name}`, prepare);
+      await message.waitFor(`ok ${name}`, DAY_MS);
+      await message.step(`ship ${name}`, scene.does(name));
+    };
+    const handler = (message) => Promise.all([item(message, "a", () => 1), item(message, "b", () => Bun.sleep(50))]);
+    await scene.deliver(handler);
+    await scene.job.signal("ok b");
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["delayed", ["b"]]);
+    await scene.job.signal("ok a");
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["b", "a"]]);
+  });
+
+  test("lets a reminder in another branch run, even if that first awaits something else", async () => {
+    await using scene = await Scene.withJob();
+    const remind = async (message) => {
+      await message.sleep("soon", 5000);
+      await new Promise((resolve) => setImmediate(() => setImmediate(resolve)));
+      await message.step("remind", scene.does("remind"));
+    };
+    const handler = (message) => Promise.all([remind(message), message.waitFor("approval", DAY_MS)]);
+    await scene.deliver(handler);
+    await scene.cluster.clock.advance(5000);
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["delayed", ["remind"]]);
+  });
+
+  test("that loses a race is left behind, and loses it in later deliveries too", async () => {
+    await using scene = await Scene.withJob();
+    const winners = [];
+    const handler = async (message) => {
+      winners.push(await Promise.race([message.waitFor("approve", DAY_MS), message.waitFor("reject", DAY_MS)]));
+      await message.step("act", scene.does("act"));
+      if (winners.length === 1) await fail();
+    };
+    await scene.deliver(handler);
+    await scene.job.signal("reject", "no");
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", ["no luck"]]);
+    await scene.job.signal("approve", "yes");
+    expect([await scene.deliver(handler), winners, scene.ran]).toEqual(["succeeded", ["no", "no"], ["act"]]);
+  });
+
+  test("can time out a step that hangs, which then holds the job for one lease at most", async () => {
+    await using scene = await Scene.withJob({ leaseMs: 1000 });
+    const handler = async (message) => {
+      const hang = () => {
+        // The worker's clock stands still, but for this.
+        setTimeout(() => (scene.pausedMs += 60), 20);
+        return new Promise(() => {});
+      };
+      await Promise.race([message.sleep("timeout", 50), message.step("call", hang)]);
+      await fail();
+    };
+    expect([await scene.deliver(handler), await scene.records(), scene.errors]).toEqual(["ready", ["sleep timeout", "elapsed timeout"], ["no luck"]]);
+  });
+
+  test.each([
+    ["wraps its error", () => Promise.reject(new Error("wrapped")), ["wrapped"]],
+    ["catches its error", () => {}, [expect.stringContaining("catch the error inside"), "no luck"]],
+  ])("does not hide a step that fails next to it, if the handler %s", async (_how, onError, errors) => {
+    await using scene = await Scene.withJob();
+    const handler = (message) => Promise.all([message.step("a", fail).catch(onError), message.waitFor("approval", DAY_MS)]);
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", errors]);
+  });
+
+  test("that the handler has left behind does not keep the job from succeeding", async () => {
+    await using scene = await Scene.withJob();
+    const handler = (message) => Promise.race([message.sleep("timeout", DAY_MS), message.step("work", () => 1)]);
+    expect(await scene.deliver(handler)).toBe("succeeded");
   });
 
   test.each([0, 30])("does not hide a step that fails next to it after %d ms", async (delayMs) => {
