@@ -12,6 +12,7 @@ import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { unlessDenied } from "../connection/credential.ts";
 import { describeError } from "../framework/format-error.ts";
 import { appendRecords } from "./append-records.ts";
+import { beginsAlike } from "./continuation.ts";
 import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
 import { advanceGroup, type GroupOffsets, readGroups } from "./groups.ts";
 import { OffsetCopy } from "./keep-offsets.ts";
@@ -19,20 +20,19 @@ import { isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./original.ts";
 import { Refusal } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
 import type { RemoteStream } from "./remote-stream.ts";
-import { copySettings, createTarget, requireCopyRoute } from "./target.ts";
+import { copySettings, createTarget, differingSettings, requireCopyRoute } from "./target.ts";
 
 const QUEUES_AT_ONCE = 8;
 
 /** Throws `Refusal` if another command would work. */
 export async function copyStream(options: CopyOptions): Promise<void> {
   const { source, target, keepsOffsets, clock, progress, report } = options;
-  const existing = await target.layout();
+  const existing = await findTarget(target);
   await requireCopyRoute(target, existing);
   const layout = await findOriginal(options);
-  if (keepsOffsets) await checkOffsetsCanStay(options, layout);
-  else if (existing !== null && isSameStream(layout, existing)) {
-    throw new Refusal(`${target.name} is the original itself, so --append would store its records twice`, ["otherName"]);
-  }
+  const isOriginal = existing !== null && isSameStream(layout, existing);
+  if (keepsOffsets) await checkOffsetsCanStay(options, layout, isOriginal);
+  else if (isOriginal) await checkMayAppendToOriginal(options, layout);
   // The groups are read before the tails, so that no position is beyond the copy's end.
   const groups = keepsOffsets && source.name === target.name ? await unlessDenied(readGroups(source)) : [];
   const plan = { ...options, original: await readOriginal(source, layout, clock) };
@@ -40,7 +40,7 @@ export async function copyStream(options: CopyOptions): Promise<void> {
 
   const created = existing ?? (await createTarget(plan));
   const config = await target.config();
-  const problems = keepsOffsets ? await copyAll(plan, created, config, groups) : await appendAll(plan, created, config);
+  const problems = keepsOffsets ? await copyAll(plan, created, config, groups) : await appendAll(plan, created, config, isOriginal);
   if (plan.original.config.files !== undefined && config.files === undefined) {
     report("files and columns stay off, because they would export every record again; pico topic set turns them on");
   }
@@ -50,6 +50,15 @@ export async function copyStream(options: CopyOptions): Promise<void> {
     problems.push(`an open transaction hides the records of ${remote.label} from offset ${tail} on; repeat the command once it has ended`);
   }
   if (problems.length > 0) throw new PicoError("conflict", `the copy is not complete: ${problems.join(". Also, ")}`);
+}
+
+async function findTarget(target: RemoteStream): Promise<TopicLayout | null> {
+  try {
+    return await target.layout();
+  } catch (error) {
+    if (!isStreamError(error, "gone")) throw error;
+    throw new Refusal(`${target.name} is deleted, but its name stays taken until its forks are deleted too`, ["otherName"]);
+  }
 }
 
 async function findOriginal({ source, isBackup }: CopyOptions): Promise<TopicLayout> {
@@ -82,27 +91,47 @@ async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, 
   if (!isDefaultType(type) && mimeOf(type) !== mimeOf(String(original.config.contentType))) {
     report(`${target.name} keeps its content type ${type}; the original has ${original.config.contentType}`);
   }
-  if (original.layout.closed && !original.partitions.some(({ isHeldBack }) => isHeldBack)) await target.close();
+  if (original.isClosed && !original.partitions.some(({ isHeldBack }) => isHeldBack)) await target.close();
   return problems;
 }
 
 /** A target that has records keeps its own settings. Those of an empty one come first, while a later run can still tell that. */
-async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject): Promise<string[]> {
+async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, isOriginal: boolean): Promise<string[]> {
+  if (!isOriginal && (await beginsAlike(plan, layout))) {
+    const problem = `${plan.target.name} already has records of ${plan.source.name} at their own offsets, so --append would store them twice`;
+    throw new Refusal(problem, ["withoutAppend"]);
+  }
   const extents = await mapConcurrently(layout.segments, PARTITIONS_AT_ONCE, ({ id }) =>
     RemotePartition.of(plan.target, layout, id).extent(),
   );
-  if (layout.omittedSegments === 0 && extents.every(({ tail }) => tail === 0)) await copySettings(plan, layout, config);
+  const isEmpty = layout.omittedSegments === 0 && extents.every(({ tail }) => tail === 0);
+  if (isEmpty) await copySettings(plan, layout, config);
   await appendRecords(plan, layout);
+  const missing = isEmpty ? [] : Object.entries(differingSettings(plan, layout, config)).map(([name, value]) => `${name}=${value}`);
+  if (missing.length > 0)
+    plan.report(`${plan.target.name} keeps its own settings, and got no groups; the original has ${missing.join(", ")}`);
   return [];
 }
 
-async function checkOffsetsCanStay({ source, target }: CopyOptions, layout: TopicLayout): Promise<void> {
+/** A queue runs the records of its backup as new jobs, which is how a purge is undone. */
+async function checkMayAppendToOriginal({ target, isBackup }: CopyOptions, layout: TopicLayout): Promise<void> {
+  if (isBackup && (await queueOf(target)) !== null) return;
+  const remedy = layout.kind === "elastic" ? "otherNameByKey" : "otherName";
+  throw new Refusal(`${target.name} is the original itself, so --append would store its records twice`, [remedy]);
+}
+
+async function checkOffsetsCanStay({ source, target, isBackup }: CopyOptions, layout: TopicLayout, isOriginal: boolean): Promise<void> {
   if (layout.kind === "elastic") {
-    throw new Refusal(`${source.name} is an elastic topic, whose segments and offsets cannot be copied`, ["appendByKey"]);
+    const remedy = isOriginal ? "otherNameByKey" : "appendByKey";
+    throw new Refusal(`${source.name} is an elastic topic, whose segments and offsets cannot be copied`, [remedy]);
   }
   // Only a queue knows which records of its source are finished, so it would run all of a copy's again.
   const queue = (await queueOf(target)) ?? (source.name === target.name ? await unlessDenied(queueOf(source)) : null);
-  if (queue !== null) throw new Refusal(`${target.name} holds the jobs of queue ${queue}`, ["otherName", "appendAsJobs"]);
+  if (queue === null) return;
+  throw new Refusal(
+    `${target.name} holds the jobs of queue ${queue}`,
+    isOriginal && !isBackup ? ["otherName"] : ["otherName", "appendAsJobs"],
+  );
 }
 
 /** Returns the name of a queue whose source is this stream, or null. */

@@ -39,11 +39,15 @@ export class OffsetCopy {
       await this.#trim(partition);
     });
     report(`copied ${formatCount(progress.recordCount, "record")} to ${target.name}, at their offsets`);
+    if (this.plan.isBackup && progress.recordCount === 0 && isSameStream(original.layout, this.layout)) {
+      report(`this backup was taken of ${target.name} as it is now; for an earlier one of that name, choose its generation with --at`);
+    }
     if (this.#retimedCount > 0) {
       report(`${formatCount(this.#retimedCount, "record")} got a new append time, because a payload cannot keep its own`);
     }
     if (starts.some(({ partition, continuation }) => continuation.start > partition.start)) {
-      report(`retention has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`);
+      const cause = typeof this.config.retentionBytes === "number" ? "retention or a trim" : "retention";
+      report(`${cause} has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`);
     }
   }
 
@@ -121,7 +125,8 @@ export class OffsetCopy {
     if (isSameStream(original.layout, this.layout)) return ["otherName"];
     const shared = original.partitions.slice(0, this.layout.segments.length);
     const positions = await mapConcurrently(shared, PARTITIONS_AT_ONCE, (each) => this.#targetOf(each).positionOf(each.producer));
-    if (positions.every((position) => position === 0)) return ["otherName", "replace"];
+    // The copy of a closed original is closed too, so nothing can follow it.
+    if (positions.every((position) => position === 0)) return original.isClosed ? ["otherName"] : ["otherName", "replace"];
     return this.layout.segments.length === original.partitions.length ? ["otherName", "append"] : ["otherName"];
   }
 }

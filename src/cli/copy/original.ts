@@ -4,6 +4,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { IMPORT_PRODUCER_PREFIX } from "../../lib/import-producer.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { type Extent, RemotePartition } from "./remote-partition.ts";
 import type { RemoteStream } from "./remote-stream.ts";
@@ -19,6 +20,7 @@ export interface Original {
   readonly stream: RemoteStream;
   readonly layout: TopicLayout;
   readonly config: JsonObject;
+  readonly isClosed: boolean;
   /** By ascending id, so a segment follows its parents. */
   readonly partitions: readonly OriginalPartition[];
 }
@@ -34,6 +36,8 @@ export interface OriginalPartition extends Extent {
 
 export async function readOriginal(stream: RemoteStream, layout: TopicLayout, clock: Clock): Promise<Original> {
   const config = await stream.config();
+  // A plain stream's layout shows a close only after the next upload. This comes before the tails, so that those are final if it is true.
+  const isClosed = layout.closed || (await stream.head()).get(PICO_HEADERS.closed) === "true";
   const waitsUntilMs = clock.monotonicMs() + TRANSACTION_WAIT_MS;
   const partitions = await mapConcurrently(segmentIdsOf(layout), PARTITIONS_AT_ONCE, async (id): Promise<OriginalPartition[]> => {
     const remote = RemotePartition.of(stream, layout, id);
@@ -45,7 +49,7 @@ export async function readOriginal(stream: RemoteStream, layout: TopicLayout, cl
       throw error;
     }
   });
-  return { stream, layout, config, partitions: partitions.flat() };
+  return { stream, layout, config, isClosed, partitions: partitions.flat() };
 }
 
 /** Whether both describe the same stream or topic, perhaps at different times. */

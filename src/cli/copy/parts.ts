@@ -9,6 +9,8 @@ import type { RemoteStream } from "./remote-stream.ts";
 const JSON_BYTES_PER_PAGE_BYTE = 1.5;
 /** A part's first ticket must not expire while its other payloads are uploaded. */
 const PART_PAYLOAD_BYTES_MAX = 64 * MIB;
+const LARGE_BODY_CHARACTERS = 100_000;
+const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u;
 
 /** The records that the original has in `[from, next)`. */
 export interface Part {
@@ -73,9 +75,18 @@ export async function withTickets(records: readonly JsonRecord[], source: Remote
   const sent: object[] = [];
   for (const record of records) {
     const { payload } = record;
-    sent.push(payload === undefined ? record : { ...record, body: null, payload: await copyPayload(payload, source, target) });
+    sent.push(
+      payload === undefined ? withCompactBody(record) : { ...record, body: null, payload: await copyPayload(payload, source, target) },
+    );
   }
   return sent;
+}
+
+/** JSON needs six bytes for a control character, so a large body with any would exceed a limit that the record itself is within. */
+function withCompactBody(record: JsonRecord): object {
+  const { body } = record;
+  if (typeof body !== "string" || body.length < LARGE_BODY_CHARACTERS || !CONTROL_CHARACTER.test(body)) return record;
+  return { ...record, body: undefined, body_b64: Buffer.from(body).toString("base64") };
 }
 
 /** An upload cannot read a stream twice, so each attempt starts a new download. */

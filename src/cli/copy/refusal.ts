@@ -9,7 +9,16 @@ const SERVER_FLAGS = ["--endpoint", "--profile", "--tls-ca"];
 const SOURCE_FLAGS = ["--from", "--at", "--cluster-id"];
 const TOKEN_FLAGS = ["--token", "--from-token"];
 
-export type Remedy = "otherName" | "otherNameWithoutRetention" | "withoutRetention" | "replace" | "append" | "appendAsJobs" | "appendByKey";
+export type Remedy =
+  | "otherName"
+  | "otherNameByKey"
+  | "otherNameWithoutRetention"
+  | "withoutRetention"
+  | "withoutAppend"
+  | "replace"
+  | "append"
+  | "appendAsJobs"
+  | "appendByKey";
 
 export class Refusal extends PicoError {
   constructor(
@@ -52,10 +61,14 @@ async function commandsFor(
   switch (remedy) {
     case "otherName":
       return { purpose: "To copy it under another name", commands: [copyTo(await freeName(target, "copy"))] };
+    case "otherNameByKey":
+      return { purpose: "To copy it under another name", commands: [copyTo(await freeName(target, "copy"), "--append")] };
     case "otherNameWithoutRetention":
       return { purpose: "To copy it under another name", commands: [copyTo(await freeName(target, "copy"), "--no-retention")] };
     case "withoutRetention":
       return { purpose: "To copy it without its expiry", commands: [copyTo(target.name, "--no-retention")] };
+    case "withoutAppend":
+      return { purpose: "To add only the records that it lacks", commands: [copyTo(target.name)] };
     case "append":
       return { purpose: "To add the missing records after the others, at new offsets", commands: [copyTo(target.name, "--append")] };
     case "appendByKey":
@@ -66,13 +79,17 @@ async function commandsFor(
       const name = shellQuote(target.name);
       const saved = shellQuote(await freeName(target, "new"));
       const here = ["--from", shellQuote(target.transport.base)];
+      const isProtected = (await target.config()).protected === true;
+      const setProtection = (flag: string): string[][] => (isProtected ? [["pico", "topic", "set", name, flag, ...server]] : []);
       return {
         purpose: "To put the original's records before the new ones, stop the clients and run",
         commands: [
+          ...setProtection("--no-protected"),
           ["pico", "copy", name, ...here, "--as", saved, "--no-retention", ...server],
           ["pico", "delete", name, ...server],
           copyTo(target.name),
           ["pico", "copy", saved, ...here, "--as", name, "--append", ...server],
+          ...setProtection("--protected"),
         ],
       };
     }

@@ -22,6 +22,7 @@ export interface JsonRecord {
   readonly event_time?: number;
   readonly key?: string | null;
   readonly key_b64?: string;
+  readonly body?: string | null;
   readonly headers?: readonly unknown[];
   readonly payload?: PayloadReference;
 }

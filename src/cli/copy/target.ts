@@ -43,8 +43,8 @@ export async function createTarget({ source, target, original, keepsRetention, c
 }
 
 /** `config` is the target's. Files and columns stay off, protection is never turned off, and `--append` resets nothing to its default. */
-export async function copySettings(plan: CopyPlan, layout: TopicLayout, config: JsonObject): Promise<void> {
-  const { target, original, keepsOffsets, keepsRetention } = plan;
+export function differingSettings(plan: CopyPlan, layout: TopicLayout, config: JsonObject): JsonObject {
+  const { original, keepsOffsets, keepsRetention } = plan;
   const names = [...COMMON_SETTINGS, ...(layout.kind === "elastic" ? SCALING_SETTINGS : [])]
     .filter(({ section }) => keepsRetention || section !== "retention")
     .filter((setting) => (keepsOffsets && setting.name !== "protected") || original.config[setting.name] !== setting.default)
@@ -52,5 +52,9 @@ export async function copySettings(plan: CopyPlan, layout: TopicLayout, config: 
   if (isDefaultType(String(config.contentType))) names.push("contentType");
   // An older server does not report every setting.
   const differing = names.filter((name) => original.config[name] !== undefined && original.config[name] !== config[name]);
-  await target.configure(Object.fromEntries(differing.map((name) => [name, original.config[name]])));
+  return Object.fromEntries(differing.map((name) => [name, original.config[name]]));
+}
+
+export async function copySettings(plan: CopyPlan, layout: TopicLayout, config: JsonObject): Promise<void> {
+  await plan.target.configure(differingSettings(plan, layout, config));
 }

@@ -115,7 +115,7 @@ describe("a copy at the original's offsets", () => {
 
   test("splits a page whose escapes would exceed the target's request size", async () => {
     await using small = await MemoryNode.start({ requestBytesMax: 1024 * 1024 });
-    const texts = Array.from({ length: 5 }, () => "\0".repeat(50_000));
+    const texts = [...Array.from({ length: 5 }, () => "\0".repeat(50_000)), "\0".repeat(500_000)];
     await fill(old, "/zeros", texts);
     const server = new Server(small.pico);
     await server.succeed("copy", "/zeros", "--from", old.url, "--memory-limit", "256MiB");
@@ -219,6 +219,48 @@ describe("a refusal prints commands that work", () => {
     expect(await here.bodies("/cut-copy")).toEqual(["one", "two"]);
   });
 
+  test("if the original itself was trimmed, and has a limit in bytes", async () => {
+    await fill(old, "/sized", ["one", "two"], "--retention-bytes", "10GiB");
+    await fill(here, "/sized", [], "--retention-bytes", "10GiB");
+    await here.json("POST", "/_sys/copy/sized", { from: 0, next: 2, records: await old.records("/sized") });
+    await here.payloads.trim("/sized", 1);
+    expect(await copy("/sized")).toMatchObject({ exitCode: 1, errors: expect.stringContaining("/sized is trimmed up to offset 1") });
+  });
+
+  test("if the name has other records and is protected, which it is again afterwards", async () => {
+    await fill(old, "/guarded", ["one"]);
+    await fill(here, "/guarded", ["since"], "--protected");
+    await here.follow(remedyOf(await copy("/guarded"), "To put the original's records before"));
+    expect([await here.bodies("/guarded"), (await here.json("GET", "/_streams/guarded")).protected]).toEqual([["one", "since"], true]);
+  });
+
+  test("if the original is closed, so that no new record could follow it", async () => {
+    await fill(old, "/over", ["one"]);
+    await old.succeed("close", "/over");
+    await fill(here, "/over", ["since"]);
+    const end = await copy("/over");
+    expect(end.errors).not.toContain("pico delete");
+    await here.follow(remedyOf(end, "To copy it under another name"));
+    expect((await here.request("HEAD", "/over-copy")).headers.get("pico-closed")).toBe("true");
+  });
+
+  test("if the name is an elastic topic that is the original itself", async () => {
+    await fill(here, "/itself", ["a=1"], "--segments", "1..4");
+    await here.follow(remedyOf(await copy("/itself", "--from", here.url), "To copy it under another name"));
+    expect(await here.bodies("/itself-copy")).toEqual(["a=1"]);
+  });
+
+  test("if the name is deleted, but has a fork", async () => {
+    await fill(old, "/forked", ["one"]);
+    await fill(here, "/forked", ["one"]);
+    expect((await fetch(`${nodes[1].durableStreams}/branch`, { method: "PUT", headers: { "stream-forked-from": "/forked" } })).status).toBe(
+      201,
+    );
+    await here.succeed("delete", "/forked");
+    await here.follow(remedyOf(await copy("/forked"), "To copy it under another name"));
+    expect(await here.bodies("/forked-copy")).toEqual(["one"]);
+  });
+
   test("if the original is a queue's source", async () => {
     await old.succeed("queue", "create", "mail");
     await old.append("/mail", "1", "2");
@@ -281,11 +323,24 @@ describe("--append", () => {
     await old.append("/placed?partition=1", "a=1");
     await fill(here, "/placed", [], "--partitions", "2");
     await here.append("/placed?partition=1", "own");
-    await copied("/placed", "--append");
+    expect(await copied("/placed", "--append")).toContain(
+      "keeps its own settings, and got no groups; the original has retentionMs=3600000",
+    );
     const [original] = await old.records("/placed?partition=1");
     expect(await here.bodies("/placed?partition=0")).toEqual(["a=0"]);
     expect(await here.records("/placed?partition=1")).toMatchObject([{ body: "own" }, { key: "a", event_time: original?.timestamp }]);
     expect(await here.json("GET", "/_streams/placed")).toMatchObject({ retentionMs: null });
+  });
+
+  test("refuses records that the target has from another copy of the same stream", async () => {
+    await fill(old, "/twice", ["v1", "v2"]);
+    await copied("/twice");
+    await old.append("/twice", "v3");
+    await old.payloads.trim("/twice", 1);
+    await copied("/twice", "--as", "/twice-new");
+    const end = await copy("/twice-new", "--from", here.url, "--as", "/twice", "--append");
+    await here.follow(remedyOf(end, "To add only the records that it lacks"));
+    expect(await here.bodies("/twice")).toEqual(["v1", "v2", "v3"]);
   });
 
   test("refuses to add a stream to itself", async () => {

@@ -7,7 +7,7 @@ import { setupIn } from "../../../src/node/ops/backup/setup.ts";
 import { startKafkaCluster, startKafkaNode } from "../../api/kafka/support/nodes.ts";
 import { RawProducer } from "../../api/kafka/transactions/producer.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { Server, until } from "./servers.ts";
+import { remedyOf, Server, until } from "./servers.ts";
 
 const TEST_MS_MAX = 180_000;
 const PARTITIONS = [0, 1, 2];
@@ -132,6 +132,27 @@ test(
     await server.append("/orders", "updated 0=again");
     await until(async () => (await readAll()).filter(({ key }) => key === "updated 0").length === 1);
     expect(await readAll()).toHaveLength(committedCount + expected.length);
+  },
+  TEST_MS_MAX,
+);
+
+test(
+  "the command that a refusal prints runs the jobs of a purged queue again, once",
+  async () => {
+    await using folder = await makeTemporaryFolder();
+    const [data, archive] = [join(folder.path, "data"), join(folder.path, "archive")];
+    await using node = await startKafkaNode(setupIn(data, "picomq"));
+    const server = new Server(node.http.pico);
+    await server.succeed("queue", "create", "mail");
+    await server.append("/mail", "one", "two");
+    await server.succeed("backup", "--data-dir", data, "--to", archive);
+    await server.json("POST", "/_sys/queues/mail/purge");
+    const remedy = remedyOf(await server.pico(["copy", "/mail", "--from", archive]), "To run all its records again");
+    await server.follow(remedy);
+    await server.follow(remedy);
+    expect(await server.json("POST", "/_sys/queues/mail/receive", { max: 9 })).toMatchObject({
+      messages: [{ body: "one" }, { body: "two" }],
+    });
   },
   TEST_MS_MAX,
 );
