@@ -53,7 +53,11 @@ export function openSignalDialog(queue, ref, signalName, refresh) {
 
 /** A retry takes the branch of the timeout, which may be a refund, so it needs a confirmation. */
 export function confirmTimeout(signalName, submit) {
-  const text = ["The job goes on without the signal ", element("code", {}, signalName), ", as if its time were up. It cannot be undone."];
+  const text = [
+    "The job goes on without the signal ",
+    element("code", {}, signalName),
+    ", as if its time were up. Any other wait or sleep that it is in ends too. This cannot be undone.",
+  ];
   const content = element("p", { class: "signal-name" }, text);
   openDialog({ title: "Time out the wait", content, submitLabel: "Time out", isDanger: true, submit });
 }

@@ -167,7 +167,9 @@ export class JobSteps implements StepMethods {
   #explainFailure(): unknown {
     const [[name, error] = []] = this.#failures;
     const problem = `the step ${JSON.stringify(name)} has failed, so the job cannot go on in this attempt, although its handler does`;
-    this.deps.onWarning(new JobWarning(`${problem}; to go on after a failure, catch the error inside the step's function, and return a value`));
+    this.deps.onWarning(
+      new JobWarning(`${problem}; to go on after a failure, catch the error inside the step's function, and return a value`),
+    );
     return error;
   }
 

@@ -376,7 +376,11 @@ describe("a wait", () => {
       await Promise.race([message.sleep("timeout", 50), message.step("call", hang)]);
       await fail();
     };
-    expect([await scene.deliver(handler), await scene.records(), scene.errors]).toEqual(["ready", ["sleep timeout", "elapsed timeout"], ["no luck"]]);
+    expect([await scene.deliver(handler), await scene.records(), scene.errors]).toEqual([
+      "ready",
+      ["sleep timeout", "elapsed timeout"],
+      ["no luck"],
+    ]);
   });
 
   test.each([

@@ -180,3 +180,16 @@ test("the steps of a deleted queue go even if the node crashes directly after th
   expect(streamCount(before)).toBe(2);
   expect(streamCount(await before.restart())).toBe(1);
 });
+
+test("the duplicate that a repeated move leaves does not take the steps of the copy that runs", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  await new JobRequests(cluster, queue.node, "letters").call("PUT", "", { source: "/jobs/dead", trim: true });
+  await exchange(queue, message, 0, CHARGE);
+  await queue.settle({ reject: [{ receipt: message.receipt }] });
+  await queue.call("POST", "/redrive");
+  const { body, headers } = await queue.receiveOne();
+  expect(await queue.fates(await queue.post({ body, headers }))).toEqual(["duplicate"]);
+  await cluster.clock.advance(UPKEEP_MS);
+  expect(await namesOf(queue, message.ref)).toEqual(["charge"]);
+});

@@ -29,7 +29,10 @@ const SEQUENCES = {
     MOVING,
     [...DIE, { do: "redrive" }, RECEIVE, { do: "reject", job: "j#2" }, UPKEEP, CRASH, SIGNAL],
   ],
-  "the duplicate that a repeated move leaves does not take the steps of the copy": [MOVING, [...DIE, { do: "redrive", crashAt: 2 }, UPKEEP]],
+  "the duplicate that a repeated move leaves does not take the steps of the copy": [
+    MOVING,
+    [...DIE, { do: "redrive", crashAt: 2 }, UPKEEP],
+  ],
   "a signal for a duplicate reaches the earlier job": [
     OWN,
     [{ do: "send", name: job, id: "x" }, RECEIVE, WAIT, SNOOZE, { do: "send", name: "again", id: "x" }, { ...SIGNAL, job: "again" }],
