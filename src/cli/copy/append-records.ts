@@ -3,12 +3,13 @@
  * partition of the original, the offset up to which it has got. It accepts only the part that starts there.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { hashKey, partitionOf } from "../../lib/key-hash.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
+import { readOriginalParts } from "./original-parts.ts";
+import { findPartitioner, keyOf, type Partitioner } from "./partitioners.ts";
 import { type Part, readParts, withEventTime, withTickets } from "./parts.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
 
@@ -23,25 +24,39 @@ export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promis
   const { original, target, progress, report } = plan;
   const isElastic = original.layout.kind === "elastic";
   const isByKey = isElastic || layout.kind === "elastic" || layout.segments.length !== original.partitions.length;
+  const partitionOf = (id: number): RemotePartition => RemotePartition.of(target, layout, id);
+  const all = layout.segments.map(({ id }) => partitionOf(id));
+  const isPartitionedByKey = isByKey && layout.kind === "partitioned";
+  const partitioner = await findPartitioner(isPartitionedByKey ? all : []);
   // A key stays in order only if a segment is copied after its parents.
   await mapConcurrently(original.partitions, isElastic ? 1 : PARTITIONS_AT_ONCE, (partition) => {
     if (layout.kind === "elastic") return appendToElastic(plan, partition);
-    const ids = isByKey ? layout.segments.map(({ id }) => id) : [partition.id];
-    const remotes = ids.map((id) => RemotePartition.of(target, layout, id));
-    return appendToPartitions(plan, partition, remotes);
+    return appendToPartitions(plan, partition, isByKey ? all : [partitionOf(partition.id)], partitioner);
   });
-  const isRouted = isByKey && layout.kind !== "stream";
-  report(`appended ${formatCount(progress.recordCount, "record")} to ${target.name}${isRouted ? ", by key" : ""}`);
+  const routing = isPartitionedByKey ? `, by key, as ${partitioner.client} would` : layout.kind === "elastic" ? ", by key" : "";
+  report(`appended ${formatCount(progress.recordCount, "record")} to ${target.name}${routing}`);
+  if (progress.recordCount === 0 && original.partitions.some(({ start, tail }) => tail > start)) {
+    report("an earlier run has appended them all; to add them once more, copy them under a new name with --as, and append that copy");
+  }
 }
 
-async function appendToPartitions(plan: CopyPlan, partition: OriginalPartition, remotes: readonly RemotePartition[]): Promise<void> {
-  const { id, producer, tail } = partition;
+async function appendToPartitions(
+  plan: CopyPlan,
+  partition: OriginalPartition,
+  remotes: readonly RemotePartition[],
+  partitioner: Partitioner,
+): Promise<void> {
+  const { id, producer } = partition;
   const destinations = await mapConcurrently(remotes, PARTITIONS_AT_ONCE, async (remote): Promise<Destination> => {
     return { remote, position: await remote.positionOf(producer) };
   });
   const from = Math.min(...destinations.map(({ position }) => position));
-  for await (const part of readParts(partition.remote, from, tail, plan.pageBytes)) {
-    const routed = Map.groupBy(part.records, (record) => partitionOf(hashOf(record) ?? id, destinations.length));
+  const destinationOf = (record: JsonRecord): number => {
+    const key = keyOf(record);
+    return key === null ? id % destinations.length : partitioner.partitionOf(key, destinations.length);
+  };
+  for await (const part of readOriginalParts(plan, partition, from, from > 0)) {
+    const routed = Map.groupBy(part.records, destinationOf);
     const counts = await mapConcurrently([...destinations.entries()], PARTITIONS_AT_ONCE, ([at, destination]) =>
       appendMissing(plan, producer, destination, { ...part, records: routed.get(at) ?? [] }),
     );
@@ -59,6 +74,8 @@ async function appendMissing({ source, target }: CopyPlan, producer: string, des
     const records = await withTickets(missing.map(withEventTime), source, target);
     destination.position = (await remote.write({ from, next: part.next, records, producer, append: true })) ?? part.next;
     if (destination.position === part.next) return missing.length;
+    // Going on from this part would leave out the earlier ones, and no later run could tell.
+    if (destination.position < from) throw new PicoError("conflict", `${target.name} was deleted during the copy; repeat the command`);
   }
 }
 
@@ -77,14 +94,8 @@ async function appendToElastic(plan: CopyPlan, partition: OriginalPartition): Pr
   if (lastNext > tail) return;
   const lastParts = await Array.fromAsync(readParts(remote, lastFrom, lastNext, pageBytes));
   await send({ from: lastFrom, next: lastNext, records: lastParts.flatMap(({ records }) => records) });
-  for await (const part of readParts(remote, lastNext, tail, pageBytes)) {
+  for await (const part of readOriginalParts(plan, partition, lastNext, lastNext > 0)) {
     await send(part);
     progress.advance(partition, part.next, part.records.length);
   }
-}
-
-/** Returns null for a record without a key. */
-function hashOf({ key = null, key_b64: base64 }: JsonRecord): number | null {
-  if (base64 !== undefined) return hashKey(Uint8Array.fromBase64(base64));
-  return key === null ? null : hashKey(utf8Encoder.encode(key));
 }

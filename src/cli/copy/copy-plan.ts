@@ -19,4 +19,6 @@ export interface CopyOptions {
 
 export interface CopyPlan extends CopyOptions {
   readonly original: Original;
+  /** Collects what the copy has left undone. */
+  readonly problems: string[];
 }

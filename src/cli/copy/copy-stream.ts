@@ -35,12 +35,13 @@ export async function copyStream(options: CopyOptions): Promise<void> {
   else if (isOriginal) await checkMayAppendToOriginal(options, layout);
   // The groups are read before the tails, so that no position is beyond the copy's end.
   const groups = keepsOffsets && source.name === target.name ? await unlessDenied(readGroups(source)) : [];
-  const plan = { ...options, original: await readOriginal(source, layout, clock) };
+  const problems: string[] = [];
+  const plan = { ...options, problems, original: await readOriginal(source, layout, clock) };
   progress.begin(plan.original.partitions);
 
   const created = existing ?? (await createTarget(plan));
   const config = await target.config();
-  const problems = keepsOffsets ? await copyAll(plan, created, config, groups) : await appendAll(plan, created, config, isOriginal);
+  await (keepsOffsets ? copyAll(plan, created, config, groups) : appendAll(plan, created, config, isOriginal));
   if (plan.original.config.files !== undefined && config.files === undefined) {
     report("files and columns stay off, because they would export every record again; pico topic set turns them on");
   }
@@ -75,11 +76,11 @@ async function findOriginal({ source, isBackup }: CopyOptions): Promise<TopicLay
   throw new PicoError("not_found", `${where} has no stream or topic ${source.name}; ${remedy}`);
 }
 
-/** Returns what is left undone. `groups` is null if the source's token may not list them. */
-async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, groups: readonly GroupOffsets[] | null): Promise<string[]> {
-  const { target, original, report } = plan;
+/** `groups` is null if the source's token may not list them. */
+async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, groups: readonly GroupOffsets[] | null): Promise<void> {
+  const { target, original, problems, report } = plan;
   await new OffsetCopy(plan, layout, config).run();
-  const problems = groups === null ? ["the source's token may not list groups; repeat the command with one that may"] : [];
+  if (groups === null) problems.push("the source's token may not list groups; repeat the command with one that may");
   for (const offsets of groups ?? []) {
     const { group } = offsets;
     const outcome = await advanceGroup(target, offsets);
@@ -92,11 +93,10 @@ async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, 
     report(`${target.name} keeps its content type ${type}; the original has ${original.config.contentType}`);
   }
   if (original.isClosed && !original.partitions.some(({ isHeldBack }) => isHeldBack)) await target.close();
-  return problems;
 }
 
 /** A target that has records keeps its own settings. Those of an empty one come first, while a later run can still tell that. */
-async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, isOriginal: boolean): Promise<string[]> {
+async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, isOriginal: boolean): Promise<void> {
   if (!isOriginal && (await beginsAlike(plan, layout))) {
     const problem = `${plan.target.name} already has records of ${plan.source.name} at their own offsets, so --append would store them twice`;
     throw new Refusal(problem, ["withoutAppend"]);
@@ -110,7 +110,6 @@ async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject
   const missing = isEmpty ? [] : Object.entries(differingSettings(plan, layout, config)).map(([name, value]) => `${name}=${value}`);
   if (missing.length > 0)
     plan.report(`${plan.target.name} keeps its own settings, and got no groups; the original has ${missing.join(", ")}`);
-  return [];
 }
 
 /** A queue runs the records of its backup as new jobs, which is how a purge is undone. */

@@ -10,7 +10,8 @@ import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { type Continuation, findContinuation, type Mismatch } from "./continuation.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { isSameStream, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
-import { readParts, withEventTime, withTickets } from "./parts.ts";
+import { readOriginalParts } from "./original-parts.ts";
+import { withEventTime, withTickets } from "./parts.ts";
 import { Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
 
@@ -71,11 +72,11 @@ export class OffsetCopy {
 
   /** Returns false if another append came first. That may be a request of an earlier run. */
   async #copyFrom(partition: OriginalPartition, { tail, lastTimestampMs }: Continuation): Promise<boolean> {
-    const { source, target, pageBytes, progress } = this.plan;
-    const { remote, producer } = partition;
+    const { source, target, progress } = this.plan;
+    const { producer } = partition;
     const copy = this.#targetOf(partition);
     let keptFromMs = lastTimestampMs;
-    for await (const { from, next, records } of readParts(remote, tail, partition.tail, pageBytes)) {
+    for await (const { from, next, records } of readOriginalParts(this.plan, partition, tail, lastTimestampMs > 0)) {
       let retimedCount = 0;
       const timed = records.map((record) => {
         // Append times never decrease, so the new one of a payload applies to all later records too.

@@ -17,6 +17,8 @@ export interface Part {
   readonly from: number;
   readonly next: number;
   readonly records: readonly JsonRecord[];
+  /** As in a `Page`. */
+  readonly isTrimmed?: true | undefined;
 }
 
 /** The parts cover `[from, end)`. The next page is read while the caller writes this one. */
@@ -62,7 +64,7 @@ function* splitPage(pageFrom: number, page: Page, jsonBytesMax: number): Generat
     }
     records.push(record);
   }
-  yield { from, next: page.next, records };
+  yield { from, next: page.next, records, isTrimmed: page.isTrimmed };
 }
 
 /** For a record that gets a new append time. Kafka's consumers then still see the old one. */

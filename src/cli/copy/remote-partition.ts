@@ -37,6 +37,8 @@ export interface Page {
   readonly records: readonly JsonRecord[];
   readonly next: number;
   readonly jsonBytes: number;
+  /** The page is empty because a trim has removed its records. */
+  readonly isTrimmed?: true;
 }
 
 /** The body of `POST /_sys/copy/{name}`. */
@@ -88,7 +90,7 @@ export class RemotePartition {
     } catch (error) {
       const start = isStreamError(error, "offset_gone") ? error.facts.start : undefined;
       if (start === undefined) throw error;
-      return { records: [], next: Math.min(end, start), jsonBytes: 0 };
+      return { records: [], next: Math.min(end, start), jsonBytes: 0, isTrimmed: true };
     }
   }
 

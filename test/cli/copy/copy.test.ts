@@ -285,6 +285,55 @@ describe("a refusal prints commands that work", () => {
   });
 });
 
+describe.each([[[]], [["--append"]]])("a copy with the flags %j fails", (flags) => {
+  const suffix = flags.join("");
+
+  /** Calls `change` after the first part has been stored. */
+  async function copyWhile(name: string, change: () => Promise<unknown>): Promise<CommandEnd> {
+    let count = 0;
+    using proxy = proxyTo(here.url, async (pass) => {
+      const response = await pass();
+      if (++count === 1) await change();
+      return response;
+    });
+    return await copy(name, ...flags, "--endpoint", proxy.url);
+  }
+
+  test("if the original has trimmed records that it lacks", async () => {
+    const name = `/holed${suffix}`;
+    await fill(old, name, ["0"]);
+    await copied(name, ...flags);
+    await old.append(name, "1", "2", "3");
+    await old.payloads.trim(name, 3);
+    expect(await copy(name, ...flags)).toMatchObject({
+      exitCode: 1,
+      errors: expect.stringContaining(`the offsets 1 to 2 of ${name} were trimmed`),
+    });
+    expect(await here.bodies(name)).toEqual(["0", "3"]);
+  });
+
+  test("if the original is created again meanwhile, and takes none of the new records", async () => {
+    const name = `/replaced${suffix}`;
+    await fill(old, name, MANY);
+    const end = await copyWhile(name, () => old.succeed("delete", name).then(() => fill(old, name, Array(MANY.length).fill("new"))));
+    expect(end).toMatchObject({ exitCode: 1, errors: expect.stringContaining("was deleted during the copy") });
+    expect(await here.bodies(name)).not.toContain("new");
+  });
+});
+
+test("--append stops if its target is created again meanwhile, and a repeat then has every record", async () => {
+  await fill(old, "/again", MANY);
+  let count = 0;
+  using proxy = proxyTo(here.url, async (pass) => {
+    if (++count === 2) await here.succeed("delete", "/again").then(() => fill(here, "/again", []));
+    return pass();
+  });
+  expect(await copy("/again", "--append", "--endpoint", proxy.url)).toMatchObject({ exitCode: 1 });
+  await copied("/again", "--append");
+  expect(await here.bodies("/again")).toEqual(MANY);
+  expect(await copied("/again", "--append")).toContain("an earlier run has appended them all");
+});
+
 describe("--append", () => {
   test.each([
     ["a stream", []],
@@ -341,6 +390,21 @@ describe("--append", () => {
     const end = await copy("/twice-new", "--from", here.url, "--as", "/twice", "--append");
     await here.follow(remedyOf(end, "To add only the records that it lacks"));
     expect(await here.bodies("/twice")).toEqual(["v1", "v2", "v3"]);
+  });
+
+  // CRC-32 of "a", "b" and "c" is 0xe8b7be43, 0x71beeff9 and 0x06b9df6f. FNV-1a is 0xe40c292c, 0xe70c2de5 and 0xe60c2c52.
+  test.each([
+    ["librdkafka", [0xe8b7be43, 0x71beeff9, 0x06b9df6f].map((hash) => hash % 7)],
+    ["Sarama", [0xe40c292c, 0xe70c2de5, 0xe60c2c52].map((hash) => Math.abs((hash | 0) % 7))],
+  ])("routes keys as %s has routed the target's records", async (client, [a, b, c]) => {
+    const name = `/keys-of-${client}`;
+    await fill(old, name, ["a=new", "c=new"]);
+    await fill(here, name, [], "--partitions", "7");
+    await here.append(`${name}?partition=${a}`, "a=old");
+    await here.append(`${name}?partition=${b}`, "b=old");
+    expect(await copied(name, "--append")).toContain(`as ${client} would`);
+    expect(await here.bodies(`${name}?partition=${a}`)).toContain("a=new");
+    expect(await here.bodies(`${name}?partition=${c}`)).toContain("c=new");
   });
 
   test("refuses to add a stream to itself", async () => {

@@ -1,0 +1,34 @@
+/** Reads what a copy still lacks of one partition, and notices if a running original loses records or is replaced meanwhile. */
+import { PicoError } from "../../lib/errors.ts";
+import type { CopyPlan } from "./copy-plan.ts";
+import { isSameStream, type OriginalPartition } from "./original.ts";
+import { type Part, readParts } from "./parts.ts";
+
+/** `hasRecords` says whether the copy has any of the partition's records below `from`. A trim before its first record leaves no hole. */
+export async function* readOriginalParts(
+  plan: CopyPlan,
+  partition: OriginalPartition,
+  from: number,
+  hasRecords: boolean,
+): AsyncGenerator<Part> {
+  const { remote, tail } = partition;
+  let hasEarlierRecords = hasRecords;
+  for await (const part of readParts(remote, from, tail, plan.pageBytes)) {
+    // This comes after the read, so a part that passes is the original's.
+    if (!plan.isBackup) await requireSameOriginal(plan);
+    if (part.isTrimmed === true && hasEarlierRecords) {
+      const offsets = `the offsets ${part.from} to ${part.next - 1} of ${remote.label}`;
+      plan.problems.push(
+        `${offsets} were trimmed before they could be copied, and a repeat cannot add them; use --as to get them from a backup`,
+      );
+    }
+    hasEarlierRecords ||= part.records.length > 0;
+    yield part;
+  }
+}
+
+async function requireSameOriginal({ source, original }: CopyPlan): Promise<void> {
+  const layout = await source.layout();
+  if (layout !== null && (layout.id === original.layout.id || isSameStream(layout, original.layout))) return;
+  throw new PicoError("conflict", `${source.name} was deleted during the copy; the records that were copied before that stay`);
+}
