@@ -99,7 +99,7 @@ describe("in a cluster with auth", () => {
       { act: "unprotect", name: "/orders" },
       { act: "purge_dead_letters", name: "jobs" },
       { act: "purge_queue", name: "jobs" },
-      { act: "delete_queue", name: "jobs" },
+      { act: "delete_queue", name: "jobs", detail: "source /orders" },
       { act: "delete", name: "/orders" },
     ]);
   });

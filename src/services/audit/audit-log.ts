@@ -17,6 +17,8 @@ const SUMMARY_VALUES_MAX = 10;
 export interface TargetSize {
   readonly records: number | null;
   readonly isTopic: boolean;
+  /** The source of a queue, unless it has the queue's name. An operator who misses its records searches the log for that name. */
+  readonly source?: string;
 }
 
 export interface AuditLogDeps {
@@ -71,7 +73,9 @@ export class AuditLog implements Auditor {
   record({ protocol, grant, address }: Caller, { act, name, detail }: Act, outcome: AuditEntry["outcome"], size = UNMEASURED): void {
     const { clock, log } = this.deps;
     const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, address };
-    const entry: AuditEntry = { atMs: clock.nowMs(), act, name, detail: detail ?? null, ...size, ...who, outcome };
+    const { records, isTopic, source } = size;
+    const ofSource = source === undefined ? null : `source ${source}`;
+    const entry: AuditEntry = { atMs: clock.nowMs(), act, name, detail: detail ?? ofSource, records, isTopic, ...who, outcome };
     const series = this.#series.add(traitsOf(entry), clock.monotonicMs());
     if (series.count <= OWN_LINES_MAX) {
       log.info("audit", fieldsOf(entry));

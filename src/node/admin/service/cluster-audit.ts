@@ -1,4 +1,5 @@
 /** Connects a node's audit log to its cluster: it counts the records that an act concerns, and collects the recent acts of all nodes. */
+
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -10,6 +11,7 @@ import { listenerOf } from "../../../services/ownership/owner-listener.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import { sourceOfQueue } from "../../../services/queues/directory.ts";
 import { queueStreamName } from "../../../services/queues/queue-service.ts";
+import { defaultSource } from "../../../wire/queue-settings.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 
 /** An owner that is down, or a slow store, delays an act by no more than this. */
@@ -60,16 +62,18 @@ export class ClusterAudit {
     const { metadata, topics } = this.#cluster.core;
     const { view } = metadata;
     const queue = target === "queue" ? view.streamByName(queueStreamName(name)) : null;
-    const entries = streamsOf(view, queue === null ? name : sourceOfQueue(queue));
+    const streamName = queue === null ? name : sourceOfQueue(queue);
+    const entries = streamsOf(view, streamName);
     const [first] = entries;
     if (first === undefined) return UNMEASURED;
     const streamIds = entries.map(({ streamId }) => streamId);
     // The act goes ahead without the count, and reports the failure itself if it has the same cause.
     const peeking = topics.peekTails(streamIds, listenerOf(view, first.streamId)).catch(() => null);
     const tails = (await settlesWithin(this.clock, peeking, MEASURE_MS_MAX)) ? await peeking : null;
-    const isTopic = first.segment !== undefined;
-    if (tails === null || tails.size < entries.length) return { records: null, isTopic };
+    const hasOtherName = queue !== null && streamName !== defaultSource(name);
+    const known = { isTopic: first.segment !== undefined, ...(hasOtherName && { source: streamName }) };
+    if (tails === null || tails.size < entries.length) return { records: null, ...known };
     const counts = entries.map(({ streamId, startOffset }) => Math.max(0, (tails.get(streamId)?.nextOffset ?? 0) - startOffset));
-    return { records: counts.reduce((sum, count) => sum + count, 0), isTopic };
+    return { records: counts.reduce((sum, count) => sum + count, 0), ...known };
   }
 }
