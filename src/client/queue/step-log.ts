@@ -95,12 +95,12 @@ export class StepLog {
   /** Returns whether the worker has more records than before. */
   async #exchange(step: NewStep | null): Promise<boolean> {
     const { clock, batches, outages, onStale } = this.deps;
-    const { firstRef, receipt } = this.message;
-    if (firstRef === "") throw unsupported(null);
+    const { ref, receipt } = this.message;
+    if (ref === "") throw unsupported(null);
     const from = this.count;
     const json = step === null ? null : formatStep(step);
     const body = `{"receipt":${JSON.stringify(receipt)},"from":${from}${json === null ? "" : `,"step":${json}`}}`;
-    const response = (await batches.exchange(firstRef, body)) ?? (await outages.repeat(() => this.#sendAlone(body)));
+    const response = (await batches.exchange(ref, body)) ?? (await outages.repeat(() => this.#sendAlone(body)));
     this.respondedAtMs = clock.monotonicMs();
     if (response === null || response.status === "stale") onStale();
     if (response === null || response.next <= from) return false;
@@ -117,7 +117,7 @@ export class StepLog {
 
   /** Returns null if the queue has been deleted. */
   async #sendAlone(body: string): Promise<StepExchange | null> {
-    const send = (): Promise<StepExchange> => this.deps.routes.exchangeSteps(this.message.firstRef, body);
+    const send = (): Promise<StepExchange> => this.deps.routes.exchangeSteps(this.message.ref, body);
     try {
       return await send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
     } catch (error) {

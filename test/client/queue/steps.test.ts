@@ -17,7 +17,8 @@ class Scene {
 
   static async withJob(settings = {}) {
     const scene = new Scene();
-    const { url } = await scene.cluster.start();
+    scene.node = await scene.cluster.start();
+    const { url } = scene.node;
     const clock = {
       nowMs: () => Date.now(),
       monotonicMs: () => scene.pausedMs,
@@ -431,4 +432,15 @@ test("the jobs of one worker share their requests for steps", async () => {
   };
   await scene.queue.work(handler, { concurrency: 20, signal: stop.signal });
   expect([values, requestCount]).toEqual([Array.from({ length: 20 }, (_, seq) => [seq, seq]), 2]);
+});
+
+test("a job that only has the header of a moved one has steps of its own", async () => {
+  await using scene = await Scene.withJob();
+  const { ref } = await scene.job.describe();
+  await scene.deliver((message) => message.step("a", () => "first").then(() => message.sleep("rest", DAY_MS)));
+  const records = [{ body: "1", headers: [{ name: "pico-first-ref", value: ref }] }];
+  await scene.node.appendBatch("/jobs", records);
+  const values = [];
+  await scene.deliver(async (message) => values.push(await message.step("a", () => "second")));
+  expect([values, scene.errors]).toEqual([["second"], []]);
 });

@@ -228,9 +228,7 @@ class Exit {
   }
 
   #noteSteps({ origin, ids }: EndingJob, entry: Entry | undefined, ending: Ending): void {
-    // A move that is repeated leaves a duplicate with the first origin of the copy that runs.
-    const beforeMove = ending.outcome === "duplicate" ? null : (ids?.firstOrigin ?? entry?.traits?.firstOrigin);
-    const first = beforeMove ?? (isComplete(origin) ? origin : null);
+    const first = ids?.firstOrigin ?? entry?.traits?.firstOrigin ?? (isComplete(origin) ? origin : null);
     if (!ending.keepsSteps) this.state.stepEnds.end(first);
     else if (first !== null) this.state.stepEnds.keep(first);
   }

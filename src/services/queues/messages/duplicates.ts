@@ -40,7 +40,7 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
   const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };
   const hasOutput = wantsOutput(record);
   const drop = (duplicateOf: JobOrigin | null, takenId: Uint8Array | null): true => {
-    // Only its own id is at stake: a second copy of a moved job must not free the id of the job that it repeats.
+    // Only its own id is at stake: a second copy of a moved job must not free the id, or take the steps, of the job that it repeats.
     const own = { digest: takenId === null ? null : digestOf(takenId), firstOrigin: null };
     endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids: own, duplicateOf }], "duplicate", nowMs);
     return true;
