@@ -3,7 +3,7 @@ import { openDialog, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
-import { changeJob, readJobOutput } from "./api.js";
+import { changeJob, findJob, readJobOutput } from "./api.js";
 import { makeTimeline } from "./job-steps.js";
 import { confirmTimeout, describeWait, openSignalDialog, showDelayReason, waitsForSignal } from "./job-wait.js";
 import { showOutcome } from "./outcomes.js";
@@ -56,7 +56,13 @@ export function makeJobRow(name, refresh, signal) {
     if (waitsForSignal(job)) {
       const { ref, wait } = job;
       const send = () => openSignalDialog(name, ref, wait.name, refresh);
-      const timeOut = () => confirmTimeout(wait.name, () => change("retry", "The job is ready"));
+      const endWait = async () => {
+        // The job may have got its signal while the dialog was open, and a retry would then end its next wait.
+        if ((await findJob(name, ref)).wait?.name !== wait.name)
+          throw new Error("the job no longer waits for this signal, so nothing was changed");
+        await change("retry", "The job is ready");
+      };
+      const timeOut = () => confirmTimeout(wait.name, endWait);
       return [
         element("button", { type: "button", onclick: send }, "Send signal"),
         element("button", { type: "button", onclick: timeOut }, "Time out"),

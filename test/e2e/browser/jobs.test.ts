@@ -169,6 +169,18 @@ describeInBrowser("the jobs of a queue", () => {
       await send("1234567890123456789");
       await page.getByText("The signal is sent").waitFor();
       expect((await queue.job(ref).steps({ parse: String })).at(-1)).toMatchObject({ name: "approval", value: "1234567890123456789" });
+
+      const stopAgain = new AbortController();
+      const waitAgain = (message) => {
+        stopAgain.abort();
+        return message.json() === "order" ? message.waitFor("second", HOUR_MS) : null;
+      };
+      await queue.work(waitAgain, { concurrency: 2, signal: stopAgain.signal });
+      await page.getByText('waits for the signal "second" until').first().waitFor();
+      await page.getByRole("button", { name: "Time out" }).click();
+      await queue.job(ref).signal("second");
+      await page.getByRole("dialog").getByRole("button", { name: "Time out" }).click();
+      await page.getByText("no longer waits for this signal").waitFor();
       expect(await dashboard.hasRun(page)).toBe(false);
     },
     TEST_MS_MAX,
