@@ -297,6 +297,7 @@ export const COLUMN_SETTINGS = listSettings({ columns });
 /** The settings that every stream and topic has. */
 export const COMMON_SETTINGS = SETTINGS.filter(({ section }) => !SPECIAL_SECTIONS.some((special) => special === section));
 export const OPTION_SETTINGS = COMMON_SETTINGS.filter(({ section }) => section !== "retention");
+export const RETENTION_SETTINGS = SETTINGS.filter(({ section }) => section === "retention");
 export const HEADER_SETTINGS = settingsWith("header", SETTINGS);
 export const SCALING_SETTINGS = SETTINGS.filter(({ section }) => section === "scaling");
 export const DECODING_SETTINGS = SETTINGS.filter(({ section }) => section === "decoding");

@@ -10,6 +10,7 @@ test("wire codes and statuses match the protocol", () => {
     gone: "410 gone",
     conflict: "409 conflict",
     closed: "409 closed",
+    protected: "409 protected",
     sequence_gap: "409 sequence_gap",
     stale_sequence: "409 stale_sequence",
     fenced: "403 fenced",

@@ -1,6 +1,8 @@
 /** Decides whether a partition of the target is the beginning of the original's, so that a copy can go on at its tail. */
+
 import type { JsonObject } from "../../lib/json-value.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+import { RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import type { OriginalPartition } from "./original.ts";
 import { type Extent, type JsonRecord, RemotePartition } from "./remote-partition.ts";
@@ -73,10 +75,14 @@ async function isTrimmedByRetention(
   const newestTrimmed = await original.remote.lastRecordIn(original.start, Math.min(start, original.tail));
   if (newestTrimmed === null) return true;
   if (!plan.keepsRetention) return false;
-  const { retentionMs, retentionBytes } = config;
+  const { retentionMs } = config;
   // Nothing shows what a limit in bytes has removed. So it is only the excuse of an earlier copy, which must be able to go on.
-  if (typeof retentionBytes === "number" && isCopy) return true;
+  if (hasSizeLimit(config) && isCopy) return true;
   return typeof retentionMs === "number" && newestTrimmed.timestamp < plan.clock.nowMs() - retentionMs + CLOCK_SKEW_MS_MAX;
+}
+
+export function hasSizeLimit(config: JsonObject): boolean {
+  return RETENTION_SETTINGS.some(({ name, type }) => type.kind === "size" && typeof config[name] === "number");
 }
 
 function hasSameContent(left: JsonRecord, right: JsonRecord): boolean {

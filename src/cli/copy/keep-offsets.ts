@@ -7,7 +7,7 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
-import { type Continuation, findContinuation, type Mismatch } from "./continuation.ts";
+import { type Continuation, findContinuation, hasSizeLimit, type Mismatch } from "./continuation.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { isSameStream, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { readOriginalParts } from "./original-parts.ts";
@@ -47,7 +47,7 @@ export class OffsetCopy {
       report(`${formatCount(this.#retimedCount, "record")} got a new append time, because a payload cannot keep its own`);
     }
     if (starts.some(({ partition, continuation }) => continuation.start > partition.start)) {
-      const cause = typeof this.config.retentionBytes === "number" ? "retention or a trim" : "retention";
+      const cause = hasSizeLimit(this.config) ? "retention or a trim" : "retention";
       report(`${cause} has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`);
     }
   }

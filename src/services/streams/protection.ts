@@ -9,7 +9,7 @@ import type { StreamSettings } from "../../metadata/commands/command.ts";
 import { changeRetention, type RetentionChange, withRetention } from "../../metadata/commands/retention.ts";
 import { isCompacted, isProtected, type OptionsChange, retentionInForce, withOptions } from "../../metadata/commands/stream-options.ts";
 import type { View } from "../../metadata/state/view.ts";
-import { optionOf } from "../../wire/stream-settings.ts";
+import { optionOf, RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 
 export interface SettingsUpdate {
   readonly retention: RetentionChange;
@@ -77,8 +77,8 @@ function removalsOf(before: StreamSettings, after: StreamSettings): string[] {
   const noteIfLower = (setting: string, from: number | null, to: number | null): void => {
     if (to !== null && (from === null || to < from)) removals.push(`${setting} from ${from ?? "none"} to ${to}`);
   };
-  noteIfLower("retentionMs", retentionInForce(before)?.ms ?? null, retentionInForce(after)?.ms ?? null);
-  noteIfLower("retentionBytes", retentionInForce(before)?.bytes ?? null, retentionInForce(after)?.bytes ?? null);
+  const limitsOf = (settings: StreamSettings): Readonly<Record<string, number | null>> => retentionInForce(settings) ?? {};
+  for (const { name, key = name } of RETENTION_SETTINGS) noteIfLower(name, limitsOf(before)[key] ?? null, limitsOf(after)[key] ?? null);
   if (!isCompacted(after)) return removals;
   if (!isCompacted(before)) return [...removals, "compact from false to true"];
   for (const setting of COMPACTION_DELAYS) noteIfLower(setting, optionOf(before, setting), optionOf(after, setting));

@@ -1,4 +1,5 @@
 /** Requests for queues whose clients leave while they wait. Every route and every SQS action that changes something has a row. */
+
 import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { originPolicyOf } from "../../../src/api/http/pipeline/origin-check.ts";
 import { ROUTE_FAMILIES } from "../../../src/api/http/routes/table.ts";
@@ -12,6 +13,7 @@ import { buildSqsListener } from "../../../src/node/sqs.ts";
 import type { Route } from "../../../src/services/ownership/router.ts";
 import { textHeader } from "../../../src/services/queues/message-format.ts";
 import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
+import { stepStreamPrefix } from "../../../src/services/queues/steps/step-format.ts";
 import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../src/wire/jobs.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -47,6 +49,7 @@ interface Row {
 }
 
 const QUEUE = "/_sys/queues/{queue}";
+const STEP = { type: "step", name: "charge" };
 const arnOf = (name: string): string => `arn:aws:sqs:us-east-1:000000000000:${name}`;
 
 function addSchedule({ queues }: NodeCore, name: string): Promise<unknown> {
@@ -75,6 +78,9 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/output`, ref: "leasedRef", input: ({ receipt }) => ({ receipt, progress: [1] }) },
+  { request: `POST ${QUEUE}/messages/{ref}/steps`, input: ({ receipt }) => ({ receipt, from: 0, step: STEP }) },
+  { request: `POST ${QUEUE}/steps`, input: ({ receipt, leasedRef }) => ({ requests: [{ ref: leasedRef, receipt, from: 0, step: STEP }] }) },
+  { request: `POST ${QUEUE}/messages/{ref}/signals`, input: () => ({ name: "approval" }) },
   { request: `PUT ${QUEUE}/schedules/{schedule}`, input: () => ({ everyMs: 24 * HOUR_MS, body: "tick" }) },
   { request: `DELETE ${QUEUE}/schedules/{schedule}`, prepare: addSchedule },
   { request: "CancelMessageMoveTask", input: ({ name }) => ({ TaskHandle: `${name}:task` }), prepare: addMoveTask },
@@ -122,10 +128,11 @@ async function createScene(core: NodeCore, name: string, { prepare }: Row): Prom
 
 async function stateOf({ queues, metadata }: NodeCore, name: string): Promise<string> {
   if (metadata.view.streamByName(queueStreamName(name)) === null) return "deleted";
-  const { ready, leased, delayed, dead, settings } = await queues.describe(name);
+  const { queueId, ready, leased, delayed, dead, settings } = await queues.describe(name);
   const schedules = (await queues.schedules(name, "", 10)).map((schedule) => schedule.name);
   const streams = metadata.view.listStreams(`/${name}/`, null, 10).map((entry) => entry.name);
-  return JSON.stringify({ ready, leased, delayed, dead, settings, schedules, streams });
+  const steps = metadata.view.listStreams(stepStreamPrefix(queueId), null, 10).length;
+  return JSON.stringify({ ready, leased, delayed, dead, settings, schedules, streams, steps });
 }
 
 /** A node's SQS listener, and its Pico routes as the dashboard reaches them. */
