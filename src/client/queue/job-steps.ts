@@ -165,12 +165,12 @@ export class JobSteps implements StepMethods {
 
   /** Call it if the handler goes on after a step has failed. Returns that step's error. */
   #explainFailure(): unknown {
-    const [[name, error] = []] = this.#failures;
+    const [name = ""] = this.#failures.keys();
     const problem = `the step ${JSON.stringify(name)} has failed, so the job cannot go on in this attempt, although its handler does`;
     this.deps.onWarning(
       new JobWarning(`${problem}; to go on after a failure, catch the error inside the step's function, and return a value`),
     );
-    return error;
+    return this.#failures.get(name);
   }
 
   async #runAndStore(call: Call, run: () => unknown): Promise<KnownStep> {

@@ -370,7 +370,7 @@ describe("a wait", () => {
     await using scene = await Scene.withJob({ leaseMs: 1000 });
     const handler = async (message) => {
       const hang = () => {
-        // The worker's clock stands still, but for this.
+        // The worker's clock advances only when the test moves it.
         setTimeout(() => (scene.pausedMs += 60), 20);
         return new Promise(() => {});
       };
