@@ -70,7 +70,10 @@ export class ClusterLoad {
 
   /** Resolves once every client has received its last response. */
   async stop(): Promise<void> {
+    const wasStopped = this.#isStopped;
     this.#isStopped = true;
+    // Only a record ends a follower's last long poll, and a producer that pauses may have none in flight. Its failure is reported below.
+    if (!wasStopped && this.#pauseMs > 0) await this.untilAppended().catch(() => {});
     const stopped = await Promise.allSettled(this.producers.map((producer) => producer.stop()));
     for (const result of stopped) if (result.status === "rejected") this.problems.push(String(result.reason));
     await Promise.all(this.#clients);
