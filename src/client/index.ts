@@ -101,6 +101,8 @@ export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/schedu
 export type { SendOptions } from "./queue/send-options.ts";
 export type { Stored } from "./queue/step-methods.ts";
 export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
+export { PicoRelay, type RelayOptions, type RelayStartOptions } from "./relay/relay.ts";
+export type { RelayProduce, RelaySource } from "./relay/run.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";
 export type { TopicCreateOptions, TopicCreateResult, TopicDescribeOptions, TopicState } from "./topic/handle.ts";
 export type { TopicDecision, TopicLayout, TopicSegment } from "./topic/layout.ts";

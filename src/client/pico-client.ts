@@ -32,6 +32,7 @@ import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
 import { QUEUES_PATH, QueueRoutes } from "./queue/routes.ts";
 import { toWorkSettings, type WorkOptions } from "./queue/work-options.ts";
 import { QueueWorker } from "./queue/worker.ts";
+import { PicoRelay, type RelayOptions } from "./relay/relay.ts";
 
 export interface PicoListOptions extends CallOptions {
   /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
@@ -91,6 +92,14 @@ export class PicoClient {
   /** Like `stream`, but returns the handle of a topic. It also works with a plain stream, which counts as one partition. */
   topic(name: string): PicoTopic {
     return new PicoTopic(this.#transport, normalizeName(name));
+  }
+
+  /**
+   * Returns the handle of a relay without sending a request. It passes a model's answer, or any other run of JSON values, through the
+   * stream of this name to HTTP responses that can be resumed and stopped. Throws `bad_request` if the name is invalid.
+   */
+  relay(name: string, options: RelayOptions = {}): PicoRelay {
+    return new PicoRelay(this.stream(name), this.#transport.seams, options);
   }
 
   /** Returns the download of a record's `payload` without sending a request. Call its `bytes`, `blob` or `stream`. */

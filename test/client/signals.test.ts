@@ -50,6 +50,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
   const group = open(pico.group("g"));
   const queue = open(pico.queue("q"));
   const job = open(queue.job(REF));
+  const relay = open(pico.relay("/r"));
   const download = open(pico.payload(PAYLOAD));
   const producers = {
     Producer: open(stream.producer({ id: "p", queueRecordsMax: 1 })),
@@ -82,6 +83,9 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
     "PicoQueue.unschedule": () => queue.unschedule("s", options),
     "PicoQueue.settle": () => queue.settle({ ack: ["r"] }, options),
     "PicoJob.signal": () => job.signal("approval", { by: 7 }, options),
+    "PicoRelay.start": () => relay.start(() => new ReadableStream(), options),
+    "PicoRelay.resume": () => relay.resume(options),
+    "PicoRelay.stop": () => relay.stop(options),
     "PayloadDownload.bytes": () => download.bytes(options),
     "PayloadDownload.blob": () => download.blob(options),
     "PayloadDownload.stream": () => download.stream(options).getReader().read(),
@@ -130,7 +134,7 @@ const TESTED_SEPARATELY = ["PicoClient.work", "PicoQueue.work", "QueueMessage.re
 const BOUND_TO_LEASE = ["QueueMessage.step", "QueueMessage.sleep", "QueueMessage.waitFor"];
 
 const NEVER_WAITING = [
-  ...["stream", "topic", "group", "queue"].map((method) => `PicoClient.${method}`),
+  ...["stream", "topic", "group", "queue", "relay"].map((method) => `PicoClient.${method}`),
   "DurableStreamsClient.stream",
   "PicoTopic.segment",
   "PicoTopic.partition",

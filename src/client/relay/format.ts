@@ -1,0 +1,64 @@
+/**
+ * The records of a relay's stream. A record without a key is a value. The others are marks:
+ *
+ * - `start` begins a run, and `continue` begins one that adds to the previous run. Their body is the run's id.
+ * - `alive` says that a run with nothing to say still goes on.
+ * - `end` ends a run. Its body is the `Ending`.
+ */
+import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
+import type { PicoRecord } from "../pico/records.ts";
+
+export type Ending = "done" | "failed" | "stopped" | "lost";
+
+export interface RelayRecord {
+  readonly key: "start" | "continue" | "alive" | "end" | null;
+  readonly body: Uint8Array;
+}
+
+/** `other` is a record with a key that no relay writes. */
+export type RecordKind = "value" | NonNullable<RelayRecord["key"]> | "other";
+
+const ENDINGS: readonly Ending[] = ["done", "failed", "stopped", "lost"];
+
+export const ALIVE_RECORD: RelayRecord = { key: "alive", body: utf8Encoder.encode("null") };
+
+export function beginningRecord(runId: string, continues: boolean): RelayRecord {
+  return { key: continues ? "continue" : "start", body: utf8Encoder.encode(JSON.stringify(runId)) };
+}
+
+export function endRecord(ending: Ending): RelayRecord {
+  return { key: "end", body: utf8Encoder.encode(JSON.stringify(ending)) };
+}
+
+/**
+ * Serializes as `JSON.stringify` does, which is how a model's SDK would send the value itself. The stricter rules of `appendJson` would
+ * end an answer because a tool has returned `NaN`.
+ */
+export function valueRecord(value: unknown): RelayRecord {
+  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer)
+    throw invalidInput("the source of a relay has yielded bytes; yield JSON values, such as the chunks of an answer or its words");
+  const text: string | undefined = JSON.stringify(value);
+  if (text === undefined) throw invalidInput(`the source of a relay has yielded ${describeValue(value)}; yield JSON values`);
+  return { key: null, body: utf8Encoder.encode(text) };
+}
+
+export function kindOf({ key }: PicoRecord): RecordKind {
+  if (key === null) return "value";
+  const name = decodeUtf8(key);
+  return name === "start" || name === "continue" || name === "alive" || name === "end" ? name : "other";
+}
+
+export function isBeginning(kind: RecordKind): boolean {
+  return kind === "start" || kind === "continue";
+}
+
+export function beginsRun(record: PicoRecord, runId: string): boolean {
+  return isBeginning(kindOf(record)) && record.text() === JSON.stringify(runId);
+}
+
+/** An ending that this client does not know counts as a failure, so that it never looks like a complete run. */
+export function endingOf(record: PicoRecord): Ending {
+  const text = record.text();
+  return ENDINGS.find((ending) => text === JSON.stringify(ending)) ?? "failed";
+}
