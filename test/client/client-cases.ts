@@ -12,6 +12,7 @@ import { payloadCases } from "./cases/payload-cases.ts";
 import { picoCases } from "./cases/pico-cases.ts";
 import { producerCases } from "./cases/producer-cases.ts";
 import { queueCases } from "./cases/queue-cases.ts";
+import { relayCases } from "./cases/relay-cases.ts";
 import { retentionCases } from "./cases/retention-cases.ts";
 import { startCases } from "./cases/start-cases.ts";
 import { topicCases } from "./cases/topic-cases.ts";
@@ -31,6 +32,7 @@ export const clientCases: readonly ClientCase[] = [
   ...topicCases,
   ...groupCases,
   ...queueCases,
+  ...relayCases,
   ...payloadCases,
   ...filesCases,
 ];

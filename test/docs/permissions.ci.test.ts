@@ -14,10 +14,11 @@ import { Caller, REQUIRES_TOKENS } from "./permissions/caller.ts";
 import { GROUP_ACTIONS } from "./permissions/group-actions.ts";
 import { type Row, readRows } from "./permissions/page.ts";
 import { QUEUE_ACTIONS } from "./permissions/queue-actions.ts";
+import { RELAY_ACTIONS } from "./permissions/relay-actions.ts";
 import { STREAM_ACTIONS } from "./permissions/stream-actions.ts";
 
 const CASE_MS_MAX = 120_000;
-const ACTIONS: Actions = { ...STREAM_ACTIONS, ...GROUP_ACTIONS, ...QUEUE_ACTIONS, ...ADMIN_ACTIONS };
+const ACTIONS: Actions = { ...STREAM_ACTIONS, ...RELAY_ACTIONS, ...GROUP_ACTIONS, ...QUEUE_ACTIONS, ...ADMIN_ACTIONS };
 /** How the protocols, the client and the command word a refusal. kafkajs drops the code if it is refused a group's coordinator. */
 const REFUSAL = /permission_denied|status 403|does not (allow|cover)|AUTHORIZATION_FAILED|GroupCoordinatorNotFound|AccessDenied/;
 

@@ -150,8 +150,12 @@ export class Page {
   }
 
   async #read(): Promise<string[]> {
+    const decoder = new TextDecoder();
+    let unfinished = "";
     for (let chunk = await this.#reader.read(); !chunk.done; chunk = await this.#reader.read()) {
-      for (const event of Buffer.from(chunk.value).toString().split("\n\n").slice(0, -1)) {
+      const events = (unfinished + decoder.decode(chunk.value, { stream: true })).split("\n\n");
+      unfinished = events.pop() ?? "";
+      for (const event of events) {
         if (event === ":") this.commentCount += 1;
         else this.events.push(event.replace(/^data: /, ""));
       }

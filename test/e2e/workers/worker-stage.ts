@@ -116,6 +116,11 @@ export class WorkerStage {
     return response.json();
   }
 
+  /** Calls a route of the Worker's chat. */
+  chat(route: "start" | "resume" | "stop", value = ""): Promise<Response> {
+    return fetch(`${this.#urls[this.#callCount++ % this.#urls.length]}/chat/${route}?value=${value}`);
+  }
+
   /** The next request whose method and path match takes effect, but never gets its response. */
   hold(pattern: RegExp): Hold {
     this.#heldPattern = pattern;

@@ -14,6 +14,7 @@ const token = async () => (await fetch(TOKEN_URL)).text();
 const client = new PicoClient({ url: PICO_URL, token, timeoutMs: TIMEOUT_MS, retry: RETRY });
 const queue = client.queue<string>("jobs");
 const stream = client.stream("/stream");
+const relay = client.relay("/chat");
 const topic = client.topic("/topic");
 const durable = new DurableStreamsClient({ url: DURABLE_STREAMS_URL, token }).stream("/stream");
 const streamProducer = stream.producer({ id: "worker", isShared: true, lingerMs: 5, queueRecordsMax: 8 });
@@ -66,10 +67,28 @@ const ACTIONS = {
 
 export type Action = keyof typeof ACTIONS;
 
+/** The routes of a chat. Its answer is `value`, and ends once `/stream` has a record. */
+function chat(route: string, value: string, context: WorkerContext): Promise<Response> {
+  if (route === "resume") return relay.resume();
+  if (route === "stop") return relay.stop().then((wasRunning) => Response.json(wasRunning));
+  async function* answer(signal: AbortSignal): AsyncGenerator<string> {
+    yield value;
+    while (!signal.aborted && (await stream.head()).tail === 0) await new Promise((resolve) => setTimeout(resolve, 10));
+    if (signal.aborted) await stream.append("saved after the stop");
+    yield "last";
+  }
+  return relay.start(answer, { waitUntil: (run) => context.waitUntil(run) });
+}
+
+interface WorkerContext {
+  waitUntil(promise: Promise<unknown>): void;
+}
+
 export default {
   /** With `until`, the request ends as soon as that URL responds, and leaves its action unfinished. `abort` aborts the action then. */
-  async fetch(request: Request): Promise<Response> {
+  async fetch(request: Request, _bindings: unknown, context: WorkerContext): Promise<Response> {
     const { pathname, searchParams } = new URL(request.url);
+    if (pathname.startsWith("/chat/")) return chat(pathname.slice("/chat/".length), searchParams.get("value") ?? "", context);
     const controller = new AbortController();
     const action = ACTIONS[pathname.slice(1) as Action](searchParams.get("value") ?? "", controller.signal);
     const until = searchParams.get("until");

@@ -1,6 +1,7 @@
 /** The client in module variables of a Cloudflare Worker, run by the real `workerd`. */
 import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
+import { Page } from "../../client/relay/stage.ts";
 import type { Action } from "./worker.ts";
 import { installWorkerd, WorkerStage } from "./worker-stage.ts";
 
@@ -113,6 +114,29 @@ describe.each<[Action, RegExp]>([
     expect(await cancelled).toBe("cancelled");
     await others;
     await expectOthersStoredOnce(stage);
+  });
+});
+
+describe("a relay", () => {
+  test("runs on after a disconnect, and another copy resumes it", async () => {
+    await using stage = await WorkerStage.start(workerd, { copies: 2 });
+    const first = new Page(await stage.chat("start", "first"));
+    await first.shows(1);
+    await first.leave();
+    const second = new Page(await stage.chat("resume"));
+    await second.shows(1);
+    await stage.client.stream("/stream").append("go on");
+    expect(await second.ended).toEqual(['"first"', '"last"', "[DONE]"]);
+  });
+
+  test("is stopped from another copy, and its source can still save", async () => {
+    await using stage = await WorkerStage.start(workerd, { copies: 2 });
+    const page = new Page(await stage.chat("start", "first"));
+    await page.shows(1);
+    expect(await (await stage.chat("stop")).json()).toBe(true);
+    expect(await page.ended).toEqual(['"first"', "[DONE]"]);
+    const { value: saved } = await stage.client.stream("/stream").records().next();
+    expect(saved?.text()).toBe("saved after the stop");
   });
 });
 

@@ -1,0 +1,45 @@
+/** A relay on each runtime's own streams and timers. `test/client/relay` has its rules. */
+import { PicoClient } from "../../../src/client/index.ts";
+import { equal } from "../../e2e/pico/expect.ts";
+import type { ClientCase } from "../client-suite.ts";
+
+async function eventsOf(response: Response): Promise<string[]> {
+  return Array.from((await response.text()).matchAll(/^data: (.*)$/gm), ([, data]) => data ?? "");
+}
+
+export const relayCases: readonly ClientCase[] = [
+  {
+    name: "relay: a run outlives its first response and a killed node, and each reader gets each value once",
+    async run({ ownServer, name }) {
+      const server = await ownServer();
+      const relay = new PicoClient({ url: server.picoUrl, retry: { attemptsMax: 10_000, totalMs: 600_000, pauseMsMax: 200 } }).relay(name);
+      let isResumed = false;
+      const first = await relay.start(async function* () {
+        yield 1;
+        while (!isResumed) await new Promise((resolve) => setTimeout(resolve, 5));
+        yield 2;
+        await server.kill();
+        yield 3;
+        await server.revive();
+        yield 4;
+      });
+      await first.body?.cancel();
+      const responses = [await relay.resume(), await relay.resume()];
+      isResumed = true;
+      for (const events of await Promise.all(responses.map(eventsOf))) equal(events, ["1", "2", "3", "4", "[DONE]"], "the events");
+    },
+  },
+  {
+    name: "relay: a stop ends the response, and aborts a source that is a ReadableStream",
+    async run({ pico, name }) {
+      let running = Promise.resolve();
+      const produce = (signal: AbortSignal) =>
+        new ReadableStream({ start: (controller) => signal.addEventListener("abort", () => controller.close()) });
+      const response = await pico.relay(name).start(produce, { waitUntil: (run) => (running = run) });
+      equal(await pico.relay(name).stop(), true, "the first stop");
+      equal(await eventsOf(response), ["[DONE]"], "the events");
+      await running;
+      equal(await pico.relay(name).stop(), false, "the second stop");
+    },
+  },
+];
