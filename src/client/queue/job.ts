@@ -17,7 +17,12 @@ import { QueueRecord } from "./message.ts";
 import { type QueueRoutes, readStepPage } from "./routes.ts";
 
 export interface ResultOptions extends CallOptions {
-  /** Gets every report from the first on. */
+  /**
+   * Called each time the handler starts from the top, before the reports of that run, and also for the runs before this call. The number
+   * is the handler's `message.attempt`, so it can repeat after a sleep, a snooze or a redrive.
+   */
+  readonly onAttempt?: (attempt: number) => unknown;
+  /** Gets every report from the first on, including those of attempts that have failed. */
   readonly onProgress?: (value: unknown) => unknown;
   /** Turns the JSON text of a report or the result into its value. The default rounds numbers beyond 2^53. @default JSON.parse */
   readonly parse?: (json: string) => unknown;
@@ -101,15 +106,14 @@ export class PicoJob<Value = unknown> {
 
   /** Waits for what the handler returns, or rejects with `JobError`. It outlasts any outage, unless the client's `retry` sets a limit. */
   async result<Result = unknown>(options: ResultOptions = {}): Promise<Result> {
-    checkOptionNames("result", options, ["onProgress", "parse", "signal"]);
-    const { onProgress, parse = JSON.parse, signal } = options;
+    checkOptionNames("result", options, ["onAttempt", "onProgress", "parse", "signal"]);
+    const { onAttempt, onProgress, parse = JSON.parse, signal } = options;
+    const wantsEvents = onAttempt !== undefined || onProgress !== undefined;
     for (let from = 0; ; ) {
-      const body = await this.#routes.waitForOutput(this.#ref, onProgress && from, signal);
+      const body = await this.#routes.waitForOutput(this.#ref, wantsEvents ? from : undefined, signal);
       const page = readDocument(body);
       const texts = membersOf(utf8Decoder.decode(body));
-      if (onProgress !== undefined) {
-        for (const json of reportsIn(texts.get("events") ?? "[]")) await onProgress(parse(json));
-      }
+      if (wantsEvents) await passOnEvents(texts.get("events") ?? "[]", options);
       const end = page.end as JobEnd | undefined;
       if (end?.type === "result") return parse(membersOf(texts.get("end") ?? "").get("value") ?? "null") as Result;
       if (end !== undefined) throw new JobError(end);
@@ -170,10 +174,12 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
   };
 }
 
-/** Takes the JSON text of an array of events, and returns that of each report in it. */
-function reportsIn(events: string): string[] {
-  return elementsOf(events)
-    .map(membersOf)
-    .filter((members) => members.get("type") === '"progress"')
-    .map((members) => members.get("value") ?? "null");
+/** Takes the JSON text of an array of events, and calls their callbacks one at a time. */
+async function passOnEvents(events: string, { onAttempt, onProgress, parse = JSON.parse }: ResultOptions): Promise<void> {
+  for (const event of elementsOf(events)) {
+    const members = membersOf(event);
+    const type = members.get("type");
+    if (type === '"started"') await onAttempt?.(Number(members.get("attempt")));
+    else if (type === '"progress"') await onProgress?.(parse(members.get("value") ?? "null"));
+  }
 }

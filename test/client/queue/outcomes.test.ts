@@ -1,6 +1,13 @@
 /** How jobs end, as the client shows it, against a real node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
-import { JobWarning, PicoClient, type PicoQueue, type QueueSettingsInput, SnoozeError } from "../../../src/client/index.ts";
+import {
+  JobWarning,
+  PicoClient,
+  type PicoQueue,
+  type QueueMessage,
+  type QueueSettingsInput,
+  SnoozeError,
+} from "../../../src/client/index.ts";
 import { MIB } from "../../../src/lib/limits.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
@@ -70,6 +77,44 @@ test("a short job has its start, progress and result, whose numbers keep their d
   expect(reports).toEqual(['[1234567890123456789,"\\"],"]']);
   const events = await Array.fromAsync(root.stream(await job.outputStream()).records(), (record) => record.json());
   expect(events).toMatchObject([{ type: "started", attempt: 1 }, { type: "progress" }, { type: "result" }]);
+});
+
+test("onAttempt precedes the reports of each run, through a retry, a snooze and a redrive, both live and replayed", async () => {
+  const queue = await create("attempts", { attemptsMax: 2, backoffMs: 0 });
+  const job = queue.job(await queue.send(1, { output: true }));
+  const follow = async (): Promise<unknown[]> => {
+    const seen: unknown[] = [];
+    const onAttempt = async (attempt: number) => {
+      await new Promise(setImmediate);
+      seen.push(attempt);
+    };
+    const end = await job.result({ onAttempt, onProgress: (...values) => seen.push(values) }).catch(String);
+    return [...seen, end];
+  };
+  const failures = [new Error("first"), new SnoozeError(1), new Error("last")];
+  let runs = 0;
+  const handle = async (message: QueueMessage) => {
+    await message.report(`run ${++runs}`);
+    if (failures.length > 0) throw failures.shift();
+    return "done";
+  };
+  const live = follow();
+  await queue.work(handle, DRAIN);
+  const untilDeath = [1, ["run 1"], 2, ["run 2"], 2, ["run 3"]];
+  expect(await live).toEqual([...untilDeath, expect.stringContaining("last")]);
+
+  await job.retry();
+  await queue.work(handle, DRAIN);
+  expect(await follow()).toEqual([...untilDeath, 1, ["run 4"], "done"]);
+});
+
+test("onAttempt gets every attempt without onProgress, however many reports follow", async () => {
+  const queue = await create("only-attempts");
+  const job = queue.job(await queue.send(1, { output: true }));
+  await queue.work((message) => Promise.all(Array.from({ length: 50 }, (_, index) => message.report(index))), DRAIN);
+  const attempts: number[] = [];
+  await job.result({ onAttempt: (attempt) => attempts.push(attempt) });
+  expect(attempts).toEqual([1]);
 });
 
 test("a snooze by a handler or a settle spends no attempt", async () => {
