@@ -57,6 +57,11 @@ export class Leases {
     return this.#byReceipt.size;
   }
 
+  /** Yields the messages whose handlers are running, unless the server has said that their leases are over. */
+  *runningMessages(): Generator<QueueMessage> {
+    for (const { message, phase, isRefused } of this.#byReceipt.values()) if (phase === "running" && !isRefused) yield message;
+  }
+
   add(message: QueueMessage): void {
     const startedAtMs = this.deps.clock.monotonicMs();
     this.#byReceipt.set(message.receipt, {
@@ -113,7 +118,7 @@ export class Leases {
     if (lease?.phase === "running" && this.#hasRunOut(lease)) this.#expire(lease, EXPIRED);
   }
 
-  /** Call it if the server has refused the job's output or step because of its receipt. */
+  /** Call it if the server has called the receipt stale in its response to a report, a step or a check. */
   noteStale({ receipt }: QueueMessage): void {
     const lease = this.#byReceipt.get(receipt);
     if (lease !== undefined && lease.phase !== "settling") this.#noteRefusal(lease);

@@ -74,6 +74,8 @@ export interface QueueSettlement {
 }
 
 export interface SettleRequest extends QueueSettlement {
+  /** Receipts that are only reported if they are stale. */
+  readonly check?: readonly string[];
   /** Ends the waiting receives that have this `receiverId`. */
   readonly interrupt?: string;
 }

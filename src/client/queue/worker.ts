@@ -17,6 +17,7 @@ import { Attempts } from "./attempts.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
 import { JobSteps } from "./job-steps.ts";
+import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
 import type { QueueMessage } from "./message.ts";
 import { Outages } from "./outages.ts";
@@ -27,7 +28,7 @@ import { Snoozes } from "./snoozes.ts";
 import { StepBatches } from "./step-batches.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
-/** With the poll and the extensions, this stays below a browser's six connections per host. */
+/** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */
 const EXCHANGES_MAX = 3;
 const POLL_MS = 20_000;
 /** With `untilEmpty`, the worker checks after each poll whether anything is left. The polls' wait doubles within these bounds. */
@@ -53,6 +54,7 @@ export class QueueWorker {
   readonly #routes: QueueRoutes | PriorityRoutes;
   readonly #settings: WorkSettings;
   readonly #leases: Leases;
+  readonly #leaseChecks: LeaseChecks;
   readonly #isolation: Isolation;
   readonly #attempts: Attempts;
   readonly #outages: Outages;
@@ -88,6 +90,7 @@ export class QueueWorker {
       },
       onLost: (error, message) => this.#report(error, message),
     });
+    this.#leaseChecks = new LeaseChecks({ clock, leases: this.#leases, routesOf: (message) => this.#routesOf(message) });
     this.#isolation = new Isolation(clock, () => this.#schedulePump());
     this.#outages = this.#createOutages(0);
     this.#outputOutages = this.#createOutages(OUTPUT_QUIET_MS);
@@ -144,6 +147,7 @@ export class QueueWorker {
     });
     signal?.removeEventListener("abort", stop);
     this.#leases.close();
+    this.#leaseChecks.close();
     if (this.#failure !== null) throw this.#failure.reason;
   }
 
@@ -277,6 +281,7 @@ export class QueueWorker {
       if (this.#attempts.settleRepeat(message)) continue;
       if (this.#stoppedAtMs === null && this.#isolation.enter(message)) {
         this.#freeSlots -= 1;
+        if (message.hasOutput) this.#leaseChecks.start();
         void this.#attempts.run(message);
       } else {
         this.#leases.finish(message, false);

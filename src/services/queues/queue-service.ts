@@ -108,6 +108,8 @@ export interface Settlement {
   readonly snooze?: readonly { readonly receipt: string; readonly delayMs: number }[];
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
+  /** Changes nothing, and so needs no write. An older coordinator ignores the list, and reports none of it as stale. */
+  readonly check?: readonly string[];
   /**
    * An earlier receipt acknowledges a message too, and `extend` renews a lease that has ended or lengthens that of another worker, as far
    * as the order of keys allows. An `ack` is then stale only if that order forbids it. @default false

@@ -74,6 +74,7 @@ const settleFields = {
     t.Object({ receipt: Receipt, leaseMs: LeaseMs("The lease ends this long after the request") }, closed("QueueExtend")),
     "Messages that need more time",
   ),
+  check: List(Receipt, "Messages whose leases may be over. Those that are show in `stale`, and nothing is changed or stored"),
   interrupt: ReceiverId("The `receiverId` of another receive, which then returns at once without messages"),
 };
 

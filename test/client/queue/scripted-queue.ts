@@ -17,6 +17,8 @@ export class ScriptedQueue {
   /** What the server has accepted, such as `ack 0.1` or `snooze 0.1 5000`. */
   readonly outcomes: string[] = [];
   readonly extended: string[] = [];
+  /** The receipts of each check of leases, even if it has failed. */
+  readonly checks: string[][] = [];
   /** The query and the body of each write of output that the server has accepted. */
   readonly written: string[] = [];
   readonly errors: string[] = [];
@@ -24,6 +26,7 @@ export class ScriptedQueue {
   /** Null lets the request succeed. */
   outputReply: Reply | null = null;
   snoozeReply: Reply | null = null;
+  checkReply: Reply | null = null;
   outputRequestCount = 0;
   /** Set once `work` has ended. */
   end: string | null = null;
@@ -75,6 +78,10 @@ export class ScriptedQueue {
       return Response.json({ status: text.includes('"result"') ? "finished" : "running" });
     }
     const body = JSON.parse(text);
+    if (body.check !== undefined) {
+      this.checks.push(body.check);
+      if (this.checkReply !== null) return respond(this.checkReply, signal);
+    }
     if (body.snooze !== undefined && this.snoozeReply !== null) return respond(this.snoozeReply, signal);
     for (const list of ["ack", "retry", "reject", "release", "snooze"]) {
       for (const item of (body[list] ?? []) as Item[]) {

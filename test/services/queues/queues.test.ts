@@ -1,4 +1,4 @@
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
 import { DeadLetters, Queue, Received } from "../../../src/wire/schemas/queues.ts";
 import { quiet } from "../../support/manual-clock.ts";
@@ -131,6 +131,30 @@ describe("leases", () => {
     abort.abort();
     await queue.sendAll(Array.from({ length: 60 }, String));
     expect((await Promise.all(waits)).map(({ messages }) => messages.length)).toEqual([0, 0, 20, 20, 20]);
+  });
+
+  test("a check reports the leases that are over, and neither extends the others nor writes", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster, { leaseMs: 5000 });
+    await queue.sendAll(["running", "cancelled"]);
+    const { messages } = await queue.call<{ messages: { receipt: string; ref: string }[] }>("POST", "/receive", { max: 2 });
+    const [running = "", cancelled = ""] = messages.map(({ receipt }) => receipt);
+    const check = () => queue.settle({ check: [running, cancelled] });
+    expect(await check()).toEqual([]);
+    await queue.call("DELETE", `/messages/${messages[1]?.ref}`);
+    await cluster.clock.advance(1000);
+
+    const { metadata } = queue.node.core;
+    const indexBefore = metadata.view.appliedIndex;
+    const requests = (["create", "read", "list"] as const).map((method) => spyOn(cluster.store, method));
+    for (let second = 0; second < 3; second++) {
+      await cluster.clock.advance(1000);
+      expect(await check()).toEqual([cancelled]);
+    }
+    expect(requests.flatMap(({ mock }) => mock.calls)).toEqual([]);
+    expect(metadata.view.appliedIndex).toBe(indexBefore);
+    await cluster.clock.advance(1500);
+    expect(await check()).toEqual([running, cancelled]);
   });
 
   test("a lease may be 0, and an old receipt may acknowledge, if the caller of the service asks for that", async () => {

@@ -25,7 +25,7 @@ export interface SettledQueue {
 export function applySettlement(
   state: QueueState,
   { queueId, isDeleted }: SettledQueue,
-  { ack = [], retry = [], reject = [], release = [], snooze = [], extend = [], acceptsOldReceipts = false }: Settlement,
+  { ack = [], retry = [], reject = [], release = [], snooze = [], extend = [], check = [], acceptsOldReceipts = false }: Settlement,
   nowMs: number,
   fraction: () => number,
 ): string[] {
@@ -90,6 +90,7 @@ export function applySettlement(
       entries.extend(entry, Math.max(nowMs + leaseMs, isAnothers ? entry.dueAtMs : 0));
     });
   }
+  for (const receipt of check) plan(receipt, isLeased, () => {});
   for (const step of steps) step();
   return stale;
 }

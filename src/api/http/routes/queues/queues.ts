@@ -170,8 +170,8 @@ async function auditChange(
   if (changed.hasBegunTrimming) await call.audit([{ act: "trim_source", name: call.params.queue, detail: source }], done);
 }
 
-function settlementOf({ ack, retry, reject, release, snooze, extend, interrupt }: Static<typeof Settle>): Settlement | null {
-  const lists = Object.entries({ ack, retry, reject, release, snooze, extend, interrupt }).filter(
+function settlementOf({ ack, retry, reject, release, snooze, extend, check, interrupt }: Static<typeof Settle>): Settlement | null {
+  const lists = Object.entries({ ack, retry, reject, release, snooze, extend, check, interrupt }).filter(
     ([, list]) => list !== undefined && list !== null,
   );
   return lists.length === 0 ? null : Object.fromEntries(lists);
@@ -363,7 +363,7 @@ const settle = route({
   traffic: "settle",
   summary: "Settle messages",
   description:
-    "Acknowledges, retries, rejects, releases or snoozes messages, or extends their leases. If a receipt is malformed, nothing is done.",
+    "Acknowledges, retries, rejects, releases or snoozes messages, or extends or checks their leases. If a receipt is malformed, nothing is done.",
   body: { description: "Lists of receipts.", schema: Settle, example: { ack: [] } },
   responses: { ...WITH_BODY, 200: { description: "The changes are durable", schema: Settled, example: { stale: [] } } },
   handle: async (call) => ({ stale: await queuesOf(call).settle(call.params.queue, settlementOf(await call.body()) ?? {}) }),

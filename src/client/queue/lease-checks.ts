@@ -1,0 +1,75 @@
+/**
+ * Asks every second whether the running jobs with output still have their leases. A user may be watching such a job, and expects a
+ * cancel to stop it sooner than at the next extension.
+ *
+ * One request for each queue covers all its jobs. Unlike an extension, it makes the server store nothing. A check is only a shortcut, so
+ * its failures are not reported: the next extension notices the same loss, and the same outage.
+ */
+import { QUEUE_SETTLE_MAX } from "../../wire/queue-settings.ts";
+import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import type { Leases } from "./leases.ts";
+import type { QueueMessage } from "./message.ts";
+import { isRejection } from "./outages.ts";
+import type { QueueRoutes } from "./routes.ts";
+
+const INTERVAL_MS = 1000;
+/** A server before 0.6.0 rejects the request. It is tried again after this long, because the server may have been upgraded. */
+const REJECTION_PAUSE_MS = 60_000;
+
+export interface LeaseChecksDeps {
+  readonly clock: ClientClock;
+  readonly leases: Leases;
+  readonly routesOf: (message: QueueMessage) => QueueRoutes;
+}
+
+export class LeaseChecks {
+  readonly #closing = new AbortController();
+  /** The queues that have a request in flight. A slow one does not delay the checks of the others. */
+  readonly #inFlight = new Set<QueueRoutes>();
+  /** Monotonic times. */
+  readonly #pausedUntilMs = new Map<QueueRoutes, number>();
+  #timer: ClientTimer | null = null;
+
+  constructor(private readonly deps: LeaseChecksDeps) {}
+
+  /** Call it when a job with output starts. The checks go on until no such job is running. */
+  start(): void {
+    this.#timer ??= this.deps.clock.schedule(INTERVAL_MS, () => this.#checkAll());
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.#closing.abort();
+  }
+
+  #checkAll(): void {
+    const { clock, leases, routesOf } = this.deps;
+    this.#timer = null;
+    const byQueue = new Map<QueueRoutes, QueueMessage[]>();
+    for (const message of leases.runningMessages()) {
+      if (!message.hasOutput) continue;
+      const routes = routesOf(message);
+      const messages = byQueue.get(routes) ?? [];
+      if (messages.length < QUEUE_SETTLE_MAX) messages.push(message);
+      byQueue.set(routes, messages);
+    }
+    for (const [routes, messages] of byQueue) {
+      const isPaused = clock.monotonicMs() < (this.#pausedUntilMs.get(routes) ?? Number.NEGATIVE_INFINITY);
+      if (!isPaused && !this.#inFlight.has(routes)) void this.#check(routes, messages);
+    }
+    if (byQueue.size > 0) this.start();
+  }
+
+  async #check(routes: QueueRoutes, messages: readonly QueueMessage[]): Promise<void> {
+    const { clock, leases } = this.deps;
+    this.#inFlight.add(routes);
+    try {
+      const stale = new Set(await routes.settle({ check: messages.map(({ receipt }) => receipt) }, this.#closing.signal));
+      for (const message of messages) if (stale.has(message.receipt)) leases.noteStale(message);
+    } catch (error) {
+      if (isRejection(error)) this.#pausedUntilMs.set(routes, clock.monotonicMs() + REJECTION_PAUSE_MS);
+    } finally {
+      this.#inFlight.delete(routes);
+    }
+  }
+}
