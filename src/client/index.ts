@@ -89,7 +89,7 @@ export {
   type TopicSegmentReader,
 } from "./pico/topic.ts";
 export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
-export { PicoClient, type PicoListOptions } from "./pico-client.ts";
+export { PicoClient, type PicoClientOptions, type PicoListOptions } from "./pico-client.ts";
 export type { ProducerOptions, TakenBatch } from "./producer/options.ts";
 export { Producer, type ProducerLink } from "./producer/producer.ts";
 export { JobError, type JobStatus, PicoJob, type ResultOptions, type StepsOptions } from "./queue/job.ts";
@@ -100,6 +100,7 @@ export type { QueueSettlement, QueueStatus } from "./queue/routes.ts";
 export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/schedules.ts";
 export type { SendOptions } from "./queue/send-options.ts";
 export type { Stored } from "./queue/step-methods.ts";
+export type { TracedAttempt, Tracing } from "./queue/tracing.ts";
 export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
 export { PicoRelay, type RelayOptions, type RelayStartOptions } from "./relay/relay.ts";
 export type { RelayProduce, RelaySource } from "./relay/run.ts";

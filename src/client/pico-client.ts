@@ -30,9 +30,15 @@ import type { QueueMessage } from "./queue/message.ts";
 import { PriorityRoutes } from "./queue/priority-routes.ts";
 import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
 import { QUEUES_PATH, QueueRoutes } from "./queue/routes.ts";
+import { checkTracing, type Tracing } from "./queue/tracing.ts";
 import { toWorkSettings, type WorkOptions } from "./queue/work-options.ts";
 import { QueueWorker } from "./queue/worker.ts";
 import { PicoRelay, type RelayOptions } from "./relay/relay.ts";
+
+export interface PicoClientOptions extends ClientOptions {
+  /** Hooks that carry a trace from the sender of a job to each of its attempts. */
+  readonly tracing?: Tracing | undefined;
+}
 
 export interface PicoListOptions extends CallOptions {
   /** Lists only names that start with this literal prefix, including the leading slash. @default "/" */
@@ -74,11 +80,13 @@ export class PicoClient {
   }
 
   readonly #transport: Transport;
+  readonly #tracing: Tracing;
   readonly #queueSenders: QueueSenders = new Map();
 
-  /** Throws `bad_request` if `url` is invalid. */
-  constructor(options: ClientOptions) {
+  /** Throws `bad_request` if `url` or `tracing` is invalid. */
+  constructor(options: PicoClientOptions) {
     this.#transport = new Transport(options, picoError);
+    this.#tracing = checkTracing(options.tracing ?? {});
   }
 
   /**
@@ -143,7 +151,7 @@ export class PicoClient {
    * is invalid.
    */
   queue<Value = unknown>(name: string): PicoQueue<Value> {
-    return new PicoQueue(this.#transport, name, this.#queueSenders);
+    return new PicoQueue(this.#transport, name, this.#queueSenders, this.#tracing);
   }
 
   /** Like `PicoQueue.work`, for several queues in order of priority: a free slot goes to the first that has a message ready. */
@@ -157,7 +165,7 @@ export class PicoClient {
     const routes = new PriorityRoutes([first, ...others]);
     const handle = (message: QueueMessage) => handler(message as QueueMessage<Value>, routes.routesOf(message).queue);
     const settings = toWorkSettings(queues.join(", "), options as WorkOptions, this.#transport.retry);
-    await new QueueWorker(this.#transport, others.length === 0 ? first : routes, handle, settings).run();
+    await new QueueWorker(this.#transport, others.length === 0 ? first : routes, handle, settings, this.#tracing).run();
   }
 
   /** Like `listGroups`, for work queues. */

@@ -22,6 +22,7 @@ import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError 
 import type { Outcomes } from "./outcomes.ts";
 import type { Snoozes } from "./snoozes.ts";
 import { isLackOfSteps } from "./step-log.ts";
+import type { AttemptTracer } from "./tracing.ts";
 import type { QueueHandler } from "./work-options.ts";
 
 /** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */
@@ -41,6 +42,7 @@ export interface AttemptsDeps {
   readonly outcomes: Outcomes;
   readonly snoozes: Snoozes;
   readonly isolation: Isolation;
+  readonly tracer: AttemptTracer;
   readonly openOutput: (message: QueueMessage) => JobOutput;
   readonly openSteps: (message: QueueMessage) => JobSteps;
   readonly isStopped: () => boolean;
@@ -86,20 +88,24 @@ export class Attempts {
 
   /** Call it with a slot, for a message that has entered the isolation. It never rejects. */
   async run(message: QueueMessage): Promise<void> {
-    const { clock, timeoutMs, isolation, onChange } = this.deps;
+    const { clock, timeoutMs, isolation, tracer, onChange } = this.deps;
     const output = message.hasOutput ? this.deps.openOutput(message) : null;
     let running: unknown;
     const runHandler = (): unknown => {
       running = this.#callHandler(message);
       return running;
     };
+    const attempt = async (): Promise<unknown> => {
+      if (timeoutMs === undefined) runHandler();
+      else if (!(await endsWithin(clock, timeoutMs, runHandler))) throw timeOut(message, timeoutMs);
+      const result = await running;
+      if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
+      return result;
+    };
     try {
       if (output !== null && (await this.#begin(message, output)) === "finished") this.#succeed(message);
       else {
-        if (timeoutMs === undefined) runHandler();
-        else if (!(await endsWithin(clock, timeoutMs, runHandler))) throw timeOut(message, timeoutMs);
-        const result = await running;
-        if (QueueMessage.isInterrupted(message)) throw message.signal.reason;
+        const result = await tracer.trace(message, attempt);
         if (output === null) this.#succeed(message);
         else await this.#succeedWith(result, message, output);
       }

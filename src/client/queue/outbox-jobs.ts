@@ -7,6 +7,7 @@ import { checkOptionNames } from "../core/option-names.ts";
 import { normalizeName } from "../core/stream-path.ts";
 import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../pico/outbox-statement.ts";
 import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders, withoutMoveHeaders } from "./send-options.ts";
+import { type Tracing, withTraceHeaders } from "./tracing.ts";
 
 /** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */
 export interface OutboxJobOptions extends OutboxRecordFields, Omit<SendOptions, "key" | "headers" | "signal"> {
@@ -28,15 +29,23 @@ export function toSourceName(source: unknown): string {
   throw invalidInput(`option source is ${describeValue(source)}; pass the name of a stream or topic`);
 }
 
-export function toJobRow(source: string, value: unknown, options: OutboxJobOptions, nowMs: number, subject = "the job"): OutboxRow {
+export function toJobRow(
+  source: string,
+  value: unknown,
+  options: OutboxJobOptions,
+  nowMs: number,
+  tracing: Tracing = {},
+  subject = "the job",
+): OutboxRow {
   rejectBytes(value, subject);
   const body = utf8Decoder.decode(encodeJson(value));
   const { key = null, headers = [] } = options;
   const steering = steeringHeaders(options, nowMs);
-  return toRow(source, { key, headers: Array.isArray(headers) ? [...withoutMoveHeaders(headers), ...steering] : headers, body }, subject);
+  const allHeaders = Array.isArray(headers) ? [...withTraceHeaders(withoutMoveHeaders(headers), tracing), ...steering] : headers;
+  return toRow(source, { key, headers: allHeaders, body }, subject);
 }
 
-export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: number): OutboxRow[] {
+export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: number, tracing: Tracing): OutboxRow[] {
   const form = "[{ value, delayMs }, { value }]";
   if (!Array.isArray(jobs)) throw invalidInput(`the jobs are ${describeValue(jobs)}; pass a list such as ${form}`);
   // Unlike `map`, this visits the holes of a sparse array.
@@ -44,6 +53,6 @@ export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: num
     const subject = `job ${index}`;
     if (!isObject(job) || job.value === undefined) throw invalidInput(`${subject} has no value; pass a list such as ${form}`);
     checkOptionNames(subject, job, ["value", ...JOB_OPTION_NAMES]);
-    return toJobRow(source, job.value, job, nowMs, subject);
+    return toJobRow(source, job.value, job, nowMs, tracing, subject);
   });
 }

@@ -22,6 +22,7 @@ import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, t
 import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./send-options.ts";
 import { type MessageSender, QueueSender } from "./sender.ts";
 import { SenderPool } from "./sender-pool.ts";
+import type { Tracing } from "./tracing.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
 import { QueueWorker } from "./worker.ts";
 
@@ -84,6 +85,7 @@ export class PicoQueue<Value = unknown> {
   readonly #transport: Transport;
   readonly #routes: QueueRoutes;
   readonly #senders: QueueSenders;
+  readonly #tracing: Tracing;
   /** The source that the server last reported to this handle. It only serves to catch a missing `source` of an outbox statement. */
   #reportedSource: string | null = null;
 
@@ -92,10 +94,12 @@ export class PicoQueue<Value = unknown> {
     transport: Transport,
     readonly name: string,
     senders: QueueSenders,
+    tracing: Tracing = {},
   ) {
     this.#transport = transport;
     this.#routes = new QueueRoutes(transport, name);
     this.#senders = senders;
+    this.#tracing = tracing;
   }
 
   /**
@@ -140,7 +144,7 @@ export class PicoQueue<Value = unknown> {
    * Errors: `bad_request` for a value that JSON cannot represent, or an invalid option; `payload_too_large`.
    */
   async send(value: Value | Uint8Array, options: SendOptions = {}): Promise<string> {
-    const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs());
+    const record = toMessageRecord(value, options, this.#transport.seams.clock.nowMs(), this.#tracing);
     try {
       return await this.#sender().send(encodePicoNewRecord(record), record.key, checkSignal(options));
     } catch (error) {
@@ -156,13 +160,13 @@ export class PicoQueue<Value = unknown> {
    */
   outboxStatement(value: Value, options: OutboxJobOptions & OutboxSourceOptions = {}): OutboxStatement {
     checkOptionNames("outboxStatement", options, [...JOB_OPTION_NAMES, "source"]);
-    return toStatement([toJobRow(this.#outboxSource(options), value, options, this.#transport.seams.clock.nowMs())]);
+    return toStatement([toJobRow(this.#outboxSource(options), value, options, this.#transport.seams.clock.nowMs(), this.#tracing)]);
   }
 
   /** Like `outboxStatement`, for any number of jobs, each with its own options. They keep their order. */
   outboxBatchStatement(jobs: readonly OutboxJob<Value>[], options: OutboxSourceOptions = {}): OutboxStatement {
     checkOptionNames("outboxBatchStatement", options, ["source"]);
-    return toStatement(toJobRows(this.#outboxSource(options), jobs, this.#transport.seams.clock.nowMs()));
+    return toStatement(toJobRows(this.#outboxSource(options), jobs, this.#transport.seams.clock.nowMs(), this.#tracing));
   }
 
   /** Returns the handle of one job without sending a request. Throws `bad_request` if the reference is malformed. */
@@ -194,7 +198,7 @@ export class PicoQueue<Value = unknown> {
   async work(handler: QueueHandler<Value>, options: WorkOptions<Value> = {}): Promise<void> {
     if (typeof handler !== "function") throw invalidInput(`the handler is ${describeValue(handler)}; call work(handler, options)`);
     const settings = toWorkSettings(this.name, options as WorkOptions, this.#transport.retry);
-    await new QueueWorker(this.#transport, this.#routes, handler as QueueHandler, settings).run();
+    await new QueueWorker(this.#transport, this.#routes, handler as QueueHandler, settings, this.#tracing).run();
   }
 
   /** Creates or replaces a schedule, by which the server sends `value` once at each tick. An unchanged timing keeps its next time. */

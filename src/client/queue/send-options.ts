@@ -10,6 +10,7 @@ import { checkOptionNames } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { checkInteger } from "../group/options.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
+import { type Tracing, withTraceHeaders } from "./tracing.ts";
 
 export interface SendOptions extends PicoRecordFields, CallOptions {
   /** Delays the message by up to 30 days. It counts from the call, on this machine's clock. */
@@ -40,13 +41,13 @@ export const JOB_OPTION_NAMES = [
 const OPTION_NAMES = [...JOB_OPTION_NAMES, "signal"];
 
 /** Throws `bad_request`. */
-export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number): NewRecord {
+export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number, tracing: Tracing = {}): NewRecord {
   checkOptionNames("send", options, OPTION_NAMES);
   const body = binaryOf(value, "the message") ?? encodeJson(value);
   const { key = null, headers = [] } = options;
   const steering = steeringHeaders(options, nowMs);
   return toNewRecord(
-    { key, headers: Array.isArray(headers) ? [...withoutMoveHeaders(headers), ...steering] : headers, body },
+    { key, headers: Array.isArray(headers) ? [...withTraceHeaders(withoutMoveHeaders(headers), tracing), ...steering] : headers, body },
     "the message",
   );
 }

@@ -26,6 +26,7 @@ import type { PriorityRoutes } from "./priority-routes.ts";
 import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
 import { Snoozes } from "./snoozes.ts";
 import { StepBatches } from "./step-batches.ts";
+import { AttemptTracer, type Tracing } from "./tracing.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */
@@ -75,7 +76,7 @@ export class QueueWorker {
   #failure: { readonly reason: unknown } | null = null;
   #finish: () => void = () => {};
 
-  constructor(transport: Transport, routes: QueueRoutes | PriorityRoutes, handler: QueueHandler, settings: WorkSettings) {
+  constructor(transport: Transport, routes: QueueRoutes | PriorityRoutes, handler: QueueHandler, settings: WorkSettings, tracing: Tracing) {
     const { clock } = transport.seams;
     this.#transport = transport;
     this.#clock = clock;
@@ -94,7 +95,7 @@ export class QueueWorker {
     this.#isolation = new Isolation(clock, () => this.#schedulePump());
     this.#outages = this.#createOutages(0);
     this.#outputOutages = this.#createOutages(OUTPUT_QUIET_MS);
-    this.#attempts = this.#createAttempts(handler);
+    this.#attempts = this.#createAttempts(handler, tracing);
   }
 
   #createOutages(quietMs: number): Outages {
@@ -107,7 +108,7 @@ export class QueueWorker {
     });
   }
 
-  #createAttempts(handler: QueueHandler): Attempts {
+  #createAttempts(handler: QueueHandler, tracing: Tracing): Attempts {
     const shared = {
       clock: this.#clock,
       leases: this.#leases,
@@ -120,6 +121,12 @@ export class QueueWorker {
       release: ({ receipt }) => this.#outcomes.release(receipt),
       onWarning: (warning, message) => this.#report(warning, message),
     });
+    const tracer = new AttemptTracer({
+      clock: this.#clock,
+      tracing,
+      queueOf: (message) => this.#routesOf(message).queue,
+      onWarning: (warning, message) => this.#report(warning, message),
+    });
     return new Attempts({
       ...shared,
       handler,
@@ -127,6 +134,7 @@ export class QueueWorker {
       outcomes: this.#outcomes,
       snoozes,
       isolation: this.#isolation,
+      tracer,
       openOutput: (message) => this.#openOutput(message),
       openSteps: (message) => this.#openSteps(message),
       onFatal: (error) => this.#fail(error),

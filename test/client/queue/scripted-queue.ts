@@ -1,5 +1,5 @@
 /** A worker and a scripted server, on a clock that only the test advances. A receipt is `SEQ.ATTEMPT`. */
-import { type Fetch, PicoClient, type PicoQueue, type QueueHandler, type WorkOptions } from "../../../src/client/index.ts";
+import { type Fetch, PicoClient, type PicoQueue, type QueueHandler, type Tracing, type WorkOptions } from "../../../src/client/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 export const LEASE_MS = 30_000;
@@ -34,9 +34,9 @@ export class ScriptedQueue {
   readonly #stopping = new AbortController();
   #wakePoll: (() => void) | null = null;
 
-  constructor() {
+  constructor(tracing?: Tracing) {
     const fetch: Fetch = (url, init) => this.#serve(new URL(url), new TextDecoder().decode(init.body), init.signal);
-    this.queue = new PicoClient({ url: "http://127.0.0.1:1", seams: { fetch, clock: this.clock } }).queue("q");
+    this.queue = new PicoClient({ url: "http://127.0.0.1:1", seams: { fetch, clock: this.clock }, tracing }).queue("q");
   }
 
   get readyCount(): number {

@@ -1,0 +1,128 @@
+/**
+ * Calls the hooks of the client's `tracing` option, which carry a trace from a job's sender to each of its attempts.
+ *
+ * Invariants:
+ * - A handler runs exactly once for each delivery, whatever the hook around it does.
+ * - The attempt's outcome is the handler's, and does not wait for the hook.
+ */
+import { decodeUtf8 } from "../../lib/bytes.ts";
+import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
+import { checkOptionNames } from "../core/option-names.ts";
+import type { OutboxHeader } from "../pico/outbox-statement.ts";
+import type { PicoHeaderInput } from "../pico/record-input.ts";
+import { errorText } from "./error-text.ts";
+import { JobWarning, type QueueMessage } from "./message.ts";
+
+/** A hook that hangs before it calls `run` would otherwise keep its job and its slot permanently. */
+const RUN_WAIT_MS = 5000;
+const HOOK_NAMES = ["inject", "attempt"] satisfies (keyof Tracing)[];
+
+/** Hooks for OpenTelemetry or another tracer. See `docs/guides/production.md`. */
+export interface Tracing {
+  /**
+   * Called synchronously, once for each job of `send`, `outboxStatement` and `outboxBatchStatement`. What it sets in `headers` replaces the
+   * job's headers of those names. If it throws, so does that call, and nothing is sent.
+   */
+  inject?(headers: Record<string, string>): void;
+  /**
+   * Called for each run of a handler. `run` starts the handler in the hook's context, and settles as the attempt does: it rejects at a
+   * timeout, and with `SnoozeError` for a snooze, a sleep or a wait. The hook cannot change the job's outcome. If it throws an error of its
+   * own or does not call `run`, the worker's `onError` gets a `JobWarning`.
+   */
+  attempt?(attempt: TracedAttempt, run: () => Promise<void>): unknown;
+}
+
+export interface TracedAttempt {
+  /** The name of the job's own queue. */
+  readonly queue: string;
+  readonly message: QueueMessage;
+  /** The job's headers that are text. Of several with one name, the last counts. */
+  readonly headers: Record<string, string>;
+}
+
+export interface AttemptTracerDeps {
+  readonly clock: ClientClock;
+  readonly tracing: Tracing;
+  readonly queueOf: (message: QueueMessage) => string;
+  readonly onWarning: (warning: JobWarning, message: QueueMessage) => void;
+}
+
+/** Throws `bad_request`. */
+export function checkTracing(tracing: Tracing): Tracing {
+  checkOptionNames("tracing", tracing, HOOK_NAMES);
+  for (const name of HOOK_NAMES) {
+    const hook = tracing[name];
+    if (hook !== undefined && typeof hook !== "function") throw invalidInput(`tracing.${name} is ${describeValue(hook)}; pass a function`);
+  }
+  return tracing;
+}
+
+/** Returns a job's headers with those of the current trace. Malformed headers are kept, so that the caller reports them. */
+export function withTraceHeaders<Header extends PicoHeaderInput>(headers: Header[], tracing: Tracing): (Header | OutboxHeader)[] {
+  if (tracing.inject === undefined) return headers;
+  const injected: Record<string, string> = {};
+  tracing.inject(injected);
+  // A hook in JavaScript may assign undefined while no trace is active.
+  const added = Object.entries(injected).flatMap(([name, value]) => (value === undefined ? [] : [{ name, value }]));
+  const others = headers.filter((header) => !added.some(({ name }) => name === header?.name));
+  return [...others, ...added];
+}
+
+export class AttemptTracer {
+  constructor(private readonly deps: AttemptTracerDeps) {}
+
+  /** Calls `start` exactly once, within the hook if there is one, and settles as its promise does. `start` must not throw. */
+  trace(message: QueueMessage, start: () => Promise<unknown>): Promise<unknown> {
+    if (this.deps.tracing.attempt === undefined) return start();
+    return new Promise((resolve) => {
+      void this.#callHook(message, () => {
+        const outcome = start();
+        resolve(outcome);
+        return outcome;
+      });
+    });
+  }
+
+  /** It never rejects. */
+  async #callHook(message: QueueMessage, start: () => Promise<unknown>): Promise<void> {
+    const { clock, tracing, queueOf, onWarning } = this.deps;
+    let running: Promise<void> | undefined;
+    let failure: { readonly reason: unknown } | undefined;
+    let timer: ClientTimer | undefined;
+    const run = (): Promise<void> => {
+      if (running !== undefined) return running;
+      timer?.cancel();
+      running = start().then(() => {});
+      // This also keeps a hook that ignores the promise from causing an unhandled rejection.
+      running.catch((reason: unknown) => {
+        failure = { reason };
+      });
+      return running;
+    };
+    const runWithoutHook = (problem: string): void => {
+      onWarning(new JobWarning(`tracing.attempt ${problem}, so the handler runs without it`), message);
+      void run();
+    };
+    try {
+      const hooked = tracing.attempt?.({ queue: queueOf(message), message, headers: textHeadersOf(message) }, run);
+      if (running === undefined) timer = clock.schedule(RUN_WAIT_MS, () => runWithoutHook(`has not called run within ${RUN_WAIT_MS} ms`));
+      await hooked;
+      if (running === undefined) runWithoutHook("has ended without calling run");
+    } catch (cause) {
+      // A hook may pass on the handler's own error, which is reported as the attempt's failure.
+      if (failure !== undefined && failure.reason === cause) return;
+      onWarning(new JobWarning(`tracing.attempt failed, which does not affect the job: ${errorText(cause)}`, { cause }), message);
+      void run();
+    }
+  }
+}
+
+function textHeadersOf({ headers }: QueueMessage): Record<string, string> {
+  const texts = new Map<string, string>();
+  for (const { name, value } of headers) {
+    const text = value === null ? null : decodeUtf8(value);
+    if (text !== null) texts.set(name, text);
+  }
+  return Object.fromEntries(texts);
+}
