@@ -5,6 +5,7 @@ import type { CallOptions, ClientOptions } from "./core/options.ts";
 import { acceptSignals } from "./core/signal-arguments.ts";
 import type { From } from "./core/stream-handle.ts";
 import { normalizeName, queryOf } from "./core/stream-path.ts";
+import { CLIENT_OPTION_NAMES, warnOfUnknownOptions } from "./core/unknown-options.ts";
 import { type GroupListOptions, listNames } from "./group/routes.ts";
 import {
   type PayloadUrl,
@@ -83,8 +84,9 @@ export class PicoClient {
   readonly #tracing: Tracing;
   readonly #queueSenders: QueueSenders = new Map();
 
-  /** Throws `bad_request` if `url` or `tracing` is invalid. */
+  /** Throws `bad_request` if `url` or `tracing` is invalid. Warns once about an unknown option. */
   constructor(options: PicoClientOptions) {
+    warnOfUnknownOptions("PicoClient", options, [...CLIENT_OPTION_NAMES, "tracing"]);
     this.#transport = new Transport(options, picoError);
     this.#tracing = checkTracing(options.tracing ?? {});
   }

@@ -4,6 +4,7 @@ import type { ClientOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import type { From } from "../core/stream-handle.ts";
 import { normalizeName } from "../core/stream-path.ts";
+import { CLIENT_OPTION_NAMES, warnOfUnknownOptions } from "../core/unknown-options.ts";
 import { type SignedToken, type SignedUrl, type SignedUrlOptions, type SignOptions, sign, signEventStreamUrl } from "../http/sign.ts";
 import { Transport } from "../http/transport.ts";
 import { toSearchParameters } from "../live/start-search.ts";
@@ -33,8 +34,9 @@ export class DurableStreamsClient {
 
   readonly #transport: Transport;
 
-  /** Throws `bad_request` if `url` is invalid. */
+  /** Throws `bad_request` if `url` is invalid. Warns once about an unknown option. */
   constructor(options: ClientOptions) {
+    warnOfUnknownOptions("DurableStreamsClient", options, CLIENT_OPTION_NAMES);
     this.#transport = new Transport(options, durableStreamsError);
   }
 
