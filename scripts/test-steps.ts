@@ -48,7 +48,7 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
 
 /** The second tier runs three of these at a time on two cores. */
 const processes: Stage = [
-  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 72, 30),
+  program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 30),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 26, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
   secondTierTests("backups, full disks and Postgres accidents", ACCIDENT_FOLDERS, 30, 20),
@@ -63,6 +63,7 @@ const processes: Stage = [
   ),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 40, 10),
+  secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 15, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   // Five clients, and the script and six seeds of the differential test.

@@ -1,0 +1,73 @@
+import { useChat } from "@ai-sdk/react";
+import { DefaultChatTransport, isTextUIPart } from "ai";
+import { type ReactNode, useState } from "react";
+import type { ChatMessage } from "../history";
+import { Message } from "./message";
+import { OutageNotice } from "./outage-notice";
+
+interface ChatProps {
+  /** `/api/chat` or `/api/agent`. The page is the same for both. */
+  readonly api: string;
+  readonly chatId: string;
+  readonly history: ChatMessage[];
+}
+
+export function Chat({ api, chatId, history }: ChatProps): ReactNode {
+  const { messages, status, error, sendMessage, resumeStream } = useChat<ChatMessage>({
+    id: chatId,
+    messages: history,
+    resume: true,
+    transport: new DefaultChatTransport({
+      api,
+      // The backend has the history, so it needs only the new question.
+      prepareSendMessagesRequest: ({ messages }) => ({
+        api: `${api}/${chatId}`,
+        body: { text: messages.at(-1)?.parts.find(isTextUIPart)?.text },
+      }),
+    }),
+  });
+  const [hasStopFailed, setHasStopFailed] = useState(false);
+  const isAnswering = status === "submitted" || status === "streaming";
+
+  // The `stop` of `useChat` would only disconnect this page. This ends the answer, and with it the response of every page.
+  async function stop(): Promise<void> {
+    const response = await fetch(`${api}/${chatId}/stop`, { method: "POST" }).catch(() => null);
+    setHasStopFailed(!response?.ok);
+  }
+
+  function ask(form: FormData): void {
+    setHasStopFailed(false);
+    void sendMessage({ text: String(form.get("question")) });
+  }
+
+  return (
+    <>
+      {messages.map((message) => (
+        <Message key={message.id} message={message} isGrowing={isAnswering && message === messages.at(-1)} />
+      ))}
+      {isAnswering && <p role="status">Answering…</p>}
+      {isAnswering && <OutageNotice />}
+      {isAnswering && hasStopFailed && <p role="alert">The answer could not be stopped. Try again.</p>}
+      {error !== undefined && (
+        <p role="alert">
+          {/* A failed `fetch` is a `TypeError`, whose text differs between browsers. */}
+          {error instanceof TypeError ? "The connection was lost." : error.message}{" "}
+          {error instanceof TypeError && (
+            <button type="button" onClick={() => resumeStream()}>
+              Reconnect
+            </button>
+          )}
+        </p>
+      )}
+      <form action={ask}>
+        <input name="question" aria-label="Question" placeholder="Ask about the weather" autoComplete="off" required />
+        <button type="submit" disabled={isAnswering}>
+          Send
+        </button>
+        <button type="button" disabled={!isAnswering} onClick={stop}>
+          Stop
+        </button>
+      </form>
+    </>
+  );
+}
