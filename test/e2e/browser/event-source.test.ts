@@ -1,17 +1,31 @@
-/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/ai-responses.md. */
+/** A real `EventSource` against a node that ends each event stream after a second, and the examples of docs/start/event-source.md. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser } from "playwright-core";
+import { freePort } from "../../../scripts/free-port.ts";
 import { launchChromium } from "../../support/chromium.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { eventually } from "../cluster/eventually.ts";
+import { freePorts, NodeProcess } from "../cluster/node-process.ts";
+import { program } from "../cluster/test-node.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
+const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/event-source.md"), "utf8");
 
-function example(language: string) {
-  return DOCUMENT.split(`\`\`\`${language}\n`)[1]?.split("```")[0] ?? "";
+function example(language: string, at = 0) {
+  return DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
+}
+
+/** Serves the documented page at /example, and an empty page at any other path. */
+function serveExample(nodeUrl: string): Bun.Server<undefined> {
+  const html = example("html").replace("http://127.0.0.1:4437", nodeUrl);
+  return Bun.serve({
+    hostname: "127.0.0.1",
+    port: 0,
+    fetch: ({ url }) => new Response(url.includes("/example") ? html : "", { headers: { "content-type": "text/html" } }),
+  });
 }
 
 describeInBrowser("EventSource", () => {
@@ -24,12 +38,7 @@ describeInBrowser("EventSource", () => {
     const launched = await launchChromium();
     if (launched === null) throw new Error("Chromium is not installed");
     browser = launched;
-    const html = example("html").replace("http://127.0.0.1:4437", node.pico);
-    site = Bun.serve({
-      hostname: "127.0.0.1",
-      port: 0,
-      fetch: ({ url }) => new Response(url.endsWith("/example") ? html : "", { headers: { "content-type": "text/html" } }),
-    });
+    site = serveExample(node.pico);
   });
 
   afterAll(async () => {
@@ -49,7 +58,7 @@ describeInBrowser("EventSource", () => {
 
   test("the documented page waits for its stream and shows each token once, across a reconnect and a reload", async () => {
     const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
-    const { page, statuses } = await openPage("/example");
+    const { page, statuses } = await openPage("/example?id=42");
     const shows = (text: string) => eventually(`the page shows ${text}`, async () => (await page.textContent("#answer")) === text);
     await eventually("the page finds no stream", async () => statuses.includes(404));
     async function* tokens() {
@@ -71,7 +80,7 @@ describeInBrowser("EventSource", () => {
     const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
     const url = `${node.pico}/answers/42`;
     await fetch(url, { method: "DELETE" });
-    const { page, statuses } = await openPage("/example");
+    const { page, statuses } = await openPage("/example?id=42");
     await eventually("the page finds no stream", async () => statuses.includes(404));
     await page.evaluate("Date.now = ((now) => () => now() + 3_600_000)(Date.now)");
     await page.waitForSelector("#status:has-text('no response')");
@@ -83,6 +92,64 @@ describeInBrowser("EventSource", () => {
     await page.reload();
     await page.waitForSelector("#status:text('failed')");
     expect(await page.textContent("#answer")).toBe("Half");
+  });
+
+  test("the documented server serves its page under Node, and starts an answer", async () => {
+    await using folder = await makeTemporaryFolder();
+    const port = String(await freePort());
+    const files = { "publish.mjs": example("js"), "server.mjs": example("js", 1).replace("700", "1"), "index.html": example("html") };
+    for (const [name, code] of Object.entries(files)) {
+      writeFileSync(join(folder.path, name), code.replace(/\b3000\b/g, port).replace("http://127.0.0.1:4437", node.pico));
+    }
+    await using server = Bun.spawn(["node", "server.mjs"], { cwd: folder.path });
+    await server.stdout.getReader().read();
+    const { page } = await openPage(`http://127.0.0.1:${port}`);
+    await page.click("button");
+    await page.waitForSelector("#status:text('done')");
+    expect(await page.textContent("#answer")).toBe("Reload this page or restart the node, and each word still shows once. ");
+  });
+
+  test("the documented page says that its node is down, and the answer goes on after the restart", async () => {
+    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    await using folder = await makeTemporaryFolder();
+    const options = { program, ports: await freePorts(), dataDirectory: join(folder.path, "data"), logPath: join(folder.path, "log") };
+    const url = `http://127.0.0.1:${options.ports.pico}`;
+    let running = await NodeProcess.start(options);
+    await using _ = { [Symbol.asyncDispose]: () => running.kill() };
+    await using ownSite = serveExample(url);
+    const { page } = await openPage(`${ownSite.url}example?id=42`);
+    const stopped = Promise.withResolvers<void>();
+    async function* tokens() {
+      yield "before ";
+      await stopped.promise;
+      yield "after";
+    }
+    const publishing = publish(`${url}/answers/42`, tokens());
+    await page.waitForSelector("#answer:text('before')");
+    await running.stop();
+    stopped.resolve();
+    await page.waitForSelector("#status:text('connecting')");
+    running = await NodeProcess.start(options);
+    await publishing;
+    await page.waitForSelector("#status:text('done')");
+    expect(await page.textContent("#answer")).toBe("before after");
+  });
+
+  test("the documented backend stores each token once if the first response to each request is lost", async () => {
+    const { publish } = await import(`data:text/javascript;base64,${btoa(example("js"))}`);
+    const url = `${node.pico}/answers/retried`;
+    let requestCount = 0;
+    await using proxy = Bun.serve({
+      hostname: "127.0.0.1",
+      port: 0,
+      async fetch(request) {
+        const response = await fetch(url, { method: request.method, headers: request.headers, body: await request.bytes() });
+        requestCount += 1;
+        return requestCount % 2 === 1 ? new Response(null, { status: 502 }) : response;
+      },
+    });
+    await publish(proxy.url.href, ["one ", "two"]);
+    expect(await (await fetch(`${url}?format=raw`)).text()).toBe("one two");
   });
 
   // Each case mostly waits for the browser's delay before it reconnects.

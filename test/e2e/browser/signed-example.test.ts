@@ -1,4 +1,4 @@
-/** The example with tokens in docs/start/ai-responses.md, in a real browser. */
+/** The example with tokens in docs/start/event-source.md, in a real browser. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
-const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/ai-responses.md"), "utf8");
+const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/event-source.md"), "utf8");
 
 const example = (language: string, at: number) => DOCUMENT.split(`\`\`\`${language}\n`)[at + 1]?.split("```")[0] ?? "";
 
@@ -16,10 +16,10 @@ describeInBrowser("the documented page with tokens", () => {
   test("shows each record once while its signed tokens expire and requests for them fail", async () => {
     await using node = await MemoryNode.start({ auth: AUTH });
     const backend = await issue(node, { ...READ_WRITE, streams: [{ prefix: "/answers/" }] });
-    const { signForPage } = await import(`data:text/javascript;base64,${btoa(example("js", 1).replace("600", "2"))}`);
+    const { signForPage } = await import(`data:text/javascript;base64,${btoa(example("js", 2).replace("600", "2"))}`);
     const html = example("html", 0)
       .replace("http://127.0.0.1:4437", node.pico)
-      .replace(/ {2}function follow.*\n.*\n/, () => example("js", 2));
+      .replace(/ {2}function follow.*\n.*\n/, () => example("js", 3));
     let signedCount = 0;
     await using site = Bun.serve({
       hostname: "127.0.0.1",
@@ -36,7 +36,7 @@ describeInBrowser("the documented page with tokens", () => {
     const page = await browser.newPage();
     page.setDefaultTimeout(60_000);
     await page.route("**/answer-token", (route) => route.abort(), { times: 1 });
-    await page.goto(site.url.href);
+    await page.goto(`${site.url.href}?id=42`);
     await page.waitForSelector("#status:text('streaming')");
     const before = signedCount;
     await eventually("the page asks for a new token", async () => signedCount > before);
