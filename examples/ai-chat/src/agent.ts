@@ -1,5 +1,5 @@
 /** The handler of an agent's job. Each turn of the model is a step, so a second attempt goes on after the last finished turn. */
-import { convertToModelMessages, streamText, toUIMessageStream } from "ai";
+import { convertToModelMessages, streamText, toUIMessageStream, type UIMessageChunk } from "ai";
 import type { QueueMessage } from "picomq-client";
 import type { AgentJob, AgentReport } from "./agent-jobs";
 import { type ChatMessage, loadMessagesBefore, saveMessage } from "./history";
@@ -36,12 +36,13 @@ async function runTurn(job: QueueMessage<AgentJob>, turn: number, history: ChatM
   });
 
   let reported = Promise.resolve();
-  for await (const chunk of chunks) {
+  function write(chunk: UIMessageChunk): void {
     // The job is tried again, so the page must not get this error.
     if (chunk.type === "error") throw new Error(`the model failed in turn ${turn}`);
     // Reports keep their order and share requests, so only the last one is awaited.
     reported = job.report({ turn, chunk } satisfies AgentReport);
   }
+  await chunks.pipeTo(new WritableStream({ write }));
   await reported;
   await saveMessage(job.json().chatId, answer);
   // After an abort, the chunks end without an error. The turn must not be stored as finished.
