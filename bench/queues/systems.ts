@@ -2,15 +2,14 @@
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
-import { freePort } from "../../scripts/free-port.ts";
 import { startPostgres } from "../../scripts/postgres.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
-import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
+import { startRedis } from "../lib/redis.ts";
 import { PEERS_DIRECTORY } from "../lib/subjects.ts";
 
 export const CONCURRENCY = 100;
 const THIS_CHECKOUT = join(import.meta.dir, "../..");
-const PACKAGES = ["@dbos-inc/dbos-sdk@5.3.0", "bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0"];
+const PACKAGES = ["@dbos-inc/dbos-sdk@5.3.0", "bullmq@6.9.0", "ioredis@6.2.0", "pg@8.23.1", "pg-boss@12.40.0", "resumable-stream@2.2.13"];
 const PACKAGES_DIRECTORY = join(PEERS_DIRECTORY, "queues");
 
 export interface Job {
@@ -108,12 +107,8 @@ interface BullMq {
 /** Finished jobs are removed, as PicoMQ trims them. */
 async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
   const { Queue, QueueEvents, Worker } = await importPeer<BullMq>("bullmq");
-  if (Bun.which("redis-server") === null) throw new Error("redis-server is missing; install the package redis-server");
-  const [port, directory] = [await freePort(), makeTempDirectory()];
-  const command = ["redis-server", "--bind", "127.0.0.1", "--port", String(port), "--dir", directory, ...flags];
-  const redis = Bun.spawn(command, { stdio: ["ignore", "ignore", "inherit"] });
-  while (redis.exitCode === null && Bun.spawnSync(["redis-cli", "-p", String(port), "ping"]).exitCode !== 0) await Bun.sleep(20);
-  const connection = { host: "127.0.0.1", port };
+  const redis = await startRedis(flags);
+  const connection = { host: "127.0.0.1", port: redis.port };
   const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnComplete: true } });
   // Each wait for a result adds a listener.
   queue.setMaxListeners(0);
@@ -137,9 +132,7 @@ async function startBullMq(flags: readonly string[]): Promise<JobSystem> {
     async [Symbol.asyncDispose]() {
       await events?.close();
       await queue.close();
-      redis.kill("SIGKILL");
-      await redis.exited;
-      removeDirectory(directory);
+      await redis[Symbol.asyncDispose]();
     },
   };
 }
