@@ -44,6 +44,7 @@ async function waitForPage(context: DurableStreamsContext, exchange: Exchange, r
       exchange.request.signal,
       (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
       exchange.grant,
+      streamId,
     );
     // Not a conflict: clients retry only after 429 and 5xx, and the retry is routed to the new owner.
     if (outcome === "moved") throw unavailable("the stream moved to another node while the read waited");

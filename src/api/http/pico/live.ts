@@ -39,6 +39,7 @@ async function waitForPage(context: PicoContext, exchange: Exchange, empty: Read
       exchange.request.signal,
       (signal) => service.wait(streamId, empty.next, settings.longPollSeconds * 1000, signal),
       exchange.grant,
+      streamId,
     );
     if (outcome === "deleted") throw new PicoError("not_found", "the stream was deleted while the read waited");
     if (outcome === "moved") throw new PicoError("conflict", "the stream moved to another node while the read waited; retry the request");
@@ -117,6 +118,7 @@ async function readFirstPage(context: PicoContext, request: ReturnType<typeof pa
 function endAfterComment(): EventSource {
   let chunk: Uint8Array | null = SSE_COMMENT;
   return {
+    lineName: null,
     next() {
       const sent = chunk;
       chunk = null;

@@ -40,6 +40,10 @@ export class TopicEvents implements EventSource {
     this.#last = { ...first, records: [] };
   }
 
+  get lineName(): string {
+    return this.request.name;
+  }
+
   next(wake: () => void, reserve: ReserveBytes): MaybePromise<NextChunk> {
     const first = this.#first;
     this.#first = null;

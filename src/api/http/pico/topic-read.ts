@@ -103,6 +103,7 @@ async function longPoll(context: PicoContext, exchange: Exchange, request: Topic
         exchange.request.signal,
         (signal) => topics.wait(empty, request.listener, endMs - clock.monotonicMs(), signal).then(() => signal.aborted),
         exchange.grant,
+        request.name,
       );
       if (isEnded) break;
       page = await topics

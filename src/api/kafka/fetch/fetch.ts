@@ -3,6 +3,7 @@
  * it reads only what is new, so the work is proportional to the response.
  */
 
+import { TurnQueue } from "../../../lib/async/turn-queue.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { toKafkaError } from "../error-mapping.ts";
@@ -28,9 +29,10 @@ const NOTE_USE_INTERVAL_MS = 60_000;
 
 export function fetchHandlers(context: KafkaContext, sessions = new SessionCache(context)): Handlers {
   const prepared = new PreparedBatches<PreparedPage>(context.clock, context.settings.budgets.kafkaPreparedBytes);
+  const turns = new TurnQueue(context.clock);
   return {
     Fetch: (request, call) =>
-      sessions.use(request.body, call, (session, named) => new Fetch(context, prepared, session, request, call).serve(named)),
+      sessions.use(request.body, call, (session, named) => new Fetch(context, prepared, turns, session, request, call).serve(named)),
   };
 }
 
@@ -54,6 +56,7 @@ class Fetch {
   constructor(
     private readonly context: KafkaContext,
     private readonly prepared: PreparedBatches<PreparedPage>,
+    private readonly turns: TurnQueue,
     private readonly session: FetchSession,
     request: KafkaRequest<"Fetch">,
     call: Call,
@@ -256,7 +259,7 @@ class Fetch {
 
   /** Returns no partitions once the wait is over. */
   async #waitForChanges(deadlineMs: number): Promise<readonly SessionPartition[]> {
-    const { clock, work } = this.context;
+    const { clock } = this.context;
     const { signal } = this.#call;
     if (this.#changed.size === 0) {
       const { promise, resolve } = Promise.withResolvers<void>();
@@ -269,7 +272,8 @@ class Fetch {
       signal.removeEventListener("abort", end);
     }
     // The acknowledgements of the append go first, and a thousand woken consumers do not delay the next one.
-    if (this.#changed.size > 0) await takeTurn(work);
+    const [first] = this.#changed;
+    if (first !== undefined) await this.turns.wait(first.streamId);
     const changed = [...this.#changed];
     this.#changed.clear();
     return changed;

@@ -8,7 +8,7 @@ import {
   type NextChunk,
   type ReserveBytes,
 } from "../../../../src/api/http/live/live-reads.ts";
-import { READS_PER_TURN_MIN } from "../../../../src/api/http/live/turn-queue.ts";
+import { READS_PER_TURN_MIN } from "../../../../src/lib/async/turn-queue.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
@@ -43,6 +43,7 @@ class TriggeredClock implements Clock {
 
 /** Counts calls to `next`. Returns `chunks` chunks, then waits until `wake` is called. */
 class CountingSource implements EventSource {
+  readonly lineName = 1;
   calls = 0;
   wake: (() => void) | null = null;
   constructor(public chunks = Number.POSITIVE_INFINITY) {}
@@ -477,14 +478,14 @@ describe("waits", () => {
     const stopping = new AbortController();
     const client = new AbortController();
     const liveReads = new LiveReads(10, stopping.signal, new TriggeredClock());
-    const left = liveReads.wait(client.signal, untilAborted);
-    const stopped = liveReads.wait(new AbortController().signal, untilAborted);
+    const left = liveReads.wait(client.signal, untilAborted, null, 1);
+    const stopped = liveReads.wait(new AbortController().signal, untilAborted, null, 1);
     expect(liveReads.count).toBe(2);
     client.abort();
     expect(await left).toBe("aborted");
     stopping.abort();
     expect(await stopped).toBe("aborted");
-    expect(await codeOf(() => liveReads.wait(new AbortController().signal, untilAborted))).toBe("unavailable");
+    expect(await codeOf(() => liveReads.wait(new AbortController().signal, untilAborted, null, 1))).toBe("unavailable");
     expect(liveReads.count).toBe(0);
   });
 
@@ -493,7 +494,8 @@ describe("waits", () => {
     const liveReads = new LiveReads(count, new AbortController().signal, clock);
     const woken = Promise.withResolvers<void>();
     let served = 0;
-    for (let i = 0; i < count; i++) void liveReads.wait(new AbortController().signal, () => woken.promise).then(() => (served += 1));
+    for (let i = 0; i < count; i++)
+      void liveReads.wait(new AbortController().signal, () => woken.promise, null, 1).then(() => (served += 1));
     woken.resolve();
     await quiet();
     // Waits that fit into one turn are not queued.

@@ -1,5 +1,7 @@
 /** What a route's handler gets. The query and the body are checked when it asks for them, so it can report other errors first. */
+
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import type { LineName } from "../../../../lib/async/turn-queue.ts";
 import { decodeUtf8 } from "../../../../lib/bytes.ts";
 import type { JsonObject } from "../../../../lib/json-value.ts";
 import type { Act } from "../../../../services/audit/acts.ts";
@@ -75,12 +77,15 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
   readonly audit = <T>(acts: readonly Act[], perform: () => Promise<T>): Promise<T> =>
     auditRequest(this.context, this.protocol.listener, this.exchange, acts, perform);
 
-  /** Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. */
-  readonly holdOpen = async <T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+  /**
+   * Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. By
+   * default, it takes turns with the other requests for its path, because one event wakes them all.
+   */
+  readonly holdOpen = async <T>(wait: (signal: AbortSignal) => Promise<T>, lineName: LineName = this.exchange.rawPath): Promise<T> => {
     const { context, exchange } = this;
     const resume = suspendIdleTimer(context, exchange);
     try {
-      return await context.liveReads.wait(exchange.request.signal, wait, exchange.grant);
+      return await context.liveReads.wait(exchange.request.signal, wait, exchange.grant, lineName);
     } finally {
       resume();
     }

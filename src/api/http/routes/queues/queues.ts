@@ -342,7 +342,8 @@ const receive = route({
     }
     const limits = { max: body.max ?? 1, waitMs: body.waitMs ?? 0, leaseMs: body.leaseMs ?? null };
     const request = { ...limits, isolatesSuspects: true, ...(receiverId && { receiverId }), ...(settle && { settle }) };
-    const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(call.params.queue, request, signal));
+    // Each receive is woken by jobs of its own, so it does not wait in a line with the queue's other workers.
+    const { messages, stale } = await call.holdOpen((signal) => queuesOf(call).receive(call.params.queue, request, signal), null);
     try {
       return messagesResponse(call, messages, deliveryMembers, settle === null ? {} : { stale });
     } catch (error) {

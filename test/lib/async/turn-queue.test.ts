@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { READS_PER_TURN_MAX, READS_PER_TURN_MIN, TurnQueue } from "../../../../src/api/http/live/turn-queue.ts";
+import { READS_PER_LINE_MIN, READS_PER_TURN_MAX, READS_PER_TURN_MIN, TurnQueue } from "../../../src/lib/async/turn-queue.ts";
 
 /** A queue whose turns the test runs one by one, each after `turnMs` of other work. */
 function startQueue(readers: number) {
@@ -7,7 +7,7 @@ function startQueue(readers: number) {
   const due: (() => void)[] = [];
   const served: number[] = [];
   const queue = new TurnQueue({ monotonicMs: () => nowMs, soon: (run) => void due.push(run) });
-  const add = (reader: number) => queue.add({ serve: () => void served.push(reader) });
+  const add = (reader: number, line: string | number | null = "busy") => queue.add({ serve: () => void served.push(reader) }, line);
   for (let reader = 0; reader < readers; reader++) add(reader);
   const runTurn = (turnMs: number): number => {
     const before = served.length;
@@ -32,6 +32,35 @@ describe("TurnQueue", () => {
     const { runTurn } = startQueue(5000);
     const lastOf = (turnMs: number) => Array.from({ length: 30 }, () => runTurn(turnMs)).at(-1);
     expect([lastOf(0.1), lastOf(5), lastOf(0.1)]).toEqual([READS_PER_TURN_MIN, READS_PER_TURN_MAX, READS_PER_TURN_MIN]);
+  });
+
+  test("the readers of hundreds of streams are served in one turn, also with several readers each", () => {
+    const { add, due, runTurn } = startQueue(0);
+    for (let reader = 0; reader < 500 * READS_PER_LINE_MIN; reader++) add(reader, reader % 500);
+    expect([runTurn(0), due.length]).toEqual([500 * READS_PER_LINE_MIN, 0]);
+  });
+
+  test("readers without a line are served in one turn", () => {
+    const { add, runTurn } = startQueue(0);
+    for (let reader = 0; reader < 500; reader++) add(reader, null);
+    expect(runTurn(0)).toBe(500);
+  });
+
+  test("a chat's reader does not wait behind the 5,000 of another stream, whose turns stay short", () => {
+    const { add, served, runTurn } = startQueue(5000);
+    add(-1, "chat");
+    expect(runTurn(0)).toBeLessThanOrEqual(READS_PER_TURN_MIN);
+    expect(served).toContain(-1);
+  });
+
+  test("a line that never empties serves each reader once, in order", () => {
+    const { add, served, runTurn } = startQueue(20);
+    for (let reader = 20; reader < 2020; reader++) {
+      add(reader);
+      if (reader % READS_PER_TURN_MIN === 0) runTurn(0);
+    }
+    while (runTurn(0) > 0);
+    expect(served).toEqual(Array.from({ length: 2020 }, (_, reader) => reader));
   });
 
   test("one stall does not lengthen the turns", () => {
