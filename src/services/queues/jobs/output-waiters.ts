@@ -1,0 +1,55 @@
+/** The reads that wait for news of a job's output. They use no `AbortController`, because each abort builds an error with a stack trace. */
+import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { EventText } from "../output-streams.ts";
+
+/** Every event of a stream that has just been closed, or null if the reader has to look for itself. */
+export type WholeOutput = readonly EventText[] | null;
+
+export class OutputWaiters {
+  /** By the name of their stream. */
+  readonly #waiters = new Map<string, Set<OutputWaiter>>();
+
+  /** Add a waiter before reading, so that it notices a change during the read. It is also woken when `signal` aborts. */
+  add(name: string, signal: AbortSignal): OutputWaiter {
+    const waiters = this.#waiters.get(name) ?? new Set<OutputWaiter>();
+    const wake = (): void => waiter.wake(null);
+    const waiter: OutputWaiter = new OutputWaiter(() => {
+      signal.removeEventListener("abort", wake);
+      if (waiters.delete(waiter) && waiters.size === 0) this.#waiters.delete(name);
+    });
+    this.#waiters.set(name, waiters.add(waiter));
+    signal.addEventListener("abort", wake);
+    return waiter;
+  }
+
+  /** The stream or its job may have changed. */
+  wake(name: string, whole: WholeOutput = null): void {
+    for (const waiter of this.#waiters.get(name) ?? []) waiter.wake(whole);
+  }
+
+  wakeAll(): void {
+    for (const name of this.#waiters.keys()) this.wake(name);
+  }
+}
+
+class OutputWaiter implements Disposable {
+  readonly #woken = Promise.withResolvers<WholeOutput>();
+  #timer: Timer | null = null;
+
+  constructor(private readonly remove: () => void) {}
+
+  wake(whole: WholeOutput): void {
+    this.#woken.resolve(whole);
+  }
+
+  /** Resolves immediately if the waiter has been woken already, and with null after the timeout. */
+  wait(clock: Clock, timeoutMs: number): Promise<WholeOutput> {
+    this.#timer = clock.schedule(timeoutMs, () => this.wake(null));
+    return this.#woken.promise;
+  }
+
+  [Symbol.dispose](): void {
+    this.#timer?.cancel();
+    this.remove();
+  }
+}
