@@ -68,6 +68,7 @@ function sourceInPieces(pieces: readonly string[]) {
     return Buffer.from(piece);
   };
   const source: EventSource = {
+    lineName: 1,
     next(_, reserveBytes) {
       reserveBytes(MIB);
       return nextPiece;
@@ -139,7 +140,7 @@ describe("event streams", () => {
   });
 
   test("a piece that fails aborts the stream", async () => {
-    const { body, ends } = open({ next: () => async () => lost(), stopWaiting() {} });
+    const { body, ends } = open({ lineName: 1, next: () => async () => lost(), stopWaiting() {} });
     await expect(body.getReader().read()).rejects.toThrow("lost");
     expect(ends()).toBe(1);
   });
@@ -147,6 +148,7 @@ describe("event streams", () => {
   test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
     const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
     const source: EventSource = {
+      lineName: 1,
       next(_, reserveBytes) {
         reserveBytes(MIB);
         return new Uint8Array(MIB);
@@ -266,6 +268,7 @@ describe("event streams", () => {
     const chunks: NextChunk[] = ["wait", new Uint8Array(1), null];
     let calls = 0;
     const source: EventSource = {
+      lineName: 1,
       next(wake, reserveBytes) {
         calls += 1;
         if (calls === 1) reserveBytes(MIB);
@@ -290,6 +293,7 @@ describe("event streams", () => {
   test("heartbeats continue if the source keeps waking the stream without data", async () => {
     const clock = new ManualClock();
     const source: EventSource = {
+      lineName: 1,
       next(wake) {
         clock.schedule(1000, wake);
         return "wait";
@@ -340,7 +344,7 @@ describe("event streams", () => {
       wake = onWake;
       return produced.promise;
     };
-    const { body, clock, ends } = open({ next, stopWaiting: () => (isWaiting = false) });
+    const { body, clock, ends } = open({ lineName: 1, next, stopWaiting: () => (isWaiting = false) });
     const reader = body.getReader();
     const chunk = reader.read();
     await quiet();
@@ -358,7 +362,7 @@ describe("event streams", () => {
     ["throws", () => lost()],
     ["rejects", async () => lost()],
   ])("a source that %s aborts the stream instead of ending it", async (_, next) => {
-    const { body, liveReads } = open({ next, stopWaiting() {} });
+    const { body, liveReads } = open({ lineName: 1, next, stopWaiting() {} });
     const failure = await body
       .getReader()
       .read()
@@ -373,6 +377,7 @@ describe("event streams", () => {
     let reserveBytes: ReserveBytes = () => {};
     let isWaiting = true;
     const source: EventSource = {
+      lineName: 1,
       next(_, reserve) {
         reserveBytes = reserve;
         reserve(MIB);
@@ -401,7 +406,7 @@ describe("event streams", () => {
     const stopping = new AbortController();
     const produced = Promise.withResolvers<NextChunk>();
     const { body, ends } = open(
-      { next: () => produced.promise, stopWaiting() {} },
+      { lineName: 1, next: () => produced.promise, stopWaiting() {} },
       new LiveReads(10, stopping.signal, new TriggeredClock()),
     );
     const reader = body.getReader();
@@ -508,5 +513,16 @@ describe("waits", () => {
     }
     expect(served).toBe(count);
     expect(liveReads.count).toBe(0);
+  });
+
+  test("waits on different streams resume in one turn", async () => {
+    const clock = new TriggeredClock();
+    const liveReads = new LiveReads(1000, new AbortController().signal, clock);
+    const waits = Array.from({ length: 1000 }, (_, streamId) => liveReads.wait(new AbortController().signal, quiet, null, streamId));
+    await quiet();
+    await quiet();
+    clock.turn();
+    await Promise.all(waits);
+    expect(clock.turns).toEqual([]);
   });
 });

@@ -189,3 +189,17 @@ describe("a limit is logged and counted", () => {
     expect(warnings).toEqual([expect.stringContaining("divide them among more consumers")]);
   });
 });
+
+test("the consumers of many busy partitions share turns of the event loop", async () => {
+  using group = new NodeGroup();
+  const node = await group.start(1);
+  const partitions = await createTopics(node, 100);
+  const server = serveFetches(group, node);
+  let servedCount = 0;
+  const polls = partitions.map((partition) => new RawConsumer(server.connect(), [partition], false).poll(LONG_WAIT));
+  for (const poll of polls) void poll.then(() => (servedCount += 1));
+  while (node.streams.waiterCount < partitions.length) await quiet();
+  await Promise.all(partitions.map(({ topic }) => append(node, `/${topic}`, "a")));
+  for (let turn = 0; turn < 10; turn++) await quiet();
+  expect(servedCount).toBe(partitions.length);
+});
