@@ -1,6 +1,6 @@
 /** Parsing of server-sent events, wherever the network splits the bytes. */
 import { expect, test } from "bun:test";
-import { encodeSseEvent, SSE_COMMENT } from "../../../src/api/http/codec/sse-encoder.ts";
+import { encodeSseEvent, SSE_COMMENT, sseFrame } from "../../../src/api/http/codec/sse-encoder.ts";
 import { isStreamError } from "../../../src/client/core/stream-error.ts";
 import { SseParser } from "../../../src/client/live/sse-parser.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
@@ -38,9 +38,11 @@ test("round-trips the server's encoding, including invalid UTF-8, with line endi
   const alphabet = [0x0a, 0x0d, 0x20, 0x3a, 0x61, 0xff, 0xc3];
   for (let round = 0; round < 500; round++) {
     const payload = Uint8Array.from({ length: random.below(20) }, () => random.pick(alphabet));
-    const wire = [SSE_COMMENT, encodeSseEvent("data", "1", payload), encodeSseEvent("control", null, bytesOf("{}"))].flatMap((part) => [
-      ...part,
-    ]);
+    const wire = [
+      SSE_COMMENT,
+      encodeSseEvent(sseFrame("data", "1"), [payload]),
+      encodeSseEvent(sseFrame("control", null), [bytesOf("{}")]),
+    ].flatMap((part) => [...part]);
     const cut = random.below(wire.length);
     const parser = new SseParser();
     const events = [...parser.push(Uint8Array.from(wire.slice(0, cut))), ...parser.push(Uint8Array.from(wire.slice(cut)))];
@@ -66,7 +68,7 @@ test("rejects an oversized event, on one line or several", () => {
 
 test("parses an event with very many lines without allocating for each", () => {
   const lines = 10_000;
-  const wire = encodeSseEvent("data", null, new Uint8Array(lines).fill(0x0a));
+  const wire = encodeSseEvent(sseFrame("data", null), [new Uint8Array(lines).fill(0x0a)]);
   let views = 0;
   const subarray = wire.subarray.bind(wire);
   Object.defineProperty(wire, "subarray", {

@@ -7,41 +7,65 @@
  */
 
 import { CARRIAGE_RETURN, LINE_FEED, SPACE } from "../../../lib/ascii.ts";
-import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
-import { type Chunks, splitBytes } from "./chunks.ts";
+import { ByteWriter, concatBytes, utf8Encoder } from "../../../lib/bytes.ts";
+import { KIB } from "../../../lib/limits.ts";
+import { type Chunks, joinParts, splitBytes } from "./chunks.ts";
 
 /** An empty comment, which keeps proxies and idle timers from closing a quiet stream. */
 export const SSE_COMMENT = utf8Encoder.encode(":\n\n");
 
-const NEXT_LINE = utf8Encoder.encode("\ndata:");
-const END = utf8Encoder.encode("\n\n");
-/** Space reserved for the parts of an event other than its payload. */
-const FRAME_BYTES = 64;
+const NEXT_LINE_BYTES = "\ndata:".length;
 
-/** Appends one event. `name` and `id` must hold no line break; the payload may be any bytes. */
-export function writeSseEvent(out: ByteWriter, name: string, id: string | null, payload: Uint8Array): void {
-  out.reserve(payload.length + FRAME_BYTES);
-  for (const chunk of sseEventChunks(name, id, [payload])) out.bytes(chunk);
+/**
+ * A token's events are written here and then copied, because each array or view costs as much as writing hundreds of bytes. Larger events
+ * are joined from chunks, which is faster for them, since a chunk without a line break is not looked at byte by byte.
+ */
+const scratch = new Uint8Array(16 * KIB);
+const scratchText = Buffer.from(scratch.buffer);
+
+/** The text around the lines of a payload. It is ASCII, and may hold further events. */
+export interface SseFrame {
+  readonly before: string;
+  readonly after: string;
 }
 
-export function encodeSseEvent(name: string, id: string | null, payload: Uint8Array): Uint8Array {
-  const out = new ByteWriter(0);
-  writeSseEvent(out, name, id, payload);
-  return out.copy();
-}
-
-/** Like `writeSseEvent`, but takes the payload and produces the event in chunks. */
-export function* sseEventChunks(name: string, id: string | null, payload: Chunks): Chunks {
-  yield encodeHead(name, id);
-  yield* dataLines(payload);
-  yield END;
+/** `name` and `id` must be ASCII without a line break. */
+export function sseFrame(name: string, id: string | null): SseFrame {
+  return { before: id === null ? `event: ${name}\ndata:` : `event: ${name}\nid: ${id}\ndata:`, after: "\n\n" };
 }
 
 /** The same with the id last, for clients that expect `data` directly after `event`, as the Durable Streams conformance suite does. */
-export function* sseEventChunksIdLast(name: string, id: string, payload: Chunks): Chunks {
-  yield encodeHead(name, null);
+export function sseFrameIdLast(name: string, id: string): SseFrame {
+  return { before: `event: ${name}\ndata:`, after: `\nid: ${id}\n\n` };
+}
+
+/** Returns a whole event as text. Unlike a payload, `line` must be ASCII, and hold neither a line break nor a leading space. */
+export function sseEventText({ before, after }: SseFrame, line: string): string {
+  return before + line + after;
+}
+
+/** Encodes one event, and after it the text of any further ones. The payload is the concatenation of `parts`, and may be any bytes. */
+export function encodeSseEvent({ before, after }: SseFrame, parts: readonly Uint8Array[], further = ""): Uint8Array {
+  let bytesMax = before.length + after.length + further.length;
+  for (const part of parts) bytesMax += part.length * NEXT_LINE_BYTES;
+  // Each part has a fixed cost among the chunks, and at the tail there is one for every append.
+  if (bytesMax > scratch.length) return concatBytes([...sseEventChunks({ before, after: after + further }, [joinParts(parts)])]);
+
+  let end = scratchText.write(before, 0, "latin1");
+  let byteBefore = LINE_FEED;
+  for (const part of parts) {
+    end = writeLines(scratch, end, part, byteBefore);
+    byteBefore = part[part.length - 1] ?? byteBefore;
+  }
+  end += scratchText.write(after + further, end, "latin1");
+  return scratch.slice(0, end);
+}
+
+/** Like `encodeSseEvent`, but takes the payload and produces the event in chunks. */
+export function* sseEventChunks({ before, after }: SseFrame, payload: Chunks): Chunks {
+  yield utf8Encoder.encode(before);
   yield* dataLines(payload);
-  yield utf8Encoder.encode(`\nid: ${id}\n\n`);
+  yield utf8Encoder.encode(after);
 }
 
 function* dataLines(payload: Chunks): Chunks {
@@ -50,28 +74,27 @@ function* dataLines(payload: Chunks): Chunks {
   for (const part of payload) {
     for (const chunk of splitBytes(part)) {
       const isVerbatim = (chunk[0] !== SPACE || !isLineEnd(before)) && !chunk.includes(LINE_FEED) && !chunk.includes(CARRIAGE_RETURN);
-      if (!isVerbatim) writeLines(lines, chunk, before);
+      if (!isVerbatim) {
+        lines.length = 0;
+        lines.reserve(chunk.length * NEXT_LINE_BYTES);
+        lines.length = writeLines(lines.buffer, 0, chunk, before);
+      }
       before = chunk.at(-1) ?? before;
       yield isVerbatim ? chunk : lines.copy();
     }
   }
 }
 
-/** Encodes everything before the payload, including the `data:` of its first line. */
-function encodeHead(name: string, id: string | null): Uint8Array {
-  return utf8Encoder.encode(id === null ? `event: ${name}\ndata:` : `event: ${name}\nid: ${id}\ndata:`);
-}
-
 function isLineEnd(byte: number): boolean {
   return byte === LINE_FEED || byte === CARRIAGE_RETURN;
 }
 
-/** Overwrites `out` with the lines of `chunk`. Parsers drop one space after the colon, so a leading space is doubled. */
-function writeLines(out: ByteWriter, chunk: Uint8Array, byteBefore: number): void {
-  out.length = 0;
-  out.reserve(chunk.length * NEXT_LINE.length);
-  const { buffer } = out;
-  let end = 0;
+/**
+ * Writes the lines of `chunk` from `start` on, and returns their end. `buffer` must have room for `NEXT_LINE_BYTES` for each byte. Parsers
+ * drop one space after the colon, so a leading space is doubled.
+ */
+function writeLines(buffer: Uint8Array, start: number, chunk: Uint8Array, byteBefore: number): number {
+  let end = start;
   let before = byteBefore;
   for (let at = 0; at < chunk.length; at++) {
     const byte = chunk[at] ?? 0;
@@ -85,12 +108,12 @@ function writeLines(out: ByteWriter, chunk: Uint8Array, byteBefore: number): voi
       buffer[end + 3] = 0x74;
       buffer[end + 4] = 0x61;
       buffer[end + 5] = 0x3a;
-      end += NEXT_LINE.length;
+      end += NEXT_LINE_BYTES;
     } else if (byte !== LINE_FEED) {
       if (byte === SPACE && isLineEnd(before)) buffer[end++] = SPACE;
       buffer[end++] = byte;
     }
     before = byte;
   }
-  out.length = end;
+  return end;
 }

@@ -26,8 +26,9 @@ export interface DurableStreamsRead {
 /** Where a response ends. */
 export type PageEnd = Pick<ReadPage, "next" | "isUpToDate" | "isEnd">;
 
-/** Encoded once for all readers of a page. */
+/** What `prepareDataParts` has encoded. */
 const jsonParts = new WeakMap<ReadPage, readonly Uint8Array[]>();
+/** Encoded once for all readers of a page. */
 const jsonBodies = new SteppedPageCache(function* (page) {
   return sharedBody(yield* new JsonArrayEncoder().encode(page, true));
 });
@@ -48,7 +49,7 @@ export function carryOf(read: DurableStreamsRead, page: ReadPage): Uint8Array {
 
 /** The records' bytes, or a JSON array of them. The parts share memory with the page. */
 export function dataParts(page: ReadPage): readonly Uint8Array[] {
-  return isJson(page) ? (jsonParts.get(page) ?? runInline(encodeJsonParts(page))) : partsOf(page);
+  return isJson(page) ? (jsonParts.get(page) ?? runInline(new JsonArrayEncoder().encode(page, true))) : partsOf(page);
 }
 
 /** Does the work of `dataParts` for a large page in the queue. Returns the size of the parts. */
@@ -57,10 +58,8 @@ export async function prepareDataParts(work: WorkQueue, page: ReadPage): Promise
   return dataParts(page).reduce((sum, part) => sum + part.length, 0);
 }
 
-function* encodeJsonParts(page: ReadPage): Steps<readonly Uint8Array[]> {
-  const parts = yield* new JsonArrayEncoder().encode(page, true);
-  jsonParts.set(page, parts);
-  return parts;
+function* encodeJsonParts(page: ReadPage): Steps<void> {
+  jsonParts.set(page, yield* new JsonArrayEncoder().encode(page, true));
 }
 
 export function pageHeaders(end: PageEnd, nextCarry: Uint8Array = EMPTY_BYTES): ResponseHeaders {

@@ -2,14 +2,14 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline } from "../../../lib/async/work-queue.ts";
-import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import type { ReadPage, StreamService } from "../../../services/streams/stream-service.ts";
 import { cursorFor, PICO_CURSOR } from "../../../wire/cursor.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
-import { encodeSseEvent, SSE_COMMENT, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
+import { encodeSseEvent, SSE_COMMENT, sseEventChunks, sseEventText, sseFrame } from "../codec/sse-encoder.ts";
 import { makePageSource, type PageEvents } from "../live/live-pages.ts";
 import type { EventSource } from "../live/live-reads.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
@@ -129,21 +129,20 @@ function endAfterComment(): EventSource {
 }
 
 function encodeEvents(page: ReadPage): Uint8Array {
-  const out = new ByteWriter(1024);
-  if (page.recordCount > 0) writeSseEvent(out, "data", String(page.next), utf8Encoder.encode(runInline(encodePicoJsonPage(page))));
-  out.bytes(encodeControl(page));
-  return out.copy();
+  if (page.recordCount === 0) return utf8Encoder.encode(controlEvent(page));
+  const json = utf8Encoder.encode(runInline(encodePicoJsonPage(page)));
+  return encodeSseEvent(sseFrame("data", String(page.next)), [json], controlEvent(page));
 }
 
 function* eventChunks(page: ReadPage, json: Chunks = picoJsonChunks(page)): Chunks {
-  yield* sseEventChunks("data", String(page.next), json);
-  yield encodeControl(page);
+  yield* sseEventChunks(sseFrame("data", String(page.next)), json);
+  yield utf8Encoder.encode(controlEvent(page));
 }
 
-function encodeControl(page: ReadPage): Uint8Array {
+function controlEvent(page: ReadPage): string {
   const closed = page.isEnd ? ',"closed":true' : "";
   const skippedCount = skippedCountOf(page);
   const skipped = skippedCount > 0 ? `"skipped":${skippedCount},` : "";
   const control = `{"next_seq":${page.next},${skipped}"up_to_date":${page.isUpToDate}${closed}}`;
-  return encodeSseEvent("control", String(page.next), utf8Encoder.encode(control));
+  return sseEventText(sseFrame("control", String(page.next)), control);
 }

@@ -2,13 +2,13 @@
 
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
-import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { TopicPage, TopicReadRequest, TopicService } from "../../../services/topics/topic-service.ts";
 import { type Chunks, piecesOf } from "../codec/chunks.ts";
 import { isOversized, isSmallPage } from "../codec/page-encoding.ts";
-import { encodeSseEvent, sseEventChunks, writeSseEvent } from "../codec/sse-encoder.ts";
+import { encodeSseEvent, sseEventChunks, sseEventText, sseFrame } from "../codec/sse-encoder.ts";
 import { encodeTopicJson, topicJsonChunks } from "../codec/topic-page.ts";
 import type { EventSource, NextChunk, ReserveBytes } from "../live/live-reads.ts";
 
@@ -114,18 +114,17 @@ export class TopicEvents implements EventSource {
 
 function* encodeEvents(page: TopicPage): Steps<Uint8Array> {
   const { records, position } = page;
-  const out = new ByteWriter(1024);
-  if (records.length > 0) writeSseEvent(out, "data", position, utf8Encoder.encode(yield* encodeTopicJson(records)));
-  out.bytes(encodeControl(page));
-  return out.written();
+  if (records.length === 0) return utf8Encoder.encode(controlEvent(page));
+  const json = utf8Encoder.encode(yield* encodeTopicJson(records));
+  return encodeSseEvent(sseFrame("data", position), [json], controlEvent(page));
 }
 
 function* eventChunks(page: TopicPage, json: Chunks = topicJsonChunks(page.records)): Chunks {
-  yield* sseEventChunks("data", page.position, json);
-  yield encodeControl(page);
+  yield* sseEventChunks(sseFrame("data", page.position), json);
+  yield utf8Encoder.encode(controlEvent(page));
 }
 
-function encodeControl({ position, isUpToDate, isEnd }: TopicPage): Uint8Array {
+function controlEvent({ position, isUpToDate, isEnd }: TopicPage): string {
   const control = { position, up_to_date: isUpToDate, ...(isEnd ? { closed: true } : {}) };
-  return encodeSseEvent("control", position, utf8Encoder.encode(JSON.stringify(control)));
+  return sseEventText(sseFrame("control", position), JSON.stringify(control));
 }

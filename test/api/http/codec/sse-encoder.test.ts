@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { encodeSseEvent, sseEventChunks } from "../../../../src/api/http/codec/sse-encoder.ts";
+import { encodeSseEvent, sseEventChunks, sseFrame } from "../../../../src/api/http/codec/sse-encoder.ts";
 import { MIB } from "../../../../src/lib/limits.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const encode = (payload: string, id: string | null = null) =>
-  new TextDecoder().decode(encodeSseEvent("data", id, new TextEncoder().encode(payload)));
+  new TextDecoder().decode(encodeSseEvent(sseFrame("data", id), [new TextEncoder().encode(payload)]));
 
 test("an event has its name, its id and its payload, with no space after the data colon", () => {
   expect(encode('[{"seq":6}]', "7")).toBe('event: data\nid: 7\ndata:[{"seq":6}]\n\n');
@@ -44,14 +44,23 @@ function encodeByLines(payload: Uint8Array): string {
 test("whole and chunked encoding produce the same event, wherever lines end", () => {
   const random = new SeededRandom(7);
   const alphabet = [0x0a, 0x0d, 0x20, 0x3a, 0x61, 0xff, 0x00];
-  const lengths = [...Array.from({ length: 300 }, () => random.below(12)), 64 * 1024, 200_001, 200_002];
+  const lengths = [...Array.from({ length: 300 }, () => random.below(12)), 2700, 2800, 64 * 1024, 200_001, 200_002];
   for (const length of lengths) {
     const payload = Uint8Array.from({ length }, () => random.pick(alphabet));
     const expected = encodeByLines(payload);
-    expect(Buffer.from(encodeSseEvent("data", null, payload)).toString("latin1") === expected).toBe(true);
+    expect(Buffer.from(encodeSseEvent(sseFrame("data", null), [payload])).toString("latin1") === expected).toBe(true);
     const cut = random.below(length + 1);
-    const chunks = sseEventChunks("data", null, [payload.subarray(0, cut), payload.subarray(cut)]);
+    const parts = [payload.subarray(0, cut), new Uint8Array(0), payload.subarray(cut)];
+    expect(Buffer.from(encodeSseEvent(sseFrame("data", null), parts, "more")).toString("latin1") === `${expected}more`).toBe(true);
+    const chunks = sseEventChunks(sseFrame("data", null), parts);
     expect(Array.from(chunks, (chunk) => Buffer.from(chunk).toString("latin1")).join("") === expected).toBe(true);
+  }
+});
+
+test("a payload of only line breaks is whole at every size around the limit of the shared buffer", () => {
+  for (let length = 2700; length < 2760; length++) {
+    const payload = new Uint8Array(length).fill(0x0a);
+    expect(Buffer.from(encodeSseEvent(sseFrame("data", null), [payload], "more")).toString()).toBe(`${encodeByLines(payload)}more`);
   }
 });
 
@@ -65,6 +74,8 @@ test("does not allocate per line", () => {
       return subarray(from, to);
     },
   });
-  expect(encodeSseEvent("data", null, payload).length).toBe("event: data\ndata:\n\n".length + payload.length * "\ndata:".length);
+  expect(encodeSseEvent(sseFrame("data", null), [payload]).length).toBe(
+    "event: data\ndata:\n\n".length + payload.length * "\ndata:".length,
+  );
   expect(views).toBeLessThan(100);
 });
