@@ -1,5 +1,5 @@
 /**
- * Measures the server's CPU time for things that each need a short stream of their own. 32 callers do one after another.
+ * Measures the server's CPU time for things that each need a short stream of their own. Each server has 32 callers, and all run at the same time.
  *
  *   bun bench/chats/short-streams.ts [--work stream|result] [--postgres] [--rounds 7] [--count 3000] EXECUTABLE...
  *
@@ -97,4 +97,5 @@ const contenders = servers.running.map((server) => {
   };
   return { label: server.label, measure };
 });
-await compare(values.work, contenders, { count: Number(values.rounds), warmUpCount: Math.ceil(WARM_UP_STREAMS / count) });
+const rounds = { count: Number(values.rounds), warmUpCount: Math.ceil(WARM_UP_STREAMS / count), isSimultaneous: true };
+await compare(values.work, contenders, rounds);
