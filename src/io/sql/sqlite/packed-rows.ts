@@ -1,5 +1,5 @@
 /**
- * A page of snapshot rows as it crosses from the worker to the main thread. A structured clone of each row's own array takes
+ * Snapshot rows as they cross between the worker and the main thread. A structured clone of each row's own array takes
  * several times as long as reading the row from the database.
  */
 import { concatBytes } from "../../../lib/bytes.ts";
