@@ -23,8 +23,12 @@ const ENDINGS: readonly Ending[] = ["done", "failed", "stopped", "lost"];
 
 export const ALIVE_RECORD: RelayRecord = { key: "alive", body: utf8Encoder.encode("null") };
 
+export function beginningBody(runId: string): string {
+  return JSON.stringify(runId);
+}
+
 export function beginningRecord(runId: string, continues: boolean): RelayRecord {
-  return { key: continues ? "continue" : "start", body: utf8Encoder.encode(JSON.stringify(runId)) };
+  return { key: continues ? "continue" : "start", body: utf8Encoder.encode(beginningBody(runId)) };
 }
 
 export function endRecord(ending: Ending): RelayRecord {
@@ -54,7 +58,7 @@ export function isBeginning(kind: RecordKind): boolean {
 }
 
 export function beginsRun(record: PicoRecord, runId: string): boolean {
-  return isBeginning(kindOf(record)) && record.text() === JSON.stringify(runId);
+  return isBeginning(kindOf(record)) && record.text() === beginningBody(runId);
 }
 
 /** An ending that this client does not know counts as a failure, so that it never looks like a complete run. */

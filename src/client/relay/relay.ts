@@ -5,12 +5,12 @@ import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { PicoRecord } from "../pico/records.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { beginningRecord, beginsRun, endRecord, isBeginning, kindOf } from "./format.ts";
+import { beginningBody, beginningRecord, beginsRun, endRecord, kindOf } from "./format.ts";
 import { type RelayProduce, Run } from "./run.ts";
-import { type RunPlace, RunReader } from "./run-reader.ts";
+import { RunReader } from "./run-reader.ts";
 import { respondWithRun } from "./run-response.ts";
+import { type RunPlace, readLastRecord, startsMessageWithoutId, surveyStream } from "./survey.ts";
 
 const CONTENT_TYPE = "application/json";
 const TTL_SECONDS_DEFAULT = 86_400;
@@ -60,7 +60,9 @@ export class PicoRelay {
     checkOptionNames("relay", options, ["ttlSeconds"]);
     const { ttlSeconds = TTL_SECONDS_DEFAULT } = options;
     if (!Number.isSafeInteger(ttlSeconds) || ttlSeconds < 1)
-      throw invalidInput(`option ttlSeconds is ${describeValue(ttlSeconds)}; pass a whole number of seconds, such as 86400`);
+      throw invalidInput(
+        `option ttlSeconds is ${typeof ttlSeconds === "number" ? ttlSeconds : describeValue(ttlSeconds)}; pass a whole number of seconds from 1 up, such as 86400`,
+      );
     this.#stream = stream;
     this.#seams = seams;
     this.#ttlSeconds = ttlSeconds;
@@ -75,7 +77,7 @@ export class PicoRelay {
    * Ends any earlier run, calls `produce`, and stores the values that it yields. Returns a response that follows them. A disconnect does
    * not end the run. If the call rejects, `produce` was not called.
    *
-   * Errors: `conflict` if the name is that of a stream which no relay has created.
+   * Errors: `conflict` if the name is that of a stream with the application's own records.
    */
   async start(produce: RelayProduce, options: RelayStartOptions = {}): Promise<Response> {
     checkStart(produce, options);
@@ -92,7 +94,7 @@ export class PicoRelay {
     } catch (error) {
       onError(error);
     }
-    return this.#respond({ from: ownFrom, ownFrom }, onError);
+    return this.#respond({ first: ownFrom - 1, firstBody: beginningBody(runId), ownFrom }, onError);
   }
 
   /**
@@ -101,9 +103,7 @@ export class PicoRelay {
    */
   async resume(options: CallOptions = {}): Promise<Response> {
     const call = callOptionsOf(onlySignal("resume", options));
-    const last = await this.#lastRecord(call);
-    const isOver = last === null || (kindOf(last) === "end" && this.#seams.clock.nowMs() - last.timestampMs > REPLAY_MS);
-    const place = isOver ? null : await this.#findLatestRun(call);
+    const place = await this.#findPresentRun(call);
     return place === null ? new Response(null, { status: 204 }) : this.#respond(place, this.#reporter(undefined));
   }
 
@@ -113,11 +113,19 @@ export class PicoRelay {
    */
   async stop(options: CallOptions = {}): Promise<boolean> {
     const call = callOptionsOf(onlySignal("stop", options));
-    const last = await this.#lastRecord(call);
-    if (last === null || kindOf(last) === "end") return false;
+    const last = await readLastRecord(this.#stream, call);
+    if (last === null || kindOf(last) === "end" || !(await surveyStream(this.#stream, call)).isRunning) return false;
     // The append is not conditional, because a busy run would move the tail before each attempt.
     await this.#stream.append(endRecord("stopped"), { producer: { id: this.#randomId(), epoch: 0, seq: 0 }, ...call });
     return true;
+  }
+
+  async #findPresentRun(call: CallOptions): Promise<RunPlace | null> {
+    const last = await readLastRecord(this.#stream, call);
+    if (last === null || (kindOf(last) === "end" && this.#seams.clock.nowMs() - last.timestampMs > REPLAY_MS)) return null;
+    const survey = await surveyStream(this.#stream, call);
+    const isReplayed = !survey.hasOwnRecords && !startsMessageWithoutId(survey);
+    return survey.isRunning || isReplayed ? survey.latest : null;
   }
 
   /** Appends the record that begins a run, and returns the position after it. */
@@ -137,9 +145,10 @@ export class PicoRelay {
     const { tail } = await this.#stream
       .create({ contentType: CONTENT_TYPE, ttlSeconds: this.#ttlSeconds, ...call })
       .catch((error: unknown) => (isStreamError(error, "conflict") ? this.#headOfOwnStream(call) : Promise.reject(error)));
-    if (tail === 0) return tail;
-    const [first] = (await this.#stream.read({ recordsMax: 1, ...call })).records;
-    if (first !== undefined && !isBeginning(kindOf(first))) throw this.#foreignStreamError();
+    const last = tail === 0 ? null : await readLastRecord(this.#stream, call);
+    // Every earlier start has made this check, so only what follows the last end can be new.
+    const isUnchecked = last !== null && kindOf(last) !== "end";
+    if (isUnchecked && (await surveyStream(this.#stream, call)).hasOwnRecords) throw this.#foreignStreamError();
     return tail;
   }
 
@@ -151,33 +160,8 @@ export class PicoRelay {
   }
 
   #foreignStreamError(): StreamError {
-    const problem = `the stream ${this.name} was not created by a relay, and a run would remove its records`;
+    const problem = `the stream ${this.name} has settings or records that are not from a relay, and a run would remove its records`;
     return new StreamError("conflict", `${problem}; give the relay a name of its own`);
-  }
-
-  async #lastRecord(call: CallOptions): Promise<PicoRecord | null> {
-    try {
-      return (await this.#stream.read({ from: { last: 1 }, ...call })).records.at(-1) ?? null;
-    } catch (error) {
-      if (isStreamError(error, "not_found")) return null;
-      throw error;
-    }
-  }
-
-  /** Reads the whole stream, because the trim of earlier runs may have failed or may be still to come. */
-  async #findLatestRun(call: CallOptions): Promise<RunPlace | null> {
-    let place = null as RunPlace | null;
-    try {
-      for await (const { records } of this.#stream.follow({ live: "off", ...call })) {
-        for (const record of records) place = placeAfter(record, place);
-      }
-      return place;
-    } catch (error) {
-      if (isStreamError(error, "not_found")) return null;
-      // A new run has trimmed the part that was being read.
-      if (isStreamError(error, "offset_gone")) return this.#findLatestRun(call);
-      throw error;
-    }
   }
 
   #respond(place: RunPlace, onError: (error: unknown) => void): Response {
@@ -196,13 +180,6 @@ export class PicoRelay {
     const { random } = this.#seams;
     return Array.from({ length: 2 }, () => Math.floor(random.fraction() * 2 ** 48).toString(36)).join("-");
   }
-}
-
-function placeAfter(record: PicoRecord, before: RunPlace | null): RunPlace | null {
-  const kind = kindOf(record);
-  if (!isBeginning(kind)) return before;
-  const ownFrom = record.seq + 1;
-  return { from: kind === "continue" && before !== null ? before.from : ownFrom, ownFrom };
 }
 
 function callOptionsOf(signal: AbortSignal | undefined): CallOptions {

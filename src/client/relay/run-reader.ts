@@ -5,12 +5,13 @@ import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { type Ending, endingOf, isBeginning, kindOf } from "./format.ts";
 import { SilenceWatch } from "./silence-watch.ts";
+import type { RunPlace } from "./survey.ts";
 
 /**
  * Besides the stored endings:
  * - `replaced`: a later run began before this one had ended.
  * - `overtaken`: a later run has trimmed values that this reader had not read.
- * - `unreadable`: the server has refused the read, or could not be reached within the client's retry limits.
+ * - `unreadable`: the stream was deleted, or the server has refused the read or could not be reached within the client's retry limits.
  */
 export type ReadEnding = Ending | "replaced" | "overtaken" | "unreadable";
 
@@ -18,13 +19,6 @@ export interface RunPart {
   /** JSON texts. */
   readonly values: readonly string[];
   readonly ending: ReadEnding | null;
-}
-
-export interface RunPlace {
-  /** The position of the first value to read, which may be in a run that this one continues. */
-  readonly from: number;
-  /** The position after the record that begins this run. The marks before it are those of earlier runs. */
-  readonly ownFrom: number;
 }
 
 export interface ReaderDeps {
@@ -41,7 +35,7 @@ interface Following {
 
 export class RunReader {
   readonly #deps: ReaderDeps;
-  readonly #ownFrom: number;
+  readonly #place: RunPlace;
   readonly #silence: SilenceWatch;
   #next: number;
   #streamTag: string | null = null;
@@ -49,10 +43,10 @@ export class RunReader {
   /** Set if the run is lost, but this reader may not store that. */
   #isLost = false;
 
-  constructor(deps: ReaderDeps, { from, ownFrom }: RunPlace) {
+  constructor(deps: ReaderDeps, place: RunPlace) {
     this.#deps = deps;
-    this.#next = from;
-    this.#ownFrom = ownFrom;
+    this.#place = place;
+    this.#next = place.first;
     this.#silence = new SilenceWatch(deps.stream, deps.clock, () => {
       this.#isLost = true;
       this.release();
@@ -98,11 +92,13 @@ export class RunReader {
   #partOf({ records, next, streamTag }: PicoPage): RunPart {
     this.#next = next;
     this.#streamTag = streamTag;
+    const { first, firstBody, ownFrom } = this.#place;
     const values: string[] = [];
     for (const record of records) {
+      if (record.seq === first && record.text() !== firstBody) return { values, ending: "unreadable" };
       const kind = kindOf(record);
       if (kind === "value") values.push(record.text() || "null");
-      else if (record.seq < this.#ownFrom) continue;
+      else if (record.seq < ownFrom) continue;
       else if (kind === "end") return { values, ending: endingOf(record) };
       else if (isBeginning(kind)) return { values, ending: "replaced" };
     }

@@ -70,6 +70,27 @@ describe("a run", () => {
     expect((await other.client.relay(name).resume()).status).toBe(204);
   });
 
+  test.each([
+    [{ type: "start", messageId: "m1" }, 200],
+    [{ type: "start" }, 204],
+  ])("that begins with %j is resumed while it runs, and gets %d after its end", async (chunk, status) => {
+    const { name, backend, other, source } = setUp();
+    await backend.start(name, source.push(chunk));
+    const page = await resumed(other, name);
+    source.end();
+    expect(await page.ended).toEqual([JSON.stringify(chunk), DONE]);
+    expect((await other.client.relay(name).resume()).status).toBe(status);
+  });
+
+  test("never sends the values of a stream that was deleted and created again", async () => {
+    const { name, backend, source } = setUp();
+    const unread = await backend.start(name, source.push(1).end());
+    await source.finished.promise;
+    await backend.client.stream(name).delete();
+    await new Page(await backend.start(name, new Source().push(2).end())).ended;
+    expect(await new Page(unread).ended).toEqual([errorEvent("The answer cannot be read.")]);
+  });
+
   test("that is silent appends alive each second, while its response sends comments and makes no checks", async () => {
     const { name, backend, source } = setUp();
     const page = new Page(await backend.start(name, source));
@@ -255,9 +276,20 @@ describe("a later run", () => {
       await backend.client.stream(name).create({ ...settings, body: "1" });
       expect(await backend.start(name, source).catch(String)).toContain("give the relay a name of its own");
       expect(source.signal).toBeNull();
+      expect(await backend.client.relay(name).stop()).toBe(false);
       expect(await stored(name)).toEqual(["1"]);
     },
   );
+
+  test("refuses to trim a record that the application has appended after a run", async () => {
+    const { name, backend, source } = setUp();
+    await new Page(await backend.start(name, source.end())).ended;
+    await backend.client.stream(name).append("1");
+    expect(await backend.client.relay(name).stop()).toBe(false);
+    expect((await backend.client.relay(name).resume()).status).toBe(204);
+    expect(await backend.start(name, new Source()).catch(String)).toContain("give the relay a name of its own");
+    expect(await stored(name)).toEqual(["start", 'end "done"', "1"]);
+  });
 });
 
 describe("failures", () => {
@@ -391,7 +423,7 @@ describe("memory", () => {
 
 test.each<[string, (client: PicoClient) => unknown]>([
   ['relay has no option "ttl"', (client) => client.relay("/a", { ttl: 5 } as never)],
-  ["option ttlSeconds is", (client) => client.relay("/a", { ttlSeconds: 0.5 })],
+  ["option ttlSeconds is 0.5", (client) => client.relay("/a", { ttlSeconds: 0.5 })],
   ["pass a function that takes a signal", (client) => client.relay("/a").start(new ReadableStream() as never)],
   ["option continues is", (client) => client.relay("/a").start(() => new ReadableStream(), { continues: "yes" as never })],
   ['start has no option "onEnd"', (client) => client.relay("/a").start(() => new ReadableStream(), { onEnd() {} } as never)],
