@@ -29,6 +29,13 @@ test("a misnamed URL gets its warning before the error for the missing one", () 
   expect(warn.mock.calls).toEqual([[expect.stringContaining('"baseUrl"')]]);
 });
 
+test("an unknown limit of retries gets a warning too", () => {
+  new PicoClient({ url, retry: { attempts: 3, totalMs: 1 } } as ClientOptions);
+  expect(warn.mock.calls).toEqual([
+    [expect.stringContaining('the retry of PicoClient has no option "attempts", and ignores it; use attemptsMax')],
+  ]);
+});
+
 test("known options get no warning", () => {
   const options: Required<ClientOptions> = { url, token: "secret", timeoutMs: 1, silenceMs: 1, retry: {}, seams: {} };
   new DurableStreamsClient(options);
