@@ -80,3 +80,10 @@ function quote(word: string): string {
 function lastLines(lines: readonly string[]): string {
   return lines.slice(-LAST_LINES_SHOWN).join("\n");
 }
+
+/** On two cores a tier takes as long as its CPU time allows, and a step's own time says more about its neighbours. */
+export function formatCostliestSteps(results: readonly StepResult[]): string {
+  const costliest = results.toSorted((left, right) => right.cpuSeconds - left.cpuSeconds).slice(0, SLOWEST_FILES_SHOWN);
+  const lines = costliest.map(({ step, cpuSeconds }) => `${cpuSeconds.toFixed(1).padStart(7)} s  ${step.name}`);
+  return ["The steps with the most CPU time:", ...lines].join("\n");
+}

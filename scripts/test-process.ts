@@ -49,6 +49,8 @@ interface Verdict {
 export interface StepResult extends Verdict {
   readonly step: Step;
   readonly seconds: number;
+  /** Includes the processes that the step has started and waited for. */
+  readonly cpuSeconds: number;
   readonly output: string;
   /** A program counts as one file. */
   readonly fileTimes: readonly FileTime[];
@@ -94,6 +96,7 @@ export async function runStep(step: Step, { executable, allowsSkips, signal }: S
       counts,
       failure: hasTimedOut ? `timed out after ${limitMinutes} min` : failure,
       seconds,
+      cpuSeconds: Number(child.resourceUsage()?.cpuTime.total ?? 0) / 1e6,
       output: readFileSync(outputPath, "utf8"),
       fileTimes: step.kind === "program" ? [{ file: [step.file, ...step.arguments].join(" "), seconds }] : readFileTimes(report),
       failedTests: readFailedTests(report),

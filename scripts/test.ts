@@ -6,7 +6,7 @@
  *   bun scripts/test.ts BUN_TEST_ARGUMENT...
  *
  * `--step` runs only the steps whose names contain NAME, `--no-build` uses `dist/pico` as it is, and `--slowest` lists the slowest
- * files. `--changed` runs the first-tier tests of the folders that have changed. Other arguments go to `bun test`, as in
+ * files and steps. `--changed` runs the first-tier tests of the folders that have changed. Other arguments go to `bun test`, as in
  * `npm test -- test/cli -t precedence`. These two forms build nothing, and their tests run the sources.
  *
  * The steps of a stage run concurrently, one more than the number of cores, because most steps spend some time waiting.
@@ -21,7 +21,7 @@ import { availableParallelism } from "node:os";
 import { join, posix } from "node:path";
 import { findChangedFiles, findUntested, selectTests } from "./test-changes.ts";
 import { findTestFiles, ROOT, type Tier } from "./test-files.ts";
-import { formatFailure, formatSlowestFiles, formatStepLine } from "./test-output.ts";
+import { formatCostliestSteps, formatFailure, formatSlowestFiles, formatStepLine } from "./test-output.ts";
 import { runStep, type StepResult } from "./test-process.ts";
 import { addCounts, formatCounts, NO_COUNTS, readJsonCounts } from "./test-report.ts";
 import { asPath, type BunTestStep, type Stage, type Step } from "./test-step.ts";
@@ -53,7 +53,7 @@ process.exit(await main(readOptions(process.argv.slice(2))));
 async function main(options: Options): Promise<number> {
   const isSelection = options.isChangedOnly || options.bunTestArguments.length > 0;
   const results = isSelection ? await runSelection(options) : await runTier(options);
-  if (options.listsSlowest) console.log(`\n${formatSlowestFiles(results)}`);
+  if (options.listsSlowest) console.log(`\n${formatSlowestFiles(results)}\n\n${formatCostliestSteps(results)}`);
   // Failures come last, because people read a log from the bottom.
   const failed = results.filter(({ failure }) => failure !== null);
   for (const result of failed) console.log(`\n${formatFailure(result, options.tier)}`);
