@@ -10,6 +10,7 @@ const REPORTS = {
   "only a result": [{ result: { total: 7 } }],
   "its start, progress and a result together": [{ started: true, progress: steps(2), result: null }],
   "more events than a read without a position gets": [{ progress: steps(30), result: 7 }],
+  "a result that is larger than a page": [{ started: true, result: "a".repeat(1_100_000) }],
   "a result after an earlier report": [{ progress: steps(2) }, { result: 7 }],
 };
 
@@ -31,6 +32,6 @@ test.each(CASES)("a job reports %s, and a read with %p waits for it", async (_na
   while (addWaiter.mock.calls.length === 0) await Bun.sleep(1);
   await report(reports.at(-1));
   const stored = await read(0);
-  expect(stored.end).toEqual({ type: "result", value: reports.at(-1).result });
+  expect((await queue.call("GET", `/messages/${ref}/output`)).end).toEqual({ type: "result", value: reports.at(-1).result });
   expect(await waiting).toEqual(stored);
 });
