@@ -35,6 +35,7 @@ import { checkTracing, type Tracing } from "./queue/tracing.ts";
 import { toWorkSettings, type WorkOptions } from "./queue/work-options.ts";
 import { QueueWorker } from "./queue/worker.ts";
 import { PicoRelay, type RelayOptions } from "./relay/relay.ts";
+import { relayTransport } from "./relay/transport.ts";
 
 export interface PicoClientOptions extends ClientOptions {
   /** Hooks that carry a trace from the sender of a job to each of its attempts. */
@@ -81,6 +82,7 @@ export class PicoClient {
   }
 
   readonly #transport: Transport;
+  readonly #relayTransport: Transport;
   readonly #tracing: Tracing;
   readonly #queueSenders: QueueSenders = new Map();
 
@@ -88,6 +90,7 @@ export class PicoClient {
   constructor(options: PicoClientOptions) {
     warnOfUnknownOptions("PicoClient", options, [...CLIENT_OPTION_NAMES, "tracing"]);
     this.#transport = new Transport(options, picoError);
+    this.#relayTransport = relayTransport(options, this.#transport.seams.fetch);
     this.#tracing = checkTracing(options.tracing ?? {});
   }
 
@@ -109,7 +112,7 @@ export class PicoClient {
    * stream of this name to HTTP responses that can be resumed and stopped. Throws `bad_request` if the name is invalid.
    */
   relay(name: string, options: RelayOptions = {}): PicoRelay {
-    return new PicoRelay(this.stream(name), this.#transport.seams, options);
+    return new PicoRelay(new PicoStream(this.#relayTransport, normalizeName(name)), this.#transport.seams, options);
   }
 
   /** Returns the download of a record's `payload` without sending a request. Call its `bytes`, `blob` or `stream`. */

@@ -13,6 +13,8 @@ export interface Incoming {
   readonly headers: Record<string, string>;
   readonly complete: boolean;
   destroy(): void;
+  pause(): void;
+  resume(): void;
   on(event: "data" | "end" | "error", listener: (value: Uint8Array) => void): Incoming;
 }
 
@@ -53,13 +55,20 @@ export function toResponse(incoming: Incoming): Response {
   const body = new ReadableStream<Uint8Array>({
     start(controller) {
       // A chunk is a `Buffer`, whose methods differ from those of the arrays that `fetch` yields.
-      incoming.on("data", (chunk) => isCancelled || controller.enqueue(new Uint8Array(chunk)));
+      incoming.on("data", (chunk) => {
+        if (isCancelled) return;
+        controller.enqueue(new Uint8Array(chunk));
+        if ((controller.desiredSize ?? 0) <= 0) incoming.pause();
+      });
       incoming.on("end", () => isCancelled || controller.close());
       incoming.on("error", (error) => controller.error(error));
     },
+    pull: () => void incoming.resume(),
     cancel() {
       isCancelled = true;
-      if (!incoming.complete) incoming.destroy();
+      // A complete response must still be read to its end, or its connection would not be reused.
+      if (incoming.complete) incoming.resume();
+      else incoming.destroy();
     },
   });
   return new Response(status === 204 ? null : body, { status, headers });

@@ -6,11 +6,12 @@ import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
+import { startsMessageWithoutId } from "./ai-sdk.ts";
 import { beginningBody, beginningRecord, beginsRun, endRecord, kindOf } from "./format.ts";
 import { type RelayProduce, Run } from "./run.ts";
 import { RunReader } from "./run-reader.ts";
 import { respondWithRun } from "./run-response.ts";
-import { type RunPlace, readLastRecord, startsMessageWithoutId, surveyStream } from "./survey.ts";
+import { type RunPlace, readLastRecord, surveyStream } from "./survey.ts";
 
 const CONTENT_TYPE = "application/json";
 const TTL_SECONDS_DEFAULT = 86_400;
@@ -124,7 +125,7 @@ export class PicoRelay {
     const last = await readLastRecord(this.#stream, call);
     if (last === null || (kindOf(last) === "end" && this.#seams.clock.nowMs() - last.timestampMs > REPLAY_MS)) return null;
     const survey = await surveyStream(this.#stream, call);
-    const isReplayed = !survey.hasOwnRecords && !startsMessageWithoutId(survey);
+    const isReplayed = !survey.hasOwnRecords && !startsMessageWithoutId(survey.firstValue ?? "");
     return survey.isRunning || isReplayed ? survey.latest : null;
   }
 

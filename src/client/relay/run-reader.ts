@@ -3,6 +3,7 @@ import type { ClientClock } from "../core/environment.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
+import { isErrorChunk } from "./ai-sdk.ts";
 import { type Ending, endingOf, isBeginning, kindOf } from "./format.ts";
 import { SilenceWatch } from "./silence-watch.ts";
 import type { RunPlace } from "./survey.ts";
@@ -97,8 +98,12 @@ export class RunReader {
     for (const record of records) {
       if (record.seq === first && record.text() !== firstBody) return { values, ending: "unreadable" };
       const kind = kindOf(record);
-      if (kind === "value") values.push(record.text() || "null");
-      else if (record.seq < ownFrom) continue;
+      const isOfEarlierRun = record.seq < ownFrom;
+      if (kind === "value") {
+        const text = record.text() || "null";
+        // A later run has gone on after that error.
+        if (!(isOfEarlierRun && isErrorChunk(text))) values.push(text);
+      } else if (isOfEarlierRun) continue;
       else if (kind === "end") return { values, ending: endingOf(record) };
       else if (isBeginning(kind)) return { values, ending: "replaced" };
     }

@@ -6,22 +6,24 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import { errorChunk, INTERRUPTED_CHUNK } from "./ai-sdk.ts";
 import type { ReadEnding, RunPart, RunReader } from "./run-reader.ts";
 
 /** Servers and proxies cut a silent response, Bun after 10 s. It is silent during a tool, in an outage, and until a dead run is noticed. */
 export const COMMENT_MS = 3000;
 const COMMENT = ":\n\n";
 const HEADERS = { "content-type": "text/event-stream", "cache-control": "no-cache, no-transform", "x-accel-buffering": "no" };
+const DONE = "[DONE]";
 
-/** The texts reach a page, so they say nothing about the cause. */
-const ERROR_TEXTS: Readonly<Record<ReadEnding, string | null>> = {
-  done: null,
-  stopped: null,
-  replaced: null,
-  failed: "The answer failed.",
-  lost: "The answer was interrupted.",
-  overtaken: "The answer was replaced by a newer one.",
-  unreadable: "The answer cannot be read.",
+/** The data of a response's last events. The errors reach a page, so they say nothing about the cause. */
+const LAST_EVENTS: Readonly<Record<ReadEnding, readonly string[]>> = {
+  done: [DONE],
+  stopped: [INTERRUPTED_CHUNK, DONE],
+  replaced: [INTERRUPTED_CHUNK, DONE],
+  failed: [errorChunk("The answer failed.")],
+  lost: [errorChunk("The answer was interrupted.")],
+  overtaken: [errorChunk("The answer was replaced by a newer one.")],
+  unreadable: [errorChunk("The answer cannot be read.")],
 };
 
 export function respondWithRun(reader: RunReader, clock: ClientClock): Response {
@@ -91,12 +93,6 @@ class RunEvents {
 
 function eventsOf({ values, ending }: RunPart): string {
   // A run writes no line breaks, but a record from another program may have some between its tokens. They would end the event.
-  const events = values.map((value) => eventOf(value.replace(/[\r\n]/g, " "))).join("");
-  if (ending === null) return events;
-  const errorText = ERROR_TEXTS[ending];
-  return events + eventOf(errorText === null ? "[DONE]" : JSON.stringify({ type: "error", errorText }));
-}
-
-function eventOf(data: string): string {
-  return `data: ${data}\n\n`;
+  const lines = values.map((value) => value.replace(/[\r\n]/g, " "));
+  return [...lines, ...(ending === null ? [] : LAST_EVENTS[ending])].map((data) => `data: ${data}\n\n`).join("");
 }

@@ -1,5 +1,4 @@
 /** Finds out what a relay's stream holds. */
-import { isObject } from "../../lib/json-value.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoRecord } from "../pico/records.ts";
@@ -20,8 +19,8 @@ export interface Survey {
   latest: RunPlace | null;
   /** True if the latest run has no end. */
   isRunning: boolean;
-  /** The first value of its replay. */
-  firstValue: PicoRecord | null;
+  /** The text of the first value of its replay. */
+  firstValue: string | null;
   /** True if a record lies outside all runs, so that the application has stored it. */
   hasOwnRecords: boolean;
 }
@@ -50,19 +49,6 @@ export async function surveyStream(stream: PicoStream, call: CallOptions): Promi
   }
 }
 
-/**
- * The AI SDK starts a message without an id unless it is given `generateMessageId`. A page that has loaded the saved answer could not
- * match a replay of it, and would show it twice.
- */
-export function startsMessageWithoutId({ firstValue }: Survey): boolean {
-  try {
-    const chunk = firstValue?.json();
-    return isObject(chunk) && chunk.type === "start" && !chunk.messageId;
-  } catch {
-    return false;
-  }
-}
-
 function emptySurvey(): Survey {
   return { latest: null, isRunning: false, firstValue: null, hasOwnRecords: false };
 }
@@ -79,6 +65,6 @@ function note(survey: Survey, record: PicoRecord): void {
   } else if (kind === "other" || !survey.isRunning) {
     survey.hasOwnRecords = true;
   } else if (kind === "value") {
-    survey.firstValue ??= record;
+    survey.firstValue ??= record.text();
   }
 }

@@ -37,7 +37,7 @@ export const relayCases: readonly ClientCase[] = [
         new ReadableStream({ start: (controller) => signal.addEventListener("abort", () => controller.close()) });
       const response = await pico.relay(name).start(produce, { waitUntil: (run) => (running = run) });
       equal(await pico.relay(name).stop(), true, "the first stop");
-      equal(await eventsOf(response), ["[DONE]"], "the events");
+      equal(await eventsOf(response), ['{"type":"finish","finishReason":"interrupted"}', "[DONE]"], "the events");
       await running;
       equal(await pico.relay(name).stop(), false, "the second stop");
     },

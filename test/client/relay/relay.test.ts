@@ -5,6 +5,7 @@ import { MemoryNode } from "../../support/memory-node.ts";
 import { Backend, errorEvent, newName, Page, Source, until } from "./stage.ts";
 
 const DONE = "[DONE]";
+const STOPPED = '{"type":"finish","finishReason":"interrupted"}';
 const FAILED = errorEvent("The answer failed.");
 const INTERRUPTED = errorEvent("The answer was interrupted.");
 
@@ -158,7 +159,7 @@ describe("a stop", () => {
     const page = new Page(await backend.start(name, source.push(1)));
     await page.shows(1);
     expect(await other.client.relay(name).stop()).toBe(true);
-    expect(await page.ended).toEqual(["1", DONE]);
+    expect(await page.ended).toEqual(["1", STOPPED, DONE]);
     await backend.pass(1000);
     expect(source.signal?.reason).toMatchObject({ name: "AbortError" });
     source.push(2).end();
@@ -222,7 +223,7 @@ describe("a later run", () => {
     await source.finished.promise;
     later.end();
     expect([await first.ended, await second.ended]).toEqual([
-      ["1", DONE],
+      ["1", STOPPED, DONE],
       ["3", DONE],
     ]);
     await later.finished.promise;
@@ -250,6 +251,15 @@ describe("a later run", () => {
     expect(await own.ended).toEqual(["2", "3", DONE]);
     expect(await tab.ended).toEqual(["1", "2", "3", DONE]);
     expect(await stored(name)).toEqual(["start", "1", 'end "done"', "continue", "2", "3", 'end "done"']);
+  });
+
+  test("that continues after an error is replayed without that, but with an error of its own", async () => {
+    const { name, backend, other, source } = setUp();
+    const error = { type: "error", errorText: "rate limit" };
+    const toolError = { type: "tool-output-error", errorText: "no such order" };
+    await new Page(await backend.start(name, source.push(toolError, error).end())).ended;
+    await backend.start(name, new Source().push(2, error).end(), { continues: true });
+    expect(await (await resumed(other, name)).ended).toEqual([JSON.stringify(toolError), "2", JSON.stringify(error), DONE]);
   });
 
   test("gives an error to a reader whose values it has trimmed", async () => {
@@ -382,6 +392,51 @@ describe("failures", () => {
     const foreign = ["1\n\ndata: [DONE]", { key: Uint8Array.of(0xff), body: "2" }, { key: "end", body: '"paused"' }];
     await backend.client.stream(name).append(foreign);
     expect(await page.ended).toEqual(["1  data: [DONE]", FAILED]);
+  });
+});
+
+describe("with the client's defaults", () => {
+  test("a run and its reader give up on a frozen node before the run counts as dead", async () => {
+    const [name, backend, source] = [newName(), new Backend(node, {}), new Source()];
+    const response = await backend.start(name, source);
+    const frozen = new Set<string>();
+    backend.intercept = (line, send, _headers, signal) => {
+      const kind = line.includes("live=sse") ? "events" : line.split(" ")[0];
+      if (frozen.has(kind)) return send();
+      frozen.add(kind);
+      return new Promise((_resolve, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+    };
+    const page = new Page(response);
+    source.push(1);
+    await backend.pass(8000);
+    expect(await stored(name)).toContain("1");
+    await backend.pass(8000);
+    await page.shows(1);
+    source.end();
+    expect(await backend.passUntil(page.ended)).toEqual(["1", DONE]);
+  });
+
+  test("a run outlasts an outage of 55 s", async () => {
+    const [name, backend, source] = [newName(), new Backend(node, {}), new Source()];
+    const page = new Page(await backend.start(name, source));
+    backend.intercept = refuse;
+    source.push(1).end();
+    await backend.pass(55_000);
+    backend.intercept = (_line, send) => send();
+    expect(await backend.passUntil(page.ended)).toEqual(["1", DONE]);
+  });
+
+  test("more open responses than Bun runs calls of fetch hold up neither the run nor the process", async () => {
+    const { name, source } = setUp();
+    // Without timeouts, a request that waits for a free place would wait until the end of the test.
+    const relay = new PicoClient({ url: node.pico, timeoutMs: 2 ** 30, silenceMs: 2 ** 30 }).relay(name);
+    const pages = [new Page(await relay.start(source.push(1).produce))];
+    while (pages.length < 270) pages.push(new Page(await relay.resume()));
+    source.push(2);
+    for (const page of pages) await page.shows(2);
+    expect((await fetch(`${node.admin}/ready`)).status).toBe(200);
+    source.end();
+    for (const page of pages) expect(await page.ended).toEqual(["1", "2", DONE]);
   });
 });
 

@@ -1,5 +1,5 @@
 /** A relay on a real node, with a clock that the test moves and requests that it can break. */
-import { type Fetch, PicoClient, type RelayStartOptions } from "../../../src/client/index.ts";
+import { type ClientOptions, type Fetch, PicoClient, type RelayStartOptions } from "../../../src/client/index.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import type { MemoryNode } from "../../support/memory-node.ts";
 
@@ -21,13 +21,12 @@ export class Backend {
   /** The number of event streams that are open. */
   liveReads = 0;
   /** Replaces a request, and may send it with `send`. */
-  intercept: (line: string, send: () => Promise<Response>, headers: Headers) => Promise<Response> = (_line, send) => send();
+  intercept: (line: string, send: () => Promise<Response>, headers: Headers, signal: AbortSignal) => Promise<Response> = (_line, send) =>
+    send();
   #inFlight = 0;
 
-  constructor(node: MemoryNode, token?: string) {
-    const retry = { attemptsMax: 1000, totalMs: 60_000 };
-    const seams = { clock: this.clock, fetch: this.#fetch };
-    this.client = new PicoClient({ url: node.pico, token, retry, timeoutMs: NEVER_MS, silenceMs: NEVER_MS, seams });
+  constructor(node: MemoryNode, limits: Partial<ClientOptions> = { timeoutMs: NEVER_MS, silenceMs: NEVER_MS }) {
+    this.client = new PicoClient({ url: node.pico, ...limits, seams: { clock: this.clock, fetch: this.#fetch } });
   }
 
   start(name: string, source: Source, options: RelayStartOptions = {}): Promise<Response> {
@@ -77,7 +76,7 @@ export class Backend {
         this.#inFlight -= 1;
       }
     };
-    return this.intercept(line, send, init.headers);
+    return this.intercept(line, send, init.headers, init.signal);
   };
 }
 

@@ -134,7 +134,7 @@ describe("a relay", () => {
     const page = new Page(await stage.chat("start", "first"));
     await page.shows(1);
     expect(await (await stage.chat("stop")).json()).toBe(true);
-    expect(await page.ended).toEqual(['"first"', "[DONE]"]);
+    expect(await page.ended).toEqual(['"first"', '{"type":"finish","finishReason":"interrupted"}', "[DONE]"]);
     const { value: saved } = await stage.client.stream("/stream").records().next();
     expect(saved?.text()).toBe("saved after the stop");
   });
