@@ -63,7 +63,7 @@ const processes: Stage = [
   ),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
   secondTierTests("official Durable Streams clients", ["test/e2e/interop/clients"], 40, 10),
-  secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 15, 10),
+  secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   // Five clients, and the script and six seeds of the differential test.

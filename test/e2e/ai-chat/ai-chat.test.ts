@@ -142,6 +142,20 @@ describeInBrowser("the AI chat example", () => {
     });
   });
 
+  test("a Stop that overtakes its question still ends the answer", async () => {
+    application.gate.holdAt("Lisbon,");
+    const tab = await ChatTab.open(context, `${application.url}/chat`);
+    const asking = Promise.withResolvers<Route>();
+    await tab.page.route(/\/api\/chat\/[^/]+$/, asking.resolve);
+    await tab.ask(QUESTION);
+    const heldRequest = await asking.promise;
+    const [firstStop] = await Promise.all([tab.page.waitForResponse("**/stop"), tab.press("Stop")]);
+    expect(await firstStop.json()).toEqual({ stopped: false });
+    await heldRequest.continue();
+    await tab.page.getByText(ANSWERING).waitFor({ state: "detached" });
+    expect(application.gate.reached).not.toContain(TOOL);
+  });
+
   test("at /chat, a killed backend interrupts the answer, and the history survives", async () => {
     const tab = await ChatTab.open(context, `${application.url}/chat`);
     await tab.ask(QUESTION);

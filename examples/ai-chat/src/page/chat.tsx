@@ -1,9 +1,10 @@
 import { useChat } from "@ai-sdk/react";
 import { DefaultChatTransport, isTextUIPart } from "ai";
-import { type ReactNode, useState } from "react";
+import type { ReactNode } from "react";
 import type { ChatMessage } from "../history";
 import { Message } from "./message";
 import { OutageNotice } from "./outage-notice";
+import { useStop } from "./use-stop";
 
 interface ChatProps {
   /** `/api/chat` or `/api/agent`. The page is the same for both. */
@@ -26,17 +27,10 @@ export function Chat({ api, chatId, history }: ChatProps): ReactNode {
       }),
     }),
   });
-  const [hasStopFailed, setHasStopFailed] = useState(false);
   const isAnswering = status === "submitted" || status === "streaming";
-
-  // The `stop` of `useChat` would only disconnect this page. This ends the answer, and with it the response of every page.
-  async function stop(): Promise<void> {
-    const response = await fetch(`${api}/${chatId}/stop`, { method: "POST" }).catch(() => null);
-    setHasStopFailed(!response?.ok);
-  }
+  const { stop, hasFailed: hasStopFailed } = useStop(`${api}/${chatId}/stop`, isAnswering);
 
   function ask(form: FormData): void {
-    setHasStopFailed(false);
     void sendMessage({ text: String(form.get("question")) });
   }
 
