@@ -10,7 +10,7 @@
  */
 import type { Clock } from "../clock.ts";
 
-/** The lines share this many reads in a turn. Fewer would spend more time on the turns than on the readers. */
+/** The long lines share this many reads in a turn. Fewer would spend more time on the turns than on the readers. */
 export const READS_PER_TURN_MIN = 8;
 export const READS_PER_TURN_MAX = 32;
 /** A line gets this many however many lines there are, which is enough for a chat that is open in several tabs. */
@@ -66,11 +66,16 @@ export class TurnQueue {
   /** Readers that are woken during the turn wait for the next one. */
   #serveTurn(): void {
     this.#isScheduled = false;
-    const lines = this.#lines;
-    const share = Math.max(Math.floor(this.#readsOfTurn() / lines.size), READS_PER_LINE_MIN);
     const turn: Woken[] = [];
+    const longLines: [LineName | Woken, Line][] = [];
+    for (const [key, line] of this.#lines) {
+      if (line.readers.length - line.next <= READS_PER_LINE_MIN) take(line, READS_PER_LINE_MIN, turn);
+      else longLines.push([key, line]);
+    }
+    // Many short lines make the turns long and few, so the long lines get as many reads as those.
+    const share = Math.max(Math.floor(Math.max(this.#readsOfTurn(), turn.length) / longLines.length), READS_PER_LINE_MIN);
     this.#lines = new Map();
-    for (const [key, line] of lines) {
+    for (const [key, line] of longLines) {
       take(line, share, turn);
       if (line.next < line.readers.length) this.#lines.set(key, line);
     }

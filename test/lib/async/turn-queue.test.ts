@@ -49,8 +49,17 @@ describe("TurnQueue", () => {
   test("a chat's reader does not wait behind the 5,000 of another stream, whose turns stay short", () => {
     const { add, served, runTurn } = startQueue(5000);
     add(-1, "chat");
-    expect(runTurn(0)).toBeLessThanOrEqual(READS_PER_TURN_MIN);
+    expect(runTurn(0)).toBe(READS_PER_TURN_MIN + 1);
     expect(served).toContain(-1);
+  });
+
+  test("the 1,000 readers of one stream get as many reads as hundreds of busy chats", () => {
+    const { add, served, runTurn } = startQueue(1000);
+    for (let turn = 0; turn < 4; turn++) {
+      for (let chat = 0; chat < 250; chat++) add(-1, chat);
+      expect(runTurn(0)).toBe(500);
+    }
+    expect(served.filter((reader) => reader >= 0)).toHaveLength(1000);
   });
 
   test("a line that never empties serves each reader once, in order", () => {
