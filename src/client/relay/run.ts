@@ -7,9 +7,9 @@
  */
 import type { ClientClock } from "../core/environment.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
-import { isStreamError } from "../core/stream-error.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { ALIVE_RECORD, type Ending, endRecord, valueRecord } from "./format.ts";
+import { ALIVE_RECORD, type Ending, endingOf, endRecord, kindOf, valueRecord } from "./format.ts";
 import { OutgoingRecords } from "./outgoing-records.ts";
 
 export const ALIVE_MS = 1000;
@@ -83,10 +83,19 @@ export class Run {
     const isStopped = isStreamError(error, "match_failed") || isStreamError(error, "not_found");
     this.#outgoing.close();
     this.#abort(isStopped ? "the run was stopped or replaced" : "the run cannot be stored");
-    if (isStopped) return;
+    if (isStopped) return this.#reportIfLost();
     this.#deps.onError(error);
     // If this fails too, readers find the run lost.
     await this.#deps.stream.append(endRecord("failed"), { expectedTail: this.#tail }).catch(() => undefined);
+  }
+
+  /** Nobody else can tell the application that its living run was taken for dead. */
+  async #reportIfLost(): Promise<void> {
+    const page = await this.#deps.stream.read({ from: this.#tail, recordsMax: 1 }).catch(() => null);
+    const record = page?.records[0];
+    if (record === undefined || kindOf(record) !== "end" || endingOf(record) !== "lost") return;
+    const problem = `a reader has ended the run of ${this.#deps.stream.name} as interrupted, because it stored nothing for 12 s`;
+    this.#deps.onError(new StreamError("conflict", `${problem}; check the limits of the token, and whether the event loop was blocked`));
   }
 
   /** The SDKs of models recognize an abort by the name of its reason. */

@@ -346,6 +346,7 @@ describe("failures", () => {
     source.push(2);
     await source.finished.promise;
     expect(await stored(name)).toEqual(["start", "1", 'end "lost"']);
+    expect(backend.errors.map(String)).toEqual([expect.stringContaining("as interrupted, because it stored nothing for 12 s")]);
   });
 
   test("an outage is not silence, and responses send comments through it", async () => {
