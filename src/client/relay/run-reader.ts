@@ -5,8 +5,12 @@ import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { isErrorChunk } from "./ai-sdk.ts";
 import { type Ending, endingOf, isBeginning, kindOf } from "./format.ts";
-import { SilenceWatch } from "./silence-watch.ts";
+import { ALIVE_MS } from "./run.ts";
+import { waitOutSilence } from "./silence.ts";
 import type { RunPlace } from "./survey.ts";
+
+/** Long enough for the next `alive` to arrive, so that the readers of a living run make no checks. */
+const SILENCE_MS = 3 * ALIVE_MS;
 
 /**
  * Besides the stored endings:
@@ -37,57 +41,80 @@ interface Following {
 export class RunReader {
   readonly #deps: ReaderDeps;
   readonly #place: RunPlace;
-  readonly #silence: SilenceWatch;
   #next: number;
   #streamTag: string | null = null;
   #following: Following | null = null;
-  /** Set if the run is lost, but this reader may not store that. */
-  #isLost = false;
+  /** Ends the checks of a silent run. */
+  #checking: AbortController | null = null;
+  #isReleased = false;
 
   constructor(deps: ReaderDeps, place: RunPlace) {
     this.#deps = deps;
     this.#place = place;
     this.#next = place.first;
-    this.#silence = new SilenceWatch(deps.stream, deps.clock, () => {
-      this.#isLost = true;
-      this.release();
-    });
   }
 
   /** Waits for values or the ending. Never rejects. */
   async read(): Promise<RunPart> {
-    this.#following ??= this.#follow();
-    const { pages, closing } = this.#following;
+    this.#isReleased = false;
     try {
       for (;;) {
-        this.#silence.begin(this.#next, closing.signal);
-        const { done, value: page } = await pages.next();
-        // Somebody has closed the stream, so the run cannot go on.
-        if (done === true) return { values: [], ending: "lost" };
+        const followed = await this.#nextFollowedPage();
+        const page = followed === "silent" ? await this.#waitOutSilence() : followed;
+        if (page === null) return { values: [], ending: "lost" };
         const part = this.#partOf(page);
         if (part.values.length > 0 || part.ending !== null) return part;
+        if (this.#isReleased) return { values: [], ending: "unreadable" };
       }
     } catch (error) {
-      if (this.#isLost) return { values: [], ending: "lost" };
       if (isStreamError(error, "offset_gone")) return { values: [], ending: "overtaken" };
-      if (!closing.signal.aborted && !isStreamError(error, "not_found")) this.#deps.onError(error);
+      if (!this.#isReleased && !isStreamError(error, "not_found")) this.#deps.onError(error);
       return { values: [], ending: "unreadable" };
-    } finally {
-      this.#silence.end();
     }
   }
 
   /** Closes the connection, which ends a `read` in progress. A later `read` goes on from the same position. */
   release(): void {
-    this.#following?.closing.abort();
-    void this.#following?.pages.return().catch(() => undefined);
-    this.#following = null;
+    this.#isReleased = true;
+    this.#checking?.abort();
+    this.#stopFollowing();
+  }
+
+  /**
+   * Returns null if somebody has closed the stream. A silent run's reader gives up its connection, which may lead to a frozen node, or
+   * be the very one that the limit of the token denies to the run.
+   */
+  async #nextFollowedPage(): Promise<PicoPage | "silent" | null> {
+    this.#following ??= this.#follow();
+    const { pages, closing } = this.#following;
+    const timer = this.#deps.clock.schedule(SILENCE_MS, () => this.#stopFollowing());
+    try {
+      return (await pages.next()).value ?? null;
+    } catch (error) {
+      if (closing.signal.aborted && !this.#isReleased) return "silent";
+      throw error;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  #waitOutSilence(): Promise<PicoPage | null> {
+    const { stream, clock } = this.#deps;
+    this.#checking = new AbortController();
+    if (this.#isReleased) this.#checking.abort();
+    return waitOutSilence(stream, clock, { from: this.#next, streamTag: this.#streamTag, signal: this.#checking.signal });
   }
 
   #follow(): Following {
     const closing = new AbortController();
     const pages = this.#deps.stream.follow({ from: this.#next, streamTag: this.#streamTag, live: "sse", signal: closing.signal });
     return { pages, closing };
+  }
+
+  #stopFollowing(): void {
+    this.#following?.closing.abort();
+    void this.#following?.pages.return().catch(() => undefined);
+    this.#following = null;
   }
 
   #partOf({ records, next, streamTag }: PicoPage): RunPart {

@@ -5,7 +5,7 @@ import { Transport } from "../http/transport.ts";
 import { picoError } from "../pico/errors.ts";
 
 /** A frozen node never responds. The run must give up on it and reach the next owner before its readers have made their ten checks there. */
-export const RELAY_TIMEOUT_MS = 5000;
+const RELAY_TIMEOUT_MS = 5000;
 const PAUSE_MS_MAX = 2000;
 
 /** `fetch` is that of the client's own transport. */
@@ -13,7 +13,6 @@ export function relayTransport(options: ClientOptions, fetch: Fetch): Transport 
   const relayOptions: ClientOptions = {
     ...options,
     timeoutMs: options.timeoutMs ?? RELAY_TIMEOUT_MS,
-    silenceMs: options.silenceMs ?? RELAY_TIMEOUT_MS,
     // Only the total time limits the retries, so an answer outlasts a restart of up to a minute.
     retry: { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: PAUSE_MS_MAX, ...options.retry },
     // Under Bun, 256 open responses would otherwise hold up every other `fetch` of the process, and 256 calls of a model every run.

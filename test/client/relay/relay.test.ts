@@ -92,13 +92,13 @@ describe("a run", () => {
     expect(await new Page(unread).ended).toEqual([errorEvent("The answer cannot be read.")]);
   });
 
-  test("that is silent appends alive each second, while its response sends comments and makes no checks", async () => {
+  test("that is silent appends alive each second, while its response sends comments", async () => {
     const { name, backend, source } = setUp();
     const page = new Page(await backend.start(name, source));
     await until(() => backend.liveReads === 1);
     await backend.pass(2000);
     expect(await stored(name)).toEqual(["start", "alive null", "alive null"]);
-    expect(backend.requests.filter((line) => line.includes("count=1"))).toEqual([]);
+    expect(backend.liveReads).toBe(1);
     await backend.pass(28_000);
     expect(page.commentCount).toBe(11);
     source.push(1).end();
@@ -362,6 +362,15 @@ describe("failures", () => {
     expect(page.commentCount).toBeGreaterThan(15);
     source.push(2).end();
     expect(await other.passUntil(page.ended)).toEqual(["1", "2", DONE]);
+  });
+
+  test("a reader whose connection keeps the run from appending gives it up", async () => {
+    const { name, backend, source } = setUp();
+    const page = new Page(await backend.start(name, source));
+    await until(() => backend.liveReads === 1);
+    backend.intercept = (line, send) => (line.startsWith("POST") && backend.liveReads > 0 ? refuse() : send());
+    source.push(1).end();
+    expect(await backend.passUntil(page.ended)).toEqual(["1", DONE]);
   });
 
   test("a resume rejects in an outage", async () => {
