@@ -84,6 +84,7 @@ describe("a request in another spelling", () => {
   test.each([
     ["pico", "offset=1", "seq"],
     ["pico", "Seq=1", "seq"],
+    ["pico", "position=1", "seq"],
     ["pico", "startSeq=1", "seq"],
     ["pico", "from=1&live=sse", "seq"],
     ["durableStreams", "seq=1", "offset"],
@@ -91,6 +92,10 @@ describe("a request in another spelling", () => {
     const response = await fetch(`${(await serve())[listener]}?${query}`);
     expect(response.status).toBe(400);
     expect(await response.text()).toContain(`the position is called ${right}`);
+  });
+
+  test.each(["", "&live=sse", "&live=long-poll"])("a topic's position%s finds that a missing name does not exist", async (live) => {
+    expect((await fetch(`${(await serve(null)).pico}?position=AQm7ueLIrDQBAQEAATZOleE${live}`)).status).toBe(404);
   });
 
   test("an unknown parameter is still ignored, and so is a wrong position next to the right one", async () => {

@@ -27,6 +27,13 @@ import { denseSpanOf, measureSpan, picoPartEncoder, recordsMaxOf } from "./unbou
 import { rejectUnsupportedParameters } from "./unsupported.ts";
 
 export function readFromPico(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
+  // The reader of a topic that has been deleted must hear that, and not that a plain stream has no such parameter.
+  const hasTopicPosition = exchange.rawQuery.includes("position=") && queryOf(exchange).get("position") !== undefined;
+  if (!hasTopicPosition) return readStream(context, exchange, name);
+  return Promise.resolve(context.service.head(name)).then(() => readStream(context, exchange, name));
+}
+
+function readStream(context: PicoContext, exchange: Exchange, name: string): MaybePromise<Response> {
   const read = parseRead(context, exchange);
   if (read.live === "sse") return followPico(context, exchange, name, read);
   if (read.live === "long-poll") return longPollPico(context, exchange, name, read);
