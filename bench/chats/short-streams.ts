@@ -3,7 +3,7 @@
  *
  *   bun bench/chats/short-streams.ts [--work stream|result] [--postgres] [--rounds 7] [--count 3000] EXECUTABLE...
  *
- * - `stream`: creates a stream with a TTL, appends three tokens, closes it and reads it. The Rust server takes part unless `--postgres` is given.
+ * - `stream`: creates a stream with a TTL, appends three tokens, closes it and reads it.
  * - `result`: sends a job, and waits for its result.
  *
  * With `--postgres`, the metadata and the WAL are in Postgres, whose own CPU time is not counted. Ratios are to the first row.
@@ -14,7 +14,6 @@ import { PicoClient } from "../../src/client/index.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { forEachParallel } from "../lib/stream-client.ts";
-import { rustPeer } from "../lib/subjects.ts";
 import { countMarks, TOKEN } from "./answer-load.ts";
 import { compare, type Figures } from "./rounds.ts";
 import { type RunningServer, Servers } from "./servers.ts";
@@ -81,8 +80,6 @@ for (const executable of executables) {
   const database = values.postgres ? databases.adopt(await startPostgres(), (server) => server.stop()) : null;
   await servers.startPico(executable, database === null ? [] : ["--meta-url", database.url(), "--wal", "meta"]);
 }
-const peer = values.work === "stream" && !values.postgres ? rustPeer() : null;
-if (peer !== null) await servers.start(peer, "Rust server");
 
 const count = Number(values.count);
 const contenders = servers.running.map((server) => {
