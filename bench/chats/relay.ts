@@ -66,9 +66,8 @@ function relayAnswers(url: string): OpenAnswer {
 }
 
 async function redisAnswers(port: number, clients: DisposableStack): Promise<OpenAnswer> {
-  await importPeer("resumable-stream");
   const { Redis } = await importPeer<{ Redis: new (port: number, host: string) => RedisClient }>("ioredis");
-  const resumable = await importPeer<{ createResumableStreamContext(options: object): ResumableStreams }>("resumable-stream/generic");
+  const resumable = await importPeer<{ createResumableStreamContext(options: object): ResumableStreams }>("resumable-stream", "/generic");
   const connect = (): RedisClient => clients.adopt(new Redis(port, "127.0.0.1"), (client) => client.disconnect());
   const openBackend = () => resumable.createResumableStreamContext({ waitUntil: null, publisher: connect(), subscriber: connect() });
   const [writer, reader] = [openBackend(), openBackend()];

@@ -103,7 +103,7 @@ const followFetches: Follow = async ({ kafkaPort }, path, onTokens) => {
   const client = await RawKafkaClient.connect(kafkaPort);
   let isStopped = false;
   const fetchAll = async (): Promise<void> => {
-    for (let fetchOffset = 0n; ; ) {
+    for (let fetchOffset = 0; ; ) {
       const topics = [{ topic: path.slice(1), partitions: [{ partition: 0, fetchOffset, partitionMaxBytes: 2 ** 20 }] }];
       const { responses } = await client.request("Fetch", 11, {
         maxWaitMs: 5000,
@@ -114,7 +114,7 @@ const followFetches: Follow = async ({ kafkaPort }, path, onTokens) => {
       });
       const partition = responses[0]?.partitions[0];
       if (partition?.errorCode !== 0) throw new Error(`a fetch of ${path} got the error ${partition?.errorCode}`);
-      onTokens(Number(partition.highWatermark - fetchOffset));
+      onTokens(partition.highWatermark - fetchOffset);
       fetchOffset = partition.highWatermark;
     }
   };

@@ -180,7 +180,7 @@ async function startPgBoss(): Promise<JobSystem> {
 }
 
 /** Installs the peers' clients on first use. */
-export async function importPeer<Package>(name: string): Promise<Package> {
+export async function importPeer<Package>(name: string, subpath = ""): Promise<Package> {
   const manifest = join(PACKAGES_DIRECTORY, "package.json");
   if (!existsSync(join(PACKAGES_DIRECTORY, "node_modules", name))) {
     mkdirSync(PACKAGES_DIRECTORY, { recursive: true });
@@ -188,5 +188,5 @@ export async function importPeer<Package>(name: string): Promise<Package> {
     writeFileSync(manifest, '{"private":true}\n');
     await Bun.$`npm install --prefix ${PACKAGES_DIRECTORY} --no-audit --no-fund ${PACKAGES}`;
   }
-  return import(createRequire(manifest).resolve(name));
+  return import(createRequire(manifest).resolve(name + subpath));
 }
