@@ -54,6 +54,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   enable_version_10: () => done(),
   enable_version_11: () => done(),
   enable_version_12: () => done(),
+  enable_version_13: () => done(),
   hold_removal: applyGcHold,
   raise_ids: applyRaiseIds,
   create_stream: applyCreate,

@@ -25,6 +25,7 @@ const COMMANDS: Partial<Record<Feature | number, Command>> = {
   10: { type: "enable_version_10" },
   11: { type: "enable_version_11" },
   12: { type: "enable_version_12" },
+  13: { type: "enable_version_13" },
 };
 
 /** Each node's proposals in flight, so that a thousand requests during a database outage add one command to its queue. */

@@ -32,29 +32,34 @@ async function start(feature: Feature) {
   return { clock, metadata, registerOlderNode };
 }
 
-describe.each<Feature>(["kafka", "compression", "queues", "tokenLimits", "transactions", "version10", "version11", "version12"])(
-  "%s",
-  (feature) => {
-    test("stays off while an older node is live", async () => {
-      const { metadata, registerOlderNode } = await start(feature);
-      expect(await registerOlderNode()).toBe("live");
-      await expect(enableFeature(metadata, feature)).rejects.toThrow(
-        `${labelOf(feature)} cannot be used yet: node 2 runs an older version`,
-      );
-      expect(tryEnableFeature(metadata, feature)).toBeNull();
-      expect(supports(metadata.view, feature)).toBe(false);
-    });
+describe.each<Feature>([
+  "kafka",
+  "compression",
+  "queues",
+  "tokenLimits",
+  "transactions",
+  "version10",
+  "version11",
+  "version12",
+  "version13",
+])("%s", (feature) => {
+  test("stays off while an older node is live", async () => {
+    const { metadata, registerOlderNode } = await start(feature);
+    expect(await registerOlderNode()).toBe("live");
+    await expect(enableFeature(metadata, feature)).rejects.toThrow(`${labelOf(feature)} cannot be used yet: node 2 runs an older version`);
+    expect(tryEnableFeature(metadata, feature)).toBeNull();
+    expect(supports(metadata.view, feature)).toBe(false);
+  });
 
-    test("is enabled by one command for all callers, which keeps older nodes out", async () => {
-      const { metadata, registerOlderNode } = await start(feature);
-      const propose = spyOn(metadata, "propose");
-      await settled(Promise.all([enableFeature(metadata, feature), tryEnableFeature(metadata, feature)]));
-      expect(propose).toHaveBeenCalledTimes(1);
-      expect(enableFeature(metadata, feature)).toBeNull();
-      expect(await registerOlderNode()).toBeUndefined();
-    });
-  },
-);
+  test("is enabled by one command for all callers, which keeps older nodes out", async () => {
+    const { metadata, registerOlderNode } = await start(feature);
+    const propose = spyOn(metadata, "propose");
+    await settled(Promise.all([enableFeature(metadata, feature), tryEnableFeature(metadata, feature)]));
+    expect(propose).toHaveBeenCalledTimes(1);
+    expect(enableFeature(metadata, feature)).toBeNull();
+    expect(await registerOlderNode()).toBeUndefined();
+  });
+});
 
 test("a caller with a clock does not wait out a database outage", async () => {
   const { clock, metadata } = await start("queues");
