@@ -163,7 +163,7 @@ export const COMMANDS = {
   enable_version_10: { number: 160, feature: "version10", fields: {} },
   enable_version_11: { number: 192, feature: "version11", fields: {} },
   enable_version_12: { number: 194, feature: "version12", fields: {} },
-  enable_version_13: { number: 200, feature: "version13", fields: {} },
+  enable_version_13: { number: 195, feature: "version13", fields: {} },
 
   // Streams.
   create_stream: {
