@@ -125,6 +125,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/topic",
   "client/group",
   "client/pico",
+  "client/queue/core",
   "client/queue",
   "client/relay",
   "client/durable-streams",

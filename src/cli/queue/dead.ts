@@ -1,6 +1,6 @@
 /** `pico queue dead` and `pico queue redrive`. */
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
-import type { DeadLetter } from "../../client/queue/message.ts";
+import type { DeadLetter } from "../../client/queue/core/message.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

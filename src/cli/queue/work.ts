@@ -1,6 +1,6 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
-import type { QueueMessage } from "../../client/queue/message.ts";
+import type { QueueMessage } from "../../client/queue/core/message.ts";
 import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/work-options.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";

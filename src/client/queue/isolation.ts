@@ -3,7 +3,7 @@
  * message back, and receives no more until its handlers have ended. Each pause is bounded, so that a hung handler cannot stop all work.
  */
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import type { QueueMessage } from "./message.ts";
+import type { QueueMessage } from "./core/message.ts";
 
 const PAUSE_MS_MAX = 30_000;
 

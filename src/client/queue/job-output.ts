@@ -14,11 +14,11 @@ import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { Transport } from "../http/transport.ts";
-import { endsWithin } from "./ends-within.ts";
-import { errorText, withBigInts } from "./error-text.ts";
-import { JobWarning, type QueueMessage } from "./message.ts";
-import { isRejection, type Outages } from "./outages.ts";
-import type { QueueRoutes, ReportStatus } from "./routes.ts";
+import { endsWithin } from "./core/ends-within.ts";
+import { errorText, withBigInts } from "./core/error-text.ts";
+import { JobWarning, type QueueMessage } from "./core/message.ts";
+import { isRejection, type Outages } from "./core/outages.ts";
+import type { QueueRoutes, ReportStatus } from "./core/routes.ts";
 
 const BATCH_REPORTS = 1000;
 const BATCH_BYTES = MIB;

@@ -12,12 +12,12 @@
  *   and would then ship the order that this one has refunded.
  */
 import { type CallContext, type ClientTimer, nativeCallContext } from "../core/environment.ts";
-import { endsWithin } from "./ends-within.ts";
-import { errorWithoutStack } from "./error-text.ts";
-import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "./message.ts";
+import { endsWithin } from "./core/ends-within.ts";
+import { errorWithoutStack } from "./core/error-text.ts";
+import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "./core/message.ts";
+import type { StepMethods } from "./core/step-methods.ts";
 import { checkMayRun, checkName, encodeValue, permanentIfRefused, toWaitMs } from "./step-checks.ts";
 import { type KnownStep, type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
-import type { StepMethods } from "./step-methods.ts";
 import { StepOrder } from "./step-order.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */

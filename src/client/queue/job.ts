@@ -13,8 +13,8 @@ import { acceptSignals } from "../core/signal-arguments.ts";
 import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
-import { QueueRecord } from "./message.ts";
-import { type QueueRoutes, readStepPage } from "./routes.ts";
+import { QueueRecord } from "./core/message.ts";
+import { type QueueRoutes, readStepPage } from "./core/routes.ts";
 
 /** The options of `PicoJob.result`, with callbacks for what happens before the job ends. */
 export interface ResultOptions extends CallOptions {

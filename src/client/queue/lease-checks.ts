@@ -7,10 +7,10 @@
  */
 import { QUEUE_SETTLE_MAX } from "../../wire/queue-settings.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
+import type { QueueMessage } from "./core/message.ts";
+import { isRejection } from "./core/outages.ts";
+import type { QueueRoutes } from "./core/routes.ts";
 import type { Leases } from "./leases.ts";
-import type { QueueMessage } from "./message.ts";
-import { isRejection } from "./outages.ts";
-import type { QueueRoutes } from "./routes.ts";
 
 const INTERVAL_MS = 1000;
 /** A server before 0.6.0 rejects the request. It is tried again after this long, because the server may have been upgraded. */

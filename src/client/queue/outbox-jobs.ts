@@ -6,8 +6,8 @@ import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames } from "../core/option-names.ts";
 import { normalizeName } from "../core/stream-path.ts";
 import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../pico/outbox-statement.ts";
+import { type Tracing, withTraceHeaders } from "./core/tracing.ts";
 import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders, withoutMoveHeaders } from "./send-options.ts";
-import { type Tracing, withTraceHeaders } from "./tracing.ts";
 
 /** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */
 export interface OutboxJobOptions extends OutboxRecordFields, Omit<SendOptions, "key" | "headers" | "signal"> {

@@ -3,8 +3,8 @@
  * all of them, and the first response ends the other waits.
  */
 import { isStreamError } from "../core/stream-error.ts";
-import type { QueueMessage } from "./message.ts";
-import type { QueueRoutes, QueueStatus, Received, ReceiveRequest, SettleRequest } from "./routes.ts";
+import type { QueueMessage } from "./core/message.ts";
+import type { QueueRoutes, QueueStatus, Received, ReceiveRequest, SettleRequest } from "./core/routes.ts";
 
 const receiptOf = (item: string | { readonly receipt: string }): string => (typeof item === "string" ? item : item.receipt);
 

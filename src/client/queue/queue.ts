@@ -14,15 +14,15 @@ import { queryOf } from "../core/stream-path.ts";
 import { readObjects } from "../core/values.ts";
 import type { Transport } from "../http/transport.ts";
 import { type OutboxStatement, toStatement } from "../pico/outbox-statement.ts";
+import type { DeadLetter, QueueMessage } from "./core/message.ts";
+import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./core/routes.ts";
+import type { Tracing } from "./core/tracing.ts";
 import { type JobStatus, PicoJob, readJob } from "./job.ts";
-import type { DeadLetter, QueueMessage } from "./message.ts";
 import { type OutboxJob, type OutboxJobOptions, type OutboxSourceOptions, toJobRow, toJobRows, toSourceName } from "./outbox-jobs.ts";
-import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./routes.ts";
 import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./schedules.ts";
 import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./send-options.ts";
 import { type MessageSender, QueueSender } from "./sender.ts";
 import { SenderPool } from "./sender-pool.ts";
-import type { Tracing } from "./tracing.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
 import { QueueWorker } from "./worker.ts";
 

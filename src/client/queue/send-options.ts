@@ -10,8 +10,8 @@ import { checkOptionNames } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { checkInteger } from "../group/options.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
-import { withOwnNames } from "./passed-on-headers.ts";
-import { type Tracing, withTraceHeaders } from "./tracing.ts";
+import { withOwnNames } from "./core/passed-on-headers.ts";
+import { type Tracing, withTraceHeaders } from "./core/tracing.ts";
 
 /** The options of `PicoQueue.send`. `delayMs` and `deliverAt` cannot be combined. */
 export interface SendOptions extends PicoRecordFields, CallOptions {

@@ -4,7 +4,7 @@
  */
 import { Burst } from "../core/burst.ts";
 import type { Transport } from "../http/transport.ts";
-import type { QueueRoutes } from "./routes.ts";
+import type { QueueRoutes } from "./core/routes.ts";
 import { type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";
 
 /** A sender whose request was cancelled never becomes idle, so the least recently used ones are forgotten. */

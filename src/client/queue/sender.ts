@@ -29,7 +29,7 @@ import type { Transport } from "../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten } from "../producer/epochs.ts";
 import { ProducerQueue, type Waiter } from "../producer/queue.ts";
 import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
-import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "./routes.ts";
+import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "./core/routes.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;

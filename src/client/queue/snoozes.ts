@@ -7,10 +7,10 @@
 
 import { afterMicrotasks } from "../core/after-microtasks.ts";
 import { type ClientClock, pause } from "../core/environment.ts";
-import { errorText } from "./error-text.ts";
+import { errorText } from "./core/error-text.ts";
+import { JobWarning, type QueueMessage } from "./core/message.ts";
+import type { QueueRoutes } from "./core/routes.ts";
 import type { Leases } from "./leases.ts";
-import { JobWarning, type QueueMessage } from "./message.ts";
-import type { QueueRoutes } from "./routes.ts";
 
 const BATCH_SNOOZES = 1000;
 const RETRY_PAUSE_MS = 1000;

@@ -6,7 +6,7 @@
 
 import { STEP_BATCH_ITEM_BYTES_MAX, STEP_BATCH_MAX } from "../../wire/jobs.ts";
 import { afterMicrotasks } from "../core/after-microtasks.ts";
-import type { QueueRoutes, StepExchange } from "./routes.ts";
+import type { QueueRoutes, StepExchange } from "./core/routes.ts";
 
 /** Requests that arrive while this many batches are in flight share the next. */
 const IN_FLIGHT_MAX = 3;

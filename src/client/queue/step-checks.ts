@@ -4,8 +4,8 @@ import { STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_VALUE_BYTES_MAX, STEP_
 import { describeValue } from "../core/input.ts";
 import { encodeJson } from "../core/json-input.ts";
 import { isStreamError, type StreamErrorCode } from "../core/stream-error.ts";
-import { errorText } from "./error-text.ts";
-import { PermanentError } from "./message.ts";
+import { errorText } from "./core/error-text.ts";
+import { PermanentError } from "./core/message.ts";
 
 /** The server would refuse such a record in every attempt. */
 const REFUSALS: readonly StreamErrorCode[] = ["bad_request", "conflict", "payload_too_large"];

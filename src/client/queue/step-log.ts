@@ -7,9 +7,9 @@
 import type { JobStep } from "../../wire/jobs.ts";
 import type { ClientClock } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { QueueMessage } from "./message.ts";
-import { isRejection, type Outages } from "./outages.ts";
-import type { QueueRoutes, StepExchange } from "./routes.ts";
+import type { QueueMessage } from "./core/message.ts";
+import { isRejection, type Outages } from "./core/outages.ts";
+import type { QueueRoutes, StepExchange } from "./core/routes.ts";
 import type { StepBatches } from "./step-batches.ts";
 
 /** Each name has one of each at most: a step's value, the start of a wait, and the end of that wait. */

@@ -14,19 +14,19 @@ import { afterMicrotasks } from "../core/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
 import type { Transport } from "../http/transport.ts";
 import { Attempts } from "./attempts.ts";
+import type { QueueMessage } from "./core/message.ts";
+import { Outages } from "./core/outages.ts";
+import type { QueueRoutes, Received, SettleRequest } from "./core/routes.ts";
+import { AttemptTracer, type Tracing } from "./core/tracing.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
 import { JobSteps } from "./job-steps.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
-import type { QueueMessage } from "./message.ts";
-import { Outages } from "./outages.ts";
 import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
-import type { QueueRoutes, Received, SettleRequest } from "./routes.ts";
 import { Snoozes } from "./snoozes.ts";
 import { StepBatches } from "./step-batches.ts";
-import { AttemptTracer, type Tracing } from "./tracing.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */

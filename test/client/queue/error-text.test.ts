@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PermanentError } from "../../../src/client/index.ts";
-import { errorReport, errorText } from "../../../src/client/queue/error-text.ts";
+import { errorReport, errorText } from "../../../src/client/queue/core/error-text.ts";
 
 const refused = Object.assign(new AggregateError([new Error("connect ::1"), new Error("connect 127.0.0.1")]), { code: "ECONNREFUSED" });
 const cyclic = new Error("again");

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { Transport } from "../../../src/client/http/transport.ts";
 import { type ClientOptions, type Fetch, PicoClient } from "../../../src/client/index.ts";
 import { picoError } from "../../../src/client/pico/errors.ts";
-import { QueueRoutes } from "../../../src/client/queue/routes.ts";
+import { QueueRoutes } from "../../../src/client/queue/core/routes.ts";
 import { randomProducerNumber } from "../../../src/client/queue/sender.ts";
 import { SenderPool } from "../../../src/client/queue/sender-pool.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";

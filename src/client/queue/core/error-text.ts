@@ -1,6 +1,6 @@
 /** Describes whatever a handler threw. Nothing here throws, whatever the value. */
-import { messageOf } from "../../lib/errors.ts";
-import { QUEUE_ERROR_CHARACTERS_MAX } from "../../wire/queue-settings.ts";
+import { messageOf } from "../../../lib/errors.ts";
+import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
 
 /** Also ends a cycle of causes. */
 const DEPTH_MAX = 4;

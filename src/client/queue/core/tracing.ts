@@ -5,12 +5,12 @@
  * - A handler runs exactly once for each delivery, whatever the hook around it does.
  * - The attempt's outcome is the handler's, and does not wait for the hook.
  */
-import { decodeUtf8 } from "../../lib/bytes.ts";
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
-import { checkOptionNames } from "../core/option-names.ts";
-import type { OutboxHeader } from "../pico/outbox-statement.ts";
-import type { PicoHeaderInput } from "../pico/record-input.ts";
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import { describeValue, invalidInput } from "../../core/input.ts";
+import { checkOptionNames } from "../../core/option-names.ts";
+import type { OutboxHeader } from "../../pico/outbox-statement.ts";
+import type { PicoHeaderInput } from "../../pico/record-input.ts";
 import { errorText } from "./error-text.ts";
 import { JobWarning, type QueueMessage } from "./message.ts";
 

@@ -1,12 +1,12 @@
 /** A queue's messages as programs receive them, and the errors with which a handler decides what happens to one. */
 
-import { decodeUtf8 } from "../../lib/bytes.ts";
-import { firstRefOf, JOB_HEADERS, MOVE_HEADERS } from "../../wire/jobs.ts";
-import { QUEUE_DELAY_MS_MAX } from "../../wire/queue-settings.ts";
-import { brandErrorClass } from "../core/error-brand.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
-import type { CallOptions } from "../core/options.ts";
-import { PicoRecord } from "../pico/records.ts";
+import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { firstRefOf, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { QUEUE_DELAY_MS_MAX } from "../../../wire/queue-settings.ts";
+import { brandErrorClass } from "../../core/error-brand.ts";
+import { describeValue, invalidInput } from "../../core/input.ts";
+import type { CallOptions } from "../../core/options.ts";
+import { PicoRecord } from "../../pico/records.ts";
 import { noteParent } from "./passed-on-headers.ts";
 import type { StepMethods, Stored } from "./step-methods.ts";
 

@@ -1,15 +1,15 @@
 /** The requests under `/_sys/queues`, and their documents. A method of `QueueRoutes` makes one attempt, unless it says that it retries. */
-import { utf8Encoder } from "../../lib/bytes.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
-import { REQUEST_BYTES_MAX } from "../../lib/limits.ts";
-import { type JobStep, QUEUE_PARAMETER } from "../../wire/jobs.ts";
-import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../wire/queue-settings.ts";
-import { malformed, StreamError } from "../core/stream-error.ts";
-import { normalizeName, pathOf, queryOf } from "../core/stream-path.ts";
-import { readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
-import { readDocument } from "../group/documents.ts";
-import type { HttpRequest, Transport } from "../http/transport.ts";
-import { readJsonRecord } from "../pico/records.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import type { JsonObject } from "../../../lib/json-value.ts";
+import { REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
+import { type JobStep, QUEUE_PARAMETER } from "../../../wire/jobs.ts";
+import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
+import { malformed, StreamError } from "../../core/stream-error.ts";
+import { normalizeName, pathOf, queryOf } from "../../core/stream-path.ts";
+import { readInteger, readObjects, readOptionalInteger } from "../../core/values.ts";
+import { readDocument } from "../../group/documents.ts";
+import type { HttpRequest, Transport } from "../../http/transport.ts";
+import { readJsonRecord } from "../../pico/records.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
