@@ -126,6 +126,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/group",
   "client/pico",
   "client/queue/core",
+  "client/queue/sending",
   "client/queue",
   "client/relay",
   "client/durable-streams",

@@ -3,7 +3,7 @@ import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { sourcePathOf } from "../../client/queue/core/routes.ts";
-import { type SendOptions, steeringHeaders } from "../../client/queue/send-options.ts";
+import { type SendOptions, steeringHeaders } from "../../client/queue/sending/send-options.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";

@@ -18,11 +18,18 @@ import type { DeadLetter, QueueMessage } from "./core/message.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./core/routes.ts";
 import type { Tracing } from "./core/tracing.ts";
 import { type JobStatus, PicoJob, readJob } from "./job.ts";
-import { type OutboxJob, type OutboxJobOptions, type OutboxSourceOptions, toJobRow, toJobRows, toSourceName } from "./outbox-jobs.ts";
-import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./schedules.ts";
-import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./send-options.ts";
-import { type MessageSender, QueueSender } from "./sender.ts";
-import { SenderPool } from "./sender-pool.ts";
+import {
+  type OutboxJob,
+  type OutboxJobOptions,
+  type OutboxSourceOptions,
+  toJobRow,
+  toJobRows,
+  toSourceName,
+} from "./sending/outbox-jobs.ts";
+import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, toScheduleDocument } from "./sending/schedules.ts";
+import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./sending/send-options.ts";
+import { type MessageSender, QueueSender } from "./sending/sender.ts";
+import { SenderPool } from "./sending/sender-pool.ts";
 import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
 import { QueueWorker } from "./worker.ts";
 

@@ -1,8 +1,8 @@
 /** A handler may pass its job's headers on to the jobs that it sends, also if its job was moved back from a dead-letter queue. */
 import { describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
-import { toJobRow } from "../../../src/client/queue/outbox-jobs.ts";
-import { toScheduleDocument } from "../../../src/client/queue/schedules.ts";
+import { toJobRow } from "../../../src/client/queue/sending/outbox-jobs.ts";
+import { toScheduleDocument } from "../../../src/client/queue/sending/schedules.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const TRACE = { name: "traceparent", value: "00-abc" };

@@ -1,6 +1,6 @@
 /** The window of an id whose record says when its job was created. The model has the rule itself. */
 import { expect, test } from "bun:test";
-import { toMessageRecord } from "../../../src/client/queue/send-options.ts";
+import { toMessageRecord } from "../../../src/client/queue/sending/send-options.ts";
 import { createdAtOf, toDeadLetter } from "../../../src/services/queues/message-format.ts";
 import { digestOf, LATE_MS, MessageIds } from "../../../src/services/queues/state/message-ids.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";

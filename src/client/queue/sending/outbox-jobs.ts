@@ -1,12 +1,12 @@
 /** Turns a job into a row of the outbox, with the body and headers that `send` would give it. */
-import { utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { describeValue, invalidInput } from "../core/input.ts";
-import { encodeJson } from "../core/json-input.ts";
-import { checkOptionNames } from "../core/option-names.ts";
-import { normalizeName } from "../core/stream-path.ts";
-import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../pico/outbox-statement.ts";
-import { type Tracing, withTraceHeaders } from "./core/tracing.ts";
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { isObject } from "../../../lib/json-value.ts";
+import { describeValue, invalidInput } from "../../core/input.ts";
+import { encodeJson } from "../../core/json-input.ts";
+import { checkOptionNames } from "../../core/option-names.ts";
+import { normalizeName } from "../../core/stream-path.ts";
+import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../../pico/outbox-statement.ts";
+import { type Tracing, withTraceHeaders } from "../core/tracing.ts";
 import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders, withoutMoveHeaders } from "./send-options.ts";
 
 /** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */

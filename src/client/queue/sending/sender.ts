@@ -11,25 +11,25 @@
  *   given up once all its calls are aborted.
  */
 
-import { hashKey, hashKeyless } from "../../lib/key-hash.ts";
-import { formatRef, UNKNOWN_ORIGIN } from "../../wire/jobs.ts";
-import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
-import { unlessAborted } from "../core/abort.ts";
-import { afterMicrotasks } from "../core/after-microtasks.ts";
+import { hashKey, hashKeyless } from "../../../lib/key-hash.ts";
+import { formatRef, UNKNOWN_ORIGIN } from "../../../wire/jobs.ts";
+import { joinPicoBinaryAppend } from "../../../wire/pico-binary-batch.ts";
+import { unlessAborted } from "../../core/abort.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import {
   CLIENT_ATTEMPTS_MAX,
   PRODUCER_BATCH_BYTES,
   PRODUCER_BATCH_RECORDS,
   PRODUCER_CALLS_WAITING_MAX,
   PRODUCER_QUEUE_BYTES,
-} from "../core/limits.ts";
-import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } from "../core/stream-error.ts";
-import type { ProducerStamp } from "../core/stream-handle.ts";
-import type { Transport } from "../http/transport.ts";
-import { epochAbove, generateEpoch, mayHaveWritten } from "../producer/epochs.ts";
-import { ProducerQueue, type Waiter } from "../producer/queue.ts";
-import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../topic/append.ts";
-import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "./core/routes.ts";
+} from "../../core/limits.ts";
+import { isStreamError, readOutcome, type StreamError, type StreamErrorCode } from "../../core/stream-error.ts";
+import type { ProducerStamp } from "../../core/stream-handle.ts";
+import type { Transport } from "../../http/transport.ts";
+import { epochAbove, generateEpoch, mayHaveWritten } from "../../producer/epochs.ts";
+import { ProducerQueue, type Waiter } from "../../producer/queue.ts";
+import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../../topic/append.ts";
+import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "../core/routes.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;

@@ -1,10 +1,10 @@
 /** A queue's schedules as programs state and read them. */
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import { invalidInput } from "../core/input.ts";
-import { checkOptionNames } from "../core/option-names.ts";
-import type { CallOptions } from "../core/options.ts";
-import { malformed } from "../core/stream-error.ts";
-import { readInteger } from "../core/values.ts";
+import { isObject, type JsonObject } from "../../../lib/json-value.ts";
+import { invalidInput } from "../../core/input.ts";
+import { checkOptionNames } from "../../core/option-names.ts";
+import type { CallOptions } from "../../core/options.ts";
+import { malformed } from "../../core/stream-error.ts";
+import { readInteger } from "../../core/values.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 
 interface Timing {

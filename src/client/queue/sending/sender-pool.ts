@@ -2,9 +2,9 @@
  * Takes the place of a queue's one sender in a Cloudflare Worker, where a request cannot rely on another to finish its work. The sends
  * of one burst share a sender, and so their requests and their order. Nothing else uses that sender until it is idle again.
  */
-import { Burst } from "../core/burst.ts";
-import type { Transport } from "../http/transport.ts";
-import type { QueueRoutes } from "./core/routes.ts";
+import { Burst } from "../../core/burst.ts";
+import type { Transport } from "../../http/transport.ts";
+import type { QueueRoutes } from "../core/routes.ts";
 import { type MessageSender, QueueSender, randomProducerNumber } from "./sender.ts";
 
 /** A sender whose request was cancelled never becomes idle, so the least recently used ones are forgotten. */

@@ -1,17 +1,17 @@
 /** Turns the arguments of `send` into a record. */
 
-import type { NewRecord } from "../../engine/records/record.ts";
-import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
-import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../wire/jobs.ts";
-import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../wire/queue-settings.ts";
-import { binaryOf, invalidInput } from "../core/input.ts";
-import { encodeJson } from "../core/json-input.ts";
-import { checkOptionNames } from "../core/option-names.ts";
-import type { CallOptions } from "../core/options.ts";
-import { checkInteger } from "../group/options.ts";
-import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../pico/record-input.ts";
-import { withOwnNames } from "./core/passed-on-headers.ts";
-import { type Tracing, withTraceHeaders } from "./core/tracing.ts";
+import type { NewRecord } from "../../../engine/records/record.ts";
+import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
+import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
+import { binaryOf, invalidInput } from "../../core/input.ts";
+import { encodeJson } from "../../core/json-input.ts";
+import { checkOptionNames } from "../../core/option-names.ts";
+import type { CallOptions } from "../../core/options.ts";
+import { checkInteger } from "../../group/options.ts";
+import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
+import { withOwnNames } from "../core/passed-on-headers.ts";
+import { type Tracing, withTraceHeaders } from "../core/tracing.ts";
 
 /** The options of `PicoQueue.send`. `delayMs` and `deliverAt` cannot be combined. */
 export interface SendOptions extends PicoRecordFields, CallOptions {
