@@ -127,6 +127,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/pico",
   "client/queue/core",
   "client/queue/sending",
+  "client/queue/steps",
   "client/queue",
   "client/relay",
   "client/durable-streams",

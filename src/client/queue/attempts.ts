@@ -18,11 +18,11 @@ import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError 
 import type { AttemptTracer } from "./core/tracing.ts";
 import type { Isolation } from "./isolation.ts";
 import type { JobOutput, Written } from "./job-output.ts";
-import type { JobSteps } from "./job-steps.ts";
 import type { Leases } from "./leases.ts";
 import type { Outcomes } from "./outcomes.ts";
 import type { Snoozes } from "./snoozes.ts";
-import { isLackOfSteps } from "./step-log.ts";
+import type { JobSteps } from "./steps/job-steps.ts";
+import { isLackOfSteps } from "./steps/step-log.ts";
 import type { QueueHandler } from "./work-options.ts";
 
 /** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */

@@ -20,13 +20,13 @@ import type { QueueRoutes, Received, SettleRequest } from "./core/routes.ts";
 import { AttemptTracer, type Tracing } from "./core/tracing.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
-import { JobSteps } from "./job-steps.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
 import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
 import { Snoozes } from "./snoozes.ts";
-import { StepBatches } from "./step-batches.ts";
+import { JobSteps } from "./steps/job-steps.ts";
+import { StepBatches } from "./steps/step-batches.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */

@@ -2,7 +2,7 @@
  * Gives a handler the results of its steps and waits one at a time, in the order of their records. Each result's consequences run before the
  * next is given. So every delivery of a job sees the same order, and a `Promise.race` has the same winner each time.
  */
-import { afterMicrotasks } from "../core/after-microtasks.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
 
 /** A result may pass through many layers of a program's async functions before it reaches a race or the next step. */
 const SETTLE_ROUNDS = 8;

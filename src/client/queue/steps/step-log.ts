@@ -4,12 +4,12 @@
  * One request is in flight at a time. Each names the records that the worker has, and the server stores nothing if there are more. So a
  * request is safe to repeat, and the worker learns of every record that comes before its own.
  */
-import type { JobStep } from "../../wire/jobs.ts";
-import type { ClientClock } from "../core/environment.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { QueueMessage } from "./core/message.ts";
-import { isRejection, type Outages } from "./core/outages.ts";
-import type { QueueRoutes, StepExchange } from "./core/routes.ts";
+import type { JobStep } from "../../../wire/jobs.ts";
+import type { ClientClock } from "../../core/environment.ts";
+import { isStreamError, StreamError } from "../../core/stream-error.ts";
+import type { QueueMessage } from "../core/message.ts";
+import { isRejection, type Outages } from "../core/outages.ts";
+import type { QueueRoutes, StepExchange } from "../core/routes.ts";
 import type { StepBatches } from "./step-batches.ts";
 
 /** Each name has one of each at most: a step's value, the start of a wait, and the end of that wait. */

@@ -11,11 +11,11 @@
  * - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
  *   and would then ship the order that this one has refunded.
  */
-import { type CallContext, type ClientTimer, nativeCallContext } from "../core/environment.ts";
-import { endsWithin } from "./core/ends-within.ts";
-import { errorWithoutStack } from "./core/error-text.ts";
-import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "./core/message.ts";
-import type { StepMethods } from "./core/step-methods.ts";
+import { type CallContext, type ClientTimer, nativeCallContext } from "../../core/environment.ts";
+import { endsWithin } from "../core/ends-within.ts";
+import { errorWithoutStack } from "../core/error-text.ts";
+import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
+import type { StepMethods } from "../core/step-methods.ts";
 import { checkMayRun, checkName, encodeValue, permanentIfRefused, toWaitMs } from "./step-checks.ts";
 import { type KnownStep, type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import { StepOrder } from "./step-order.ts";

@@ -1,11 +1,11 @@
 /** The mistakes in a handler's use of steps. Each is a `PermanentError`, because a retry would repeat the effects and fail in the same way. */
-import { utf8Decoder } from "../../lib/bytes.ts";
-import { STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../wire/jobs.ts";
-import { describeValue } from "../core/input.ts";
-import { encodeJson } from "../core/json-input.ts";
-import { isStreamError, type StreamErrorCode } from "../core/stream-error.ts";
-import { errorText } from "./core/error-text.ts";
-import { PermanentError } from "./core/message.ts";
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { STEP_NAME_CHARACTERS_MAX, STEP_RECORDS_MAX, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../../wire/jobs.ts";
+import { describeValue } from "../../core/input.ts";
+import { encodeJson } from "../../core/json-input.ts";
+import { isStreamError, type StreamErrorCode } from "../../core/stream-error.ts";
+import { errorText } from "../core/error-text.ts";
+import { PermanentError } from "../core/message.ts";
 
 /** The server would refuse such a record in every attempt. */
 const REFUSALS: readonly StreamErrorCode[] = ["bad_request", "conflict", "payload_too_large"];

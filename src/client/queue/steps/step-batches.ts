@@ -4,9 +4,9 @@
  * A batch is only a shortcut. If it fails, or has no response for a job, that job repeats its request alone, and gets its own error there.
  */
 
-import { STEP_BATCH_ITEM_BYTES_MAX, STEP_BATCH_MAX } from "../../wire/jobs.ts";
-import { afterMicrotasks } from "../core/after-microtasks.ts";
-import type { QueueRoutes, StepExchange } from "./core/routes.ts";
+import { STEP_BATCH_ITEM_BYTES_MAX, STEP_BATCH_MAX } from "../../../wire/jobs.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import type { QueueRoutes, StepExchange } from "../core/routes.ts";
 
 /** Requests that arrive while this many batches are in flight share the next. */
 const IN_FLIGHT_MAX = 3;
