@@ -128,6 +128,7 @@ const FOLDER_ORDER: readonly string[] = [
   "client/queue/core",
   "client/queue/sending",
   "client/queue/steps",
+  "client/queue/working",
   "client/queue",
   "client/relay",
   "client/durable-streams",

@@ -101,7 +101,7 @@ export { PicoQueue, type QueueCreateResult, type ReceiveOptions } from "./queue/
 export type { OutboxJob, OutboxJobOptions, OutboxSourceOptions } from "./queue/sending/outbox-jobs.ts";
 export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/sending/schedules.ts";
 export type { SendOptions } from "./queue/sending/send-options.ts";
-export type { QueueHandler, WorkOptions } from "./queue/work-options.ts";
+export type { QueueHandler, WorkOptions } from "./queue/working/work-options.ts";
 export { PicoRelay, type RelayOptions, type RelayStartOptions } from "./relay/relay.ts";
 export type { RelayProduce, RelaySource } from "./relay/run.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";

@@ -30,10 +30,10 @@ import { PicoTopic } from "./pico/topic.ts";
 import type { QueueMessage } from "./queue/core/message.ts";
 import { QUEUES_PATH, QueueRoutes } from "./queue/core/routes.ts";
 import { checkTracing, type Tracing } from "./queue/core/tracing.ts";
-import { PriorityRoutes } from "./queue/priority-routes.ts";
 import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
-import { toWorkSettings, type WorkOptions } from "./queue/work-options.ts";
-import { QueueWorker } from "./queue/worker.ts";
+import { PriorityRoutes } from "./queue/working/priority-routes.ts";
+import { toWorkSettings, type WorkOptions } from "./queue/working/work-options.ts";
+import { QueueWorker } from "./queue/working/worker.ts";
 import { PicoRelay, type RelayOptions } from "./relay/relay.ts";
 import { relayTransport } from "./relay/transport.ts";
 

@@ -1,7 +1,7 @@
 /** `pico queue work`: runs a command for each message. */
 import { resolve } from "node:path";
 import type { QueueMessage } from "../../client/queue/core/message.ts";
-import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/work-options.ts";
+import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";

@@ -30,8 +30,8 @@ import { type QueueSchedule, readSchedule, type ScheduleOptions, schedulePath, t
 import { JOB_OPTION_NAMES, type SendOptions, toMessageRecord } from "./sending/send-options.ts";
 import { type MessageSender, QueueSender } from "./sending/sender.ts";
 import { SenderPool } from "./sending/sender-pool.ts";
-import { type QueueHandler, toWorkSettings, type WorkOptions } from "./work-options.ts";
-import { QueueWorker } from "./worker.ts";
+import { type QueueHandler, toWorkSettings, type WorkOptions } from "./working/work-options.ts";
+import { QueueWorker } from "./working/worker.ts";
 
 /** The status of a queue after `create` or `ensure`, and whether that call created it. */
 export interface QueueCreateResult extends QueueStatus {

@@ -5,11 +5,11 @@
  * release does not count as an attempt either.
  */
 
-import { afterMicrotasks } from "../core/after-microtasks.ts";
-import { type ClientClock, pause } from "../core/environment.ts";
-import { errorText } from "./core/error-text.ts";
-import { JobWarning, type QueueMessage } from "./core/message.ts";
-import type { QueueRoutes } from "./core/routes.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import { type ClientClock, pause } from "../../core/environment.ts";
+import { errorText } from "../core/error-text.ts";
+import { JobWarning, type QueueMessage } from "../core/message.ts";
+import type { QueueRoutes } from "../core/routes.ts";
 import type { Leases } from "./leases.ts";
 
 const BATCH_SNOOZES = 1000;

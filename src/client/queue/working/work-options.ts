@@ -1,12 +1,12 @@
 /** The options of `work`, and their defaults. */
 
-import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
-import { printWarning } from "../core/environment.ts";
-import { checkOptionNames, checkSignal } from "../core/option-names.ts";
-import type { RetryOptions } from "../core/retry.ts";
-import { checkInteger } from "../group/options.ts";
-import { errorText } from "./core/error-text.ts";
-import { JobWarning, type QueueMessage } from "./core/message.ts";
+import { QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../../wire/queue-settings.ts";
+import { printWarning } from "../../core/environment.ts";
+import { checkOptionNames, checkSignal } from "../../core/option-names.ts";
+import type { RetryOptions } from "../../core/retry.ts";
+import { checkInteger } from "../../group/options.ts";
+import { errorText } from "../core/error-text.ts";
+import { JobWarning, type QueueMessage } from "../core/message.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */

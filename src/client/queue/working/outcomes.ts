@@ -1,6 +1,6 @@
 /** What a worker has to tell the queue, until a request takes it. */
-import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../wire/queue-settings.ts";
-import type { QueueSettlement } from "./core/routes.ts";
+import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
+import type { QueueSettlement } from "../core/routes.ts";
 import type { Extension } from "./leases.ts";
 
 /** These keep a request below the server's limit, even if JSON escapes every character of the errors. */

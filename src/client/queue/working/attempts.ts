@@ -9,20 +9,20 @@
  * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
  */
 
-import { MIB } from "../../lib/limits.ts";
-import type { ClientClock } from "../core/environment.ts";
-import { acceptingSignal } from "../core/signal-arguments.ts";
-import { endsWithin } from "./core/ends-within.ts";
-import { errorReport, errorWithoutStack } from "./core/error-text.ts";
-import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "./core/message.ts";
-import type { AttemptTracer } from "./core/tracing.ts";
+import { MIB } from "../../../lib/limits.ts";
+import type { ClientClock } from "../../core/environment.ts";
+import { acceptingSignal } from "../../core/signal-arguments.ts";
+import { endsWithin } from "../core/ends-within.ts";
+import { errorReport, errorWithoutStack } from "../core/error-text.ts";
+import { JobWarning, PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "../core/message.ts";
+import type { AttemptTracer } from "../core/tracing.ts";
+import type { JobSteps } from "../steps/job-steps.ts";
+import { isLackOfSteps } from "../steps/step-log.ts";
 import type { Isolation } from "./isolation.ts";
 import type { JobOutput, Written } from "./job-output.ts";
 import type { Leases } from "./leases.ts";
 import type { Outcomes } from "./outcomes.ts";
 import type { Snoozes } from "./snoozes.ts";
-import type { JobSteps } from "./steps/job-steps.ts";
-import { isLackOfSteps } from "./steps/step-log.ts";
 import type { QueueHandler } from "./work-options.ts";
 
 /** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */

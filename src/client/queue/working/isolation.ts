@@ -2,8 +2,8 @@
  * Gives a message that is marked `alone` the worker to itself, because it or a neighbour may crash the process. A busy worker gives the
  * message back, and receives no more until its handlers have ended. Each pause is bounded, so that a hung handler cannot stop all work.
  */
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import type { QueueMessage } from "./core/message.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { QueueMessage } from "../core/message.ts";
 
 const PAUSE_MS_MAX = 30_000;
 

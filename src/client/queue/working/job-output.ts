@@ -6,19 +6,19 @@
  * - The first request also reports the start, so a short job needs only one.
  */
 
-import { utf8Encoder } from "../../lib/bytes.ts";
-import { MIB } from "../../lib/limits.ts";
-import { unlessAborted } from "../core/abort.ts";
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { checkSignal } from "../core/option-names.ts";
-import type { CallOptions } from "../core/options.ts";
-import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { Transport } from "../http/transport.ts";
-import { endsWithin } from "./core/ends-within.ts";
-import { errorText, withBigInts } from "./core/error-text.ts";
-import { JobWarning, type QueueMessage } from "./core/message.ts";
-import { isRejection, type Outages } from "./core/outages.ts";
-import type { QueueRoutes, ReportStatus } from "./core/routes.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { MIB } from "../../../lib/limits.ts";
+import { unlessAborted } from "../../core/abort.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import { checkSignal } from "../../core/option-names.ts";
+import type { CallOptions } from "../../core/options.ts";
+import { isStreamError, StreamError } from "../../core/stream-error.ts";
+import type { Transport } from "../../http/transport.ts";
+import { endsWithin } from "../core/ends-within.ts";
+import { errorText, withBigInts } from "../core/error-text.ts";
+import { JobWarning, type QueueMessage } from "../core/message.ts";
+import { isRejection, type Outages } from "../core/outages.ts";
+import type { QueueRoutes, ReportStatus } from "../core/routes.ts";
 
 const BATCH_REPORTS = 1000;
 const BATCH_BYTES = MIB;

@@ -4,11 +4,11 @@
  * It also remembers each success until the queue has accepted it. A handler that blocks the event loop beyond its lease would otherwise
  * succeed too late in every attempt.
  */
-import { LruMap } from "../../lib/collections/lru-map.ts";
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { errorWithoutStack } from "./core/error-text.ts";
-import { JobWarning, QueueMessage } from "./core/message.ts";
-import type { QueueSettlement } from "./core/routes.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import { errorWithoutStack } from "../core/error-text.ts";
+import { JobWarning, QueueMessage } from "../core/message.ts";
+import type { QueueSettlement } from "../core/routes.ts";
 import { WORK_CONCURRENCY_MAX } from "./work-options.ts";
 
 /** A lease is extended once this share of it has passed, which leaves the rest to outlast a failover. */

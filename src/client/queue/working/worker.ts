@@ -9,15 +9,17 @@
  * - Extensions have a request of their own, which receives nothing. So they never wait for a download or for a limit on reads.
  */
 
-import { QUEUE_RECEIVE_MAX } from "../../wire/queue-settings.ts";
-import { afterMicrotasks } from "../core/after-microtasks.ts";
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import type { Transport } from "../http/transport.ts";
+import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { Transport } from "../../http/transport.ts";
+import type { QueueMessage } from "../core/message.ts";
+import { Outages } from "../core/outages.ts";
+import type { QueueRoutes, Received, SettleRequest } from "../core/routes.ts";
+import { AttemptTracer, type Tracing } from "../core/tracing.ts";
+import { JobSteps } from "../steps/job-steps.ts";
+import { StepBatches } from "../steps/step-batches.ts";
 import { Attempts } from "./attempts.ts";
-import type { QueueMessage } from "./core/message.ts";
-import { Outages } from "./core/outages.ts";
-import type { QueueRoutes, Received, SettleRequest } from "./core/routes.ts";
-import { AttemptTracer, type Tracing } from "./core/tracing.ts";
 import { Isolation } from "./isolation.ts";
 import { JobOutput } from "./job-output.ts";
 import { LeaseChecks } from "./lease-checks.ts";
@@ -25,8 +27,6 @@ import { Leases } from "./leases.ts";
 import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
 import { Snoozes } from "./snoozes.ts";
-import { JobSteps } from "./steps/job-steps.ts";
-import { StepBatches } from "./steps/step-batches.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 
 /** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */

@@ -5,11 +5,11 @@
  * One request for each queue covers all its jobs. Unlike an extension, it makes the server store nothing. A check is only a shortcut, so
  * its failures are not reported: the next extension notices the same loss, and the same outage.
  */
-import { QUEUE_SETTLE_MAX } from "../../wire/queue-settings.ts";
-import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import type { QueueMessage } from "./core/message.ts";
-import { isRejection } from "./core/outages.ts";
-import type { QueueRoutes } from "./core/routes.ts";
+import { QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { QueueMessage } from "../core/message.ts";
+import { isRejection } from "../core/outages.ts";
+import type { QueueRoutes } from "../core/routes.ts";
 import type { Leases } from "./leases.ts";
 
 const INTERVAL_MS = 1000;
