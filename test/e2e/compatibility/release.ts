@@ -66,6 +66,7 @@ export const SECOND_RELEASE = RELEASES[1].commit;
 export const THIRD_RELEASE = RELEASES[2].commit;
 export const FOURTH_RELEASE = RELEASES[3].commit;
 export const FIFTH_RELEASE = RELEASES[4].commit;
+export const SIXTH_RELEASE = RELEASES[5].commit;
 
 export const RELEASE_MISSING = `the git history lacks the released commit ${FIRST_RELEASE}; use a full clone`;
 
