@@ -76,6 +76,7 @@ const FEATURES = {
   steps: { version: 12, label: "the steps and signals of jobs" },
   outputExpiry: { version: 12, label: "keeping the output of a job until it has ended" },
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
+  stepMarks: { version: 13, label: "the marks on the records of steps" },
   version13: { version: 13, label: "the features of command version 13" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -6,7 +6,7 @@
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState } from "../../wire/jobs.ts";
+import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, StepMarks } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
@@ -239,7 +239,7 @@ export interface OutputPage {
 }
 
 /** `value` is JSON text, or null if there is none. */
-export interface NewStep {
+export interface NewStep extends StepMarks {
   readonly type: JobStep["type"];
   readonly name: string;
   readonly value: string | null;
@@ -264,6 +264,7 @@ export interface StepExchange extends StepPage {
   readonly status: "running" | "stale";
   readonly stored: boolean;
   readonly nowMs: number;
+  readonly takesMarks?: true;
 }
 
 export interface JobService {

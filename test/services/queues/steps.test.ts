@@ -29,6 +29,11 @@ describe("the stored form", () => {
     [{ type: "step", name: "a", value: null, ms: null }, '{"type":"step","name":"a"}'],
     [{ type: "sleep", name: "a", value: null, ms: 0 }, '{"type":"sleep","name":"a","ms":0}'],
     [{ type: "signal", name: "a", value: "null", ms: null }, '{"type":"signal","name":"a","value":null}'],
+    [{ type: "wait", name: "a", value: null, ms: 5, ordered: true }, '{"type":"wait","name":"a","ms":5,"ordered":true}'],
+    [
+      { type: "step", name: "a", value: "1", ms: null, ordered: true, outer: '"b"' },
+      '{"type":"step","name":"a","value":1,"ordered":true,"outer":"\\"b\\""}',
+    ],
   ])("of %j is pinned", (step, text) => {
     expect(Buffer.from(toStepRecord(step).body).toString()).toBe(text);
     expect(fromStepRecord({ body: Buffer.from(text), timestampMs: 5 })).toEqual({ ...step, atMs: 5 });
@@ -67,6 +72,43 @@ test.each([
   const { queue, message } = await leasedJob(cluster);
   expect(await queue.errorOf("POST", `/messages/${message.ref}/steps`, { receipt: message.receipt, from: 0, step })).toStartWith(error);
   expect(await namesOf(queue, message.ref)).toEqual([]);
+});
+
+test("workers get the marks of records back, alone and in a batch, and the list of steps leaves them out", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  const { ref, receipt } = message;
+  const batch = async (from, step) => (await queue.call("POST", "/steps", { requests: [{ ref, receipt, from, step }] })).responses[0];
+  const withTimes = (steps) => steps.map((step) => ({ ...step, atMs: expect.any(Number) }));
+  const marked = [
+    { ...CHARGE, ordered: true, outer: "pay" },
+    { ...WAIT, ordered: true },
+  ];
+  expect(await batch(0, marked[0])).toMatchObject({ stored: true, takesMarks: true });
+  expect(await exchange(queue, message, 1, marked[1])).toMatchObject({ stored: true, takesMarks: true });
+  expect((await exchange(queue, message, 0)).steps).toEqual(withTimes(marked));
+  expect((await batch(0)).steps).toEqual(withTimes(marked));
+  expect((await queue.call("GET", `/messages/${ref}/steps`)).steps).toEqual(withTimes([CHARGE, WAIT]));
+});
+
+test("marks are announced only while no node of 0.6.0 is live", async () => {
+  await using cluster = new PayloadCluster();
+  await cluster.start(2, 12);
+  const { queue, message } = await leasedJob(cluster);
+  expect(await exchange(queue, message, 0)).not.toHaveProperty("takesMarks");
+  await cluster.start(2);
+  expect((await exchange(queue, message, 0, CHARGE)).takesMarks).toBe(true);
+});
+
+test("a job shows its newest open wait, rather than a later sleep or a wait that started after its signal", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  await signal(queue, message.ref, "early", 1);
+  const starts = [{ ...WAIT, name: "cancel" }, WAIT, { type: "sleep", name: "rest", ms: DAY_MS }, { ...WAIT, name: "early" }];
+  for (const [at, start] of starts.entries()) expect((await exchange(queue, message, at + 1, start)).stored).toBe(true);
+  await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  const job = await queue.call("GET", `/messages/${message.ref}`);
+  expect(job.wait.name).toBe("approval");
 });
 
 test("the receipt of another job stores nothing", async () => {

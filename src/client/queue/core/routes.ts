@@ -2,7 +2,7 @@
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import type { JsonObject } from "../../../lib/json-value.ts";
 import { REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
-import { type JobStep, QUEUE_PARAMETER } from "../../../wire/jobs.ts";
+import { type JobStep, QUEUE_PARAMETER, type StepMarks } from "../../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../../core/stream-error.ts";
 import { normalizeName, pathOf, queryOf } from "../../core/stream-path.ts";
@@ -105,6 +105,9 @@ export interface StepPage {
 }
 
 export interface StepExchange extends StepPage {
+  readonly steps: readonly (JobStep & StepMarks)[];
+  /** Whether a step may be sent with marks. A node of 0.6.0 refuses them. */
+  readonly takesMarks: boolean;
   readonly status: "running" | "stale";
   readonly stored: boolean;
   /** The server's time. */
@@ -289,9 +292,15 @@ export function readStepPage(document: JsonObject): StepPage {
 }
 
 function readStepExchange(document: JsonObject): StepExchange {
-  const { status, stored } = document;
+  const { status, stored, takesMarks } = document;
   if (status !== "running" && status !== "stale") throw malformed("status is not running or stale");
-  return { status, stored: stored === true, nowMs: readInteger(document, "nowMs"), ...readStepPage(document) };
+  return {
+    status,
+    stored: stored === true,
+    takesMarks: takesMarks === true,
+    nowMs: readInteger(document, "nowMs"),
+    ...readStepPage(document),
+  };
 }
 
 function withRef<Read extends object>(read: (item: JsonObject) => Read): (item: JsonObject) => Read {

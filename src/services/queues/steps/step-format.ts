@@ -10,6 +10,8 @@
  *   {"type":"signal","name":"approval","value":true}    ends the wait of that name, even one that starts later
  *   {"type":"elapsed","name":"cool off"}                ends it without a value
  *
+ * A worker's record may end with the marks `"ordered":true` and `"outer":"<name>"`. A node of 0.6.0 ignores them.
+ *
  * The first value, the first start and the first end of a name count. Values stay JSON text, because parsing them would round their numbers.
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
@@ -47,18 +49,25 @@ export function toStepRecord(step: NewStep): NewRecord {
 export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep {
   const members = membersOf(utf8Decoder.decode(body ?? undefined));
   const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
-  return { type: parse("type"), name: parse("name"), value: members.get("value") ?? null, ms: parse("ms"), atMs: timestampMs };
+  const marks = { ...(members.has("ordered") && { ordered: parse("ordered") }), ...(members.has("outer") && { outer: parse("outer") }) };
+  return { type: parse("type"), name: parse("name"), value: members.get("value") ?? null, ms: parse("ms"), ...marks, atMs: timestampMs };
 }
 
-/** Returns the JSON text of a `JobStep`. */
+/** Returns the JSON text of a `JobStep` with its marks, as a worker gets it. */
 export function formatStep(step: StoredStep): string {
   return `{${formatMembers(step)},"atMs":${step.atMs}}`;
 }
 
-function formatMembers({ type, name, value, ms }: NewStep): string {
+export function formatStepWithoutMarks({ type, name, value, ms, atMs }: StoredStep): string {
+  return formatStep({ type, name, value, ms, atMs });
+}
+
+function formatMembers({ type, name, value, ms, ordered, outer }: NewStep): string {
   const members = [`"type":"${type}"`, `"name":${JSON.stringify(name)}`];
   if (value !== null) members.push(`"value":${value}`);
   if (ms !== null) members.push(`"ms":${ms}`);
+  if (ordered === true) members.push('"ordered":true');
+  if (outer !== undefined) members.push(`"outer":${JSON.stringify(outer)}`);
   return members.join(",");
 }
 

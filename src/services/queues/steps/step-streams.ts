@@ -10,7 +10,7 @@ import { MIB } from "../../../lib/limits.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { NewStep, StepPage } from "../queue-service.ts";
-import { formatStep, fromStepRecord, type StoredStep, stepStreamName, stepStreamPrefix, toStepRecord } from "./step-format.ts";
+import { fromStepRecord, type StoredStep, stepStreamName, stepStreamPrefix, toStepRecord } from "./step-format.ts";
 
 /** A page ends once it has this size. */
 const PAGE_BYTES = 4 * MIB;
@@ -83,12 +83,12 @@ export class StepStreams {
   }
 
   /** If `from` is beyond the tail, as it may be after a restore, the page is empty and its `next` is the tail. */
-  async readPage(name: string, from: number, pageBytes: number = PAGE_BYTES): Promise<StepPage> {
+  async readPage(name: string, from: number, format: (step: StoredStep) => string, pageBytes: number = PAGE_BYTES): Promise<StepPage> {
     const tail = await this.tailOf(name);
     const steps: string[] = [];
     let sizeBytes = 0;
     for await (const page of this.pages(name, from, tail)) {
-      for (const text of page.steps.map(formatStep)) {
+      for (const text of page.steps.map(format)) {
         steps.push(text);
         sizeBytes += text.length;
       }

@@ -8,6 +8,7 @@
  * - A worker is told `running` only if its lease is current after its step has been stored.
  */
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
 import { isSameOrigin, type JobOrigin, STEP_BATCH_ITEM_BYTES_MAX, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { advance, unknownReceipt } from "../endings/settlement.ts";
@@ -15,7 +16,7 @@ import type { QueueContext } from "../messages/context.ts";
 import type { NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
 import { parseReceipt, type Receipt } from "../receipt.ts";
 import { type Entry, isSnoozed } from "../state/entries.ts";
-import { isSameValue, type StoredStep } from "./step-format.ts";
+import { formatStep, formatStepWithoutMarks, isSameValue, type StoredStep } from "./step-format.ts";
 import type { StepOwner, StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
 import { noteWaits, Waits, wake } from "./waits.ts";
@@ -42,7 +43,7 @@ export class Steps {
     const find = (): Promise<StepOwner | null> => this.#findDelivered(origin, receipt);
     const result = await this.#withJob(origin, find, async (name) => {
       const isStored = step !== null && (await this.#store(name, receipt, step, from));
-      const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from, pageBytes);
+      const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from, formatStep, pageBytes);
       // A job must not begin its first step while the database or the disk could not take its value.
       if (step === null && this.#leasedEntry(receipt) !== null) await this.streams.create(name);
       const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > 0;
@@ -52,7 +53,9 @@ export class Steps {
       return { status: isRunning ? "running" : "stale", stored: isStored, ...page } as const;
     });
     const ofEndedJob = { status: "stale", stored: false, steps: [], next: from, more: false } as const;
-    return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()) };
+    // The worker's next request may reach any node, and one of 0.6.0 would refuse it for its marks.
+    const takesMarks = hasFeature(this.context.view, "stepMarks");
+    return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()), ...(takesMarks && { takesMarks }) };
   }
 
   /** One job's failure or size must not affect the others, so its response is null then. */
@@ -76,7 +79,8 @@ export class Steps {
 
   async list(origin: JobOrigin, from: number): Promise<StepPage> {
     const owner = await this.owners.find(origin);
-    return owner === null ? { steps: [], next: 0, more: false } : this.streams.readPage(this.streams.nameOf(owner.first), from);
+    if (owner === null) return { steps: [], next: 0, more: false };
+    return this.streams.readPage(this.streams.nameOf(owner.first), from, formatStepWithoutMarks);
   }
 
   /** Returns false if the job has ended, or if its wait has ended in another way. */

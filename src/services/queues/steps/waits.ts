@@ -35,10 +35,10 @@ export class Waits {
 
 /**
  * Notes on the entry what the job waits for, so that a list of jobs need not read their steps. Of several, a wait for a signal is shown
- * rather than a sleep, and otherwise the first to have started.
+ * rather than a sleep, and otherwise the last to have started, because a wait that has lost a race stays open.
  */
 export function noteWaits({ entries }: QueueState, entry: Entry, { open }: Waits): void {
-  const wait = open.find(({ type }) => type === "wait") ?? open[0];
+  const wait = open.findLast(({ type }) => type === "wait") ?? open.at(-1);
   if (!Bun.deepEquals(wait, entry.traits?.wait)) entries.changeTraits(entry, { wait });
 }
 

@@ -43,7 +43,7 @@ export function checkWait(queue, job, found) {
   expectEqual("whether a job shows as snoozed", job.name, found.snoozed === true, queue.isSnoozed(job));
   if (!queue.isSnoozed(job) || job.recordWithKnownWaits !== job.record) return;
   const open = queue.steps.openWaitsOf(job);
-  const wait = open.find(({ type }) => type === "wait") ?? open[0];
+  const wait = open.findLast(({ type }) => type === "wait") ?? open.at(-1);
   expectEqual("what a job waits for", job.name, [found.wait?.type, found.wait?.name], [wait?.type, wait?.name]);
 }
 

@@ -15,6 +15,16 @@ import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, WITH_BODY } from "./queu
 const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "Identifies the step or the wait within its job" });
 const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB, which is stored as it is written" }));
 const WaitMs = t.Optional(t.Integer({ minimum: 0, maximum: STEP_WAIT_MS_MAX, description: "How long a `wait` or a `sleep` lasts" }));
+const markFields = {
+  ordered: t.Optional(t.Boolean({ description: "The writer gives results in the order of the records. Only workers get this back" })),
+  outer: t.Optional(
+    t.String({
+      minLength: 1,
+      maxLength: STEP_NAME_CHARACTERS_MAX,
+      description: "The step in whose function this call was made. Only workers get this back",
+    }),
+  ),
+};
 
 const NewStepDocument = t.Object(
   {
@@ -22,11 +32,19 @@ const NewStepDocument = t.Object(
     name: Name,
     value: Value,
     ms: WaitMs,
+    ...markFields,
   },
   { $id: "JobNewStep", additionalProperties: false },
 );
 const Step = t.Object(
-  { type: OneOf(STEP_TYPES, "What has happened"), name: Name, value: Value, ms: WaitMs, atMs: Timestamp("When it was stored") },
+  {
+    type: OneOf(STEP_TYPES, "What has happened"),
+    name: Name,
+    value: Value,
+    ms: WaitMs,
+    ...markFields,
+    atMs: Timestamp("When it was stored"),
+  },
   { $id: "JobStep" },
 );
 const pageFields = {
@@ -45,6 +63,7 @@ const StepResponse = t.Object(
     status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
     stored: t.Boolean({ description: "Whether this request has stored its step" }),
     nowMs: Timestamp("The time by which waits are measured"),
+    takesMarks: t.Optional(t.Boolean({ description: "Present if every node accepts `ordered` and `outer` in a step" })),
     ...pageFields,
   },
   { $id: "JobStepResponse" },
@@ -169,13 +188,13 @@ function toStepRequest({ receipt, from, step }: Omit<Static<typeof BatchItem>, "
   return { receipt, from, step: step === undefined ? null : toNewStep(step, membersOf(text).get("step") ?? "{}") };
 }
 
-function toNewStep({ type, name, ms }: Static<typeof NewStepDocument>, text: string): NewStep {
+function toNewStep({ type, name, ms, ordered, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
   const value = valueTextOf(name, text);
   const isWait = type === "wait" || type === "sleep";
   if (value !== null && type !== "step") throw invalidStep(type, name, "has a value; leave it out, since only the type step has one");
   if (isWait && ms === undefined) throw invalidStep(type, name, "has no ms; say how many milliseconds it lasts");
   if (!isWait && ms !== undefined) throw invalidStep(type, name, "has ms; leave it out, since only the types wait and sleep have that");
-  return { type, name, value, ms: ms ?? null };
+  return { type, name, value, ms: ms ?? null, ...(ordered === true && { ordered }), ...(outer !== undefined && { outer }) };
 }
 
 function invalidStep(type: string, name: string, problem: string): PicoError {
