@@ -32,6 +32,14 @@ export function letterSendersOf({ settings }: StreamEntry): number[] {
   return names.map((name) => Number(name.slice(LETTER_OPTION_PREFIX.length)));
 }
 
+/** An option of a queue's hidden stream: the id of the stream to which the queue has last appended dead letters. */
+export const LETTER_STREAM_OPTION = "deadLetterStream";
+
+/** Whether the command log has had this stream of the queue's dead letters. If so, and the view lacks it, it was deleted. */
+export function isKnownLetterStream(view: View, queueId: number, streamId: number): boolean {
+  return view.streamById(queueId)?.settings.options?.[LETTER_STREAM_OPTION] === streamId;
+}
+
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));

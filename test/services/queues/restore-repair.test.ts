@@ -41,6 +41,7 @@ async function startStage(onSecondNode: readonly string[]) {
     deadLetters: async () => bodiesOf((await settled(node.queues.deadLetters("jobs", null, 10))).messages),
     purgeDeadLetters: () => settled(node.queues.purge("jobs", "dead")),
     setDeadLetters: (deadLetters: string) => settled(node.queues.update("jobs", { deadLetters })),
+    stopQueueNode: () => node.abandon(),
     deleteDeadLetters: () => settled(second.streams.delete("/jobs/dead")),
     /** Crashes both nodes, and loses what the second wrote during `work`. */
     async restoreAfter(work: () => Promise<unknown> = async () => {}): Promise<void> {
@@ -107,6 +108,32 @@ test("the dead letters of a deleted stream do not come back after a crash", asyn
   await stage.receive("reject");
   await stage.deleteDeadLetters();
   await stage.describe();
+  await stage.restoreAfter();
+  expect([await stage.deadLetters(), await stage.describe()]).toMatchObject([[], { dead: 0, lost: 0 }]);
+});
+
+test("dead letters do not come back if their stream is deleted while the queue has been idle since a crash", async () => {
+  using nodes = new NodeGroup();
+  const crashing = await nodes.startReachable(1);
+  await settled(crashing.queues.create("jobs", { trim: false }));
+  await settled(crashing.queues.send("jobs", [{ key: null, headers: [], body: Buffer.from("deleted") }]));
+  const { messages } = await settled(crashing.queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: null }, NEVER));
+  await settled(crashing.queues.settle("jobs", { reject: messages.map(({ receipt }) => ({ receipt })) }));
+  expect(await settled(crashing.queues.describe("jobs"))).toMatchObject({ dead: 1 });
+  await nodes.clock.advance(1000);
+  crashing.abandon();
+  await nodes.clock.advance(10_000);
+  const node = await nodes.startReachable(1);
+  await settled(node.streams.delete("/jobs/dead"));
+  expect((await settled(node.queues.deadLetters("jobs", null, 10))).messages).toEqual([]);
+});
+
+test("dead letters do not come back if the queue was copied before it had noticed the delete of their stream", async () => {
+  using stage = await startStage(["/jobs/dead"]);
+  await stage.send("deleted");
+  await stage.receive("reject");
+  stage.stopQueueNode();
+  await stage.deleteDeadLetters();
   await stage.restoreAfter();
   expect([await stage.deadLetters(), await stage.describe()]).toMatchObject([[], { dead: 0, lost: 0 }]);
 });

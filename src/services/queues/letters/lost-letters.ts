@@ -5,13 +5,16 @@
  * If the stream has lost its end, the queue's last batch is above the epoch that the stream knows for the queue as a producer. If it has
  * lost a part in the middle, with a hole in a WAL, its offsets have a gap.
  */
+
 import { isPicoError } from "../../../lib/errors.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { TailOptions } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { breakSince, CLOCK_MARGIN_MS, isKnownJump } from "../../coordination/history-break.ts";
 import { isFutileToAwait, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
+import { isKnownLetterStream } from "../directory.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
 import type { Entry } from "../state/entries.ts";
@@ -45,6 +48,9 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   const { view, registration } = deps.metadata;
   const kind = breakSince(view, registration, log.lastWrittenAtMs);
   if (state.totals.dead === 0 || kind === "none") return [];
+  const [lastStreamId = 0] = state.totals.appended ?? [];
+  const isDeleted = isKnownLetterStream(view, log.streamId, lastStreamId) && liveEntry(view, lastStreamId) === null;
+  if (isDeleted) return [];
   const streams = streamsOf(view, state.config.settings.deadLetters);
   const recentFromMs = log.lastWrittenAtMs - RECENT_MS;
   const recent: RecentLetters = { origins: new Set(), gaps: [] };

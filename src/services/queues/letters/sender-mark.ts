@@ -1,6 +1,8 @@
 /**
  * Notes in the view that this queue has appended dead letters to a stream. A queue that reads that stream can then find this one, and asks
  * it before a trim or a delete, because a redriven job is delivered from its letter.
+ *
+ * The queue's own entry notes the stream too. That outlives the stream, so a delete can be told from a backup that is older than the stream.
  */
 import { unavailable } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
@@ -8,7 +10,7 @@ import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { letterOptionOf, letterSendersOf, queuesOf } from "../directory.ts";
+import { isKnownLetterStream, LETTER_STREAM_OPTION, letterOptionOf, letterSendersOf, queuesOf } from "../directory.ts";
 import type { QueueContext } from "../messages/context.ts";
 
 export class SenderMark {
@@ -22,9 +24,13 @@ export class SenderMark {
   /** Dead letters must be stored even while the database is down, so they do not wait for this. The upkeep repeats it. */
   setInBackground(): void {
     const stream = this.#unmarkedStream();
-    if (stream === null || this.#isBeingSet) return;
+    const unnotedId = this.#unnotedStreamId();
+    if ((stream === null && unnotedId === null) || this.#isBeingSet) return;
     this.#isBeingSet = true;
-    const setting = this.#set(stream).finally(() => {
+    const changes: Promise<void>[] = [];
+    if (stream !== null) changes.push(this.#set(stream));
+    if (unnotedId !== null) changes.push(this.#setOptions(this.context.queueId, { [LETTER_STREAM_OPTION]: unnotedId }));
+    const setting = Promise.all(changes).finally(() => {
       this.#isBeingSet = false;
     });
     this.context.inBackground(setting);
@@ -46,13 +52,23 @@ export class SenderMark {
     return ledger.count > 0 || streams.some(({ streamId }) => ledger.redrivenFloor(streamId) !== null) ? first : null;
   }
 
+  #unnotedStreamId(): number | null {
+    const { state, view, ledger, queueId } = this.context;
+    const [streamId] = state.totals.appended ?? [];
+    return streamId === undefined || ledger.count === 0 || isKnownLetterStream(view, queueId, streamId) ? null : streamId;
+  }
+
   /** Also removes the marks of queues that have been deleted. */
   async #set(stream: StreamEntry): Promise<void> {
-    const { state, view, clock, queueId } = this.context;
-    const name = state.config.settings.deadLetters;
+    const { view, queueId } = this.context;
     const deleted = letterSendersOf(stream).filter((senderId) => liveEntry(view, senderId) === null);
     const options = { ...Object.fromEntries(deleted.map((senderId) => [letterOptionOf(senderId), null])), [letterOptionOf(queueId)]: true };
-    const scopeId = stream.segment?.topicId ?? stream.streamId;
+    await this.#setOptions(stream.segment?.topicId ?? stream.streamId, options);
+  }
+
+  async #setOptions(scopeId: number, options: Readonly<Record<string, number | boolean | null>>): Promise<void> {
+    const { state, clock } = this.context;
+    const name = state.config.settings.deadLetters;
     const outcome = await awaitOutcome(clock, this.metadata.propose({ type: "set_options", scopeId, options, retention: {} }), name);
     if (!outcome.applied) throw unavailable(`${name} cannot be changed now (${outcome.code})`);
   }

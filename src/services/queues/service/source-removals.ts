@@ -4,7 +4,7 @@
  *
  * - If any of its jobs has an output stream, a page would otherwise wait for a job that is gone.
  * - If any has steps, those would stay.
- * - If its dead letters are deleted, it would take them for ones that a restore has lost after the next crash, and append them again.
+ * - If its dead letters are deleted, it must stop counting them before a new stream takes their name.
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
