@@ -4,6 +4,7 @@ import { isStreamError } from "../../client/core/stream-error.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { lookUpShape } from "../../client/topic/look-up-shape.ts";
+import { sleep } from "../../lib/clock.ts";
 import { formatCount } from "../../lib/format-count.ts";
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import { INPUT_ENCODINGS } from "../append/input-encoding.ts";
@@ -24,6 +25,10 @@ import { IMPORT_FORMATS, QUOTINGS, type ReadOptions } from "./input/reader.ts";
 import { RecordScanner } from "./record-scanner.ts";
 import { ImportRun } from "./run.ts";
 import { findSources } from "./sources.ts";
+import { checkTableFiles } from "./tables/table-files.ts";
+
+/** Time to read that a file will be appended again, and to stop that. A prompt would hang the scripts that run in a terminal. */
+const REPEAT_PAUSE_SECONDS = 10;
 
 export const IMPORT_COMMAND: CommandDefinition = {
   name: "import",
@@ -76,10 +81,17 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   const { signal } = stopping;
   self.onStopSignal(() => (signal.aborted ? self.exitImmediately(EXIT_CODE_INTERRUPTED) : stopping.abort()));
   const scanner = new RecordScanner(options, label, { clock: self.clock, signal });
-  const run = new ImportRun({ scanner, topic, partitions, progress, note, signal });
+  const beforeRepeat = async (): Promise<void> => {
+    if (!self.isErrorsTerminal) return;
+    note(`nothing is appended yet; starting in ${REPEAT_PAUSE_SECONDS} s, unless you press Ctrl-C`);
+    await sleep(self.clock, REPEAT_PAUSE_SECONDS * 1000, signal);
+    signal.throwIfAborted();
+  };
+  const run = new ImportRun({ scanner, topic, partitions, progress, note, beforeRepeat, signal });
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
-    await run.run(await inExportOrder(sources, scanner), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
+    const files = await checkTableFiles(sources, { clock: self.clock, signal, note });
+    await run.run(await inExportOrder(files, scanner), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
   } catch (error) {
     progress.clear();
     if (signal.aborted) {

@@ -18,6 +18,8 @@ export interface PlanDeps {
   readonly history: ImportHistory;
   readonly nowMs: number;
   readonly note: (text: string) => void;
+  /** Awaited before anything is appended, if a changed file will repeat records. */
+  readonly beforeRepeat: () => Promise<void>;
   /** Reports the share of the files that has been checked, and their records. */
   readonly onChecked: (fraction: number, recordCount: number) => void;
 }
@@ -100,6 +102,7 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
   const jointPaths = new Set(parts.flatMap(pathsOf));
   const added = new Set(unknown.filter(({ source }) => !jointPaths.has(source.path)));
   const isJoint = !hasRoom(deps, matches.size, added.size);
+  let hasRepeats = false;
   for (const file of files) {
     const { source, head, count } = file;
     const range = matches.get(file);
@@ -109,10 +112,17 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
       note(`${source.name}: an earlier import has the first ${range.end} of its ${count} records, so they are not appended again`);
       parts.push(filePart(file, range.copy, range.end, count));
     } else if (added.has(file)) {
-      if (known.hasUnmatched(head)) note(`${source.name}: starts like an imported file but differs from it, so all of it is appended`);
+      if (known.hasUnmatched(head)) {
+        hasRepeats = true;
+        note(
+          `${source.name}: starts like an imported file but differs from it, so all of it will be appended, and its unchanged rows will be ` +
+            "in the stream twice; to avoid that, import a file with only the changed rows",
+        );
+      }
       if (!isJoint) parts.push(filePart(file, known.newCopy(head), 0, count));
     }
   }
+  if (hasRepeats) await deps.beforeRepeat();
   if (!isJoint) return parts;
   note(
     `${TOO_MANY_FILES}, so the new ones count as one import; if you import them again with one missing or changed, all are appended again`,

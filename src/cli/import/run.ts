@@ -10,7 +10,7 @@ import { type Batch, Batcher } from "./batches.ts";
 import type { ImportHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { type Part, pathsOf } from "./part.ts";
-import { planImport } from "./plan.ts";
+import { type PlanDeps, planImport } from "./plan.ts";
 import type { RecordScanner } from "./record-scanner.ts";
 import type { Source } from "./sources.ts";
 
@@ -23,6 +23,7 @@ export interface ImportRunDeps {
   readonly partitions: number | null;
   readonly progress: ProgressLine;
   readonly note: (text: string) => void;
+  readonly beforeRepeat: PlanDeps["beforeRepeat"];
   readonly signal: AbortSignal;
 }
 
@@ -39,10 +40,10 @@ export class ImportRun {
 
   /** Throws `InvalidFile`. */
   async run(sources: readonly Source[], history: ImportHistory, nowMs: number): Promise<void> {
-    const { scanner, topic, partitions, progress, note, signal } = this.deps;
+    const { scanner, topic, partitions, progress, note, beforeRepeat, signal } = this.deps;
     const onChecked = (fraction: number, count: number) =>
       progress.show(() => `checking  ${bar(fraction)} ${formatCount(count, "record")}`);
-    const { recordCount, parts } = await planImport({ scanner, history, nowMs, note, onChecked }, sources);
+    const { recordCount, parts } = await planImport({ scanner, history, nowMs, note, beforeRepeat, onChecked }, sources);
     this.recordCount = recordCount;
     const unchanged = new Set(parts.flatMap(pathsOf));
     for (const part of parts) {

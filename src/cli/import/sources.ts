@@ -11,12 +11,12 @@ const NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__";
 /** Checksums and markers that Spark, Hadoop and Dask put beside a table's files. */
 const MARKER_NAME = /^(?:_SUCCESS|_metadata|_common_metadata|_(?:started|committed)_\d+|\..+\.crc|\.DS_Store)$/;
 /** By the same convention, these are unfinished or no part of the table. A partition's column may start with `_`. */
-const HIDDEN_NAME = /^(?:\.|_[^=]*$)/;
+export const HIDDEN_NAME = /^(?:\.|_[^=]*$)/;
 /** A data file of one of the server's tables. After a merge, the files that it has replaced stay for hours. */
 const TABLE_FILE = /[\\/]_iceberg[\\/][^\\/]+[\\/][0-9a-f]+-\d+[\\/]data[\\/]/;
 const PATTERN_CHARACTERS = /[*?[{]/;
 const MARKERS_LISTED_MAX = 3;
-const compareNames = new Intl.Collator("en", { numeric: true }).compare;
+export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
 type Partitions = readonly (readonly [column: string, value: string | null])[];
 
@@ -108,7 +108,7 @@ async function expand(operand: string, cwd: string, note: (text: string) => void
 
 function describeHidden(name: string): string {
   return basename(name) === "_delta_log"
-    ? "skipped, so rows that this Delta table has deleted or rewritten are imported too; export the table to Parquet to avoid that"
+    ? "skipped, because it is the log of a Delta table"
     : "skipped, because a name that starts with . or _ is hidden; name it to import it";
 }
 
@@ -141,7 +141,7 @@ function noFiles(operand: string): PicoError {
 }
 
 /** Not every program escapes `%`. */
-function percentDecoded(text: string): string {
+export function percentDecoded(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {

@@ -1,4 +1,5 @@
 /** Reads CSV. Each row becomes a JSON object of strings, because a guessed type would change values such as `007` or `1.234`. */
+
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { boundedText } from "../../../lib/plain-text.ts";
@@ -10,6 +11,7 @@ import { type CsvLayout, detectLayout } from "./csv-layout.ts";
 import { type CsvRow, csvRows } from "./csv-rows.ts";
 import { checkSparkHeader, hasBackslashEscapes } from "./spark-csv.ts";
 import { detectQuoting } from "./tsv-quoting.ts";
+import { findFirstRowMisfit } from "./unit-row.ts";
 
 /** Detection reads this many lines after the given header line, or stops at this size. */
 const SAMPLE_LINES = 200;
@@ -72,6 +74,8 @@ function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Ge
   const keyIndex = keyColumn === null || isKeyInPath(names, keyColumn, context) ? null : findColumn(names, keyColumn, header.line);
   const prefixes = names.map((name, at) => `${JSON.stringify(name || unnamedColumn(at))}:`);
   const usedUnnamed = new Set<number>();
+  const firstRows: CsvRow[] = [];
+  let firstRowsBytes = 0;
   let last: CsvRow | null = null;
   for (const row of rows) {
     const { line, cells } = row;
@@ -91,9 +95,14 @@ function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Ge
       members += `${members === "" ? "" : ","}${prefix}${JSON.stringify(cell)}`;
     }
     const body = utf8Encoder.encode(`{${members}}`);
+    if (firstRows.length < SAMPLE_LINES && firstRowsBytes < SAMPLE_BYTES) {
+      firstRows.push(row);
+      firstRowsBytes += body.length;
+    }
     if (key === null) yield { unit: "line", number: line, key, headers: [], body };
     else yield { unit: "line", number: line, isKeyed: true, key: utf8Encoder.encode(key), headers: [], body };
   }
+  noteUnitRow(firstRows, names, context);
   if (empty.count > 0) context.note(`skipped ${formatCount(empty.count, "row")} without any value, starting on line ${empty.firstLine}`);
   for (const at of usedUnnamed) {
     context.note(
@@ -102,6 +111,16 @@ function* readRows(file: InputFile, context: ReadContext, layout: CsvLayout): Ge
   }
   if (last !== null && TOTAL_CELL.test(last.cells.join("\n").trim()))
     context.note(`line ${last.line} looks like a total, but counts as a record`);
+}
+
+function noteUnitRow(firstRows: readonly CsvRow[], names: readonly string[], context: ReadContext): void {
+  const misfit = findFirstRowMisfit(firstRows);
+  if (misfit === null) return;
+  const { line, column, cell } = misfit;
+  context.note(
+    `line ${line} has ${quote(cell)} in the column ${quote(names[column] || unnamedColumn(column))}, where the next rows have numbers or ` +
+      "dates. It counts as a record; if it holds units or names, remove it from the file",
+  );
 }
 
 function isKeyInPath(names: readonly string[], keyColumn: string, { pathColumns }: ReadContext): boolean {
