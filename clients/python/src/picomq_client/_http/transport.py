@@ -57,8 +57,17 @@ class Transport:
 
     def attempt(self, request: Request) -> Response:
         """Makes one attempt. Raises `PicoError` unless it succeeds."""
-        url = self.url + request.path
         token = self._current_token(request)
+        try:
+            return self._follow_redirects(request, token)
+        except PicoError as error:
+            # The token may have expired on its way, and the token function may have a new one.
+            if error.status != 401 or (renewed := self._current_token(request)) == token:
+                raise
+        return self._follow_redirects(request, renewed)
+
+    def _follow_redirects(self, request: Request, token: str | None) -> Response:
+        url = self.url + request.path
         for _ in range(REDIRECTS_MAX + 1):
             response = self._send(request, url, token)
             if 200 <= response.status < 300:

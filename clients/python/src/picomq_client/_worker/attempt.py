@@ -56,7 +56,7 @@ class Attempt:
         self._deps = deps
         self._message = message
         self._created_at = time.monotonic()
-        self._cancellation = Cancellation(lease.lost, lambda: deps.leases.check(lease))
+        self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
         self._steps_lock = threading.Lock()
         self._steps: Steps | None = None
 

@@ -16,7 +16,9 @@ SCOPE_CHECK_SECONDS = 0.25
 
 
 class Cancellation:
-    """Becomes true when a job is cancelled or its lease is lost. Test it with `if job.cancelled`, or use it like a `threading.Event`.
+    """Becomes true when a job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes to sleep.
+
+    Test it with `if job.cancelled`, or use it like a `threading.Event`.
 
     A handler that has seen it true may have stopped early, so its job does not succeed, even if the handler returns.
     """

@@ -24,7 +24,8 @@ class Job(Record):
     Attributes:
         ref: Identifies the job in `Queue.job`, until a redrive moves it out of a dead-letter queue.
         attempt: 1 for the first attempt.
-        cancelled: Becomes true when the job is cancelled or its lease is lost. A handler that takes long should check it, and return.
+        cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
+            to sleep. A handler that takes long should check it, and return.
     """
 
     def __init__(

@@ -20,9 +20,10 @@ RECEIPTS_MAX = 10_000
 
 
 class Keeper:
-    """Its failures end nothing. The next tick tries again, and the worker's other requests report an outage or a rejection."""
+    """`on_rejected` gets the error of an extension that no retry can change. After any failure, a later tick tries again."""
 
-    def __init__(self, routes: Routes, leases: Leases) -> None:
+    def __init__(self, routes: Routes, leases: Leases, on_rejected: Callable[[PicoError], None]) -> None:
+        self._on_rejected = on_rejected
         self._routes = routes
         self._leases = leases
         self._extending = threading.Lock()
@@ -65,7 +66,13 @@ class Keeper:
             response = self._routes.settle({"extend": [{"receipt": lease.receipt, "leaseMs": lease.milliseconds} for lease in leases]})
             self._leases.confirm_extensions(leases, set(response["stale"]), sent_at)
 
-        self._routes.repeat(attempt)
+        try:
+            self._routes.repeat(attempt)
+        except PicoError as error:
+            # During a stop, the retries of an outage end too.
+            if self._routes.stopped_at is not None:
+                raise
+            self._on_rejected(error)
 
     def _check(self, leases: list[Lease]) -> None:
         """Unlike an extension, this makes the server store nothing."""

@@ -36,8 +36,8 @@ class Lease:
         self.is_refused = False
         #: A lease that the server ends before its time belongs to a job that was `removed`.
         self.loss: Literal["expired", "removed"] | None = None
-        #: Set if it is lost while its handler runs.
-        self.lost = threading.Event()
+        #: Tells the handler to stop. It is set if the lease is lost while the handler runs, and by `Steps` after a halt.
+        self.stop_handler = threading.Event()
 
     def has_passed(self, share: float) -> bool:
         return time.monotonic() >= self.started_at + share * self.milliseconds / 1000
@@ -138,7 +138,7 @@ class Leases:
             return
         lease.loss = "expired" if lease.has_passed(1) else "removed"
         if lease.phase == "running":
-            lease.lost.set()
+            lease.stop_handler.set()
         if lease.loss == "removed":
             log.info("queue %s: job %s has lost its lease early, probably because it was cancelled or purged", self._queue, lease.ref)
             return

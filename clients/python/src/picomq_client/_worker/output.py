@@ -1,7 +1,7 @@
 """Writes the output of one delivery of a job: its start, its reports and its result.
 
 - One request is in flight at a time, and what arrives meanwhile shares the next. So events keep their order.
-- A request is retried like an acknowledgement. If the server rejects it, that is logged, and the job goes on.
+- A request is retried through any outage. If the server rejects it, that is logged, and the job goes on.
 - The first request also reports the start, so a short job needs only one.
 """
 
@@ -143,9 +143,9 @@ class Output:
             members["result"] = batch.result
         body = json_object(members)
         try:
-            status = self._routes.repeat(
+            status = self._routes.repeat_unless_rejected(
                 lambda: self._routes.write_output(self._lease.ref, body, is_start=not self._is_start_stored),
-                is_wanted=lambda: not self._is_closed,
+                is_wanted=lambda _: not self._is_closed,
             )
         except Exception as error:
             if not self._is_closed:

@@ -1,4 +1,4 @@
-"""A worker's requests to its queue, and for how long it retries them."""
+"""A worker's requests to its queue, and for how long it retries them. The scenarios in `test/e2e/worker-rules` check these rules."""
 
 from __future__ import annotations
 
@@ -19,8 +19,22 @@ RESPONSE_SECONDS_MAX = 10
 SLOW_UPLOAD_BYTES_PER_SECOND = 20_000
 #: A worker that is stopping retries its last requests this long. The leases then expire, and the jobs are delivered again.
 STOP_RETRY_SECONDS = 10
-#: Before the first response, these mean a wrong address. Later they come from a gateway or a certificate, and may pass.
-CONNECTION_CODES = ("transport", "redirect", "malformed_answer", "request_failed")
+#: No retry changes these.
+REJECTION_CODES = (
+    "bad_request",
+    "schema_violation",
+    "permission_denied",
+    "not_found",
+    "gone",
+    "conflict",
+    "closed",
+    "method_not_allowed",
+    "payload_too_large",
+)
+
+
+def is_rejection(error: BaseException) -> bool:
+    return isinstance(error, PicoError) and error.code in REJECTION_CODES and not error.is_temporary
 
 
 class Routes:
@@ -36,11 +50,22 @@ class Routes:
 
     def repeat(self, attempt: Callable[[], T], is_wanted: Callable[[], bool] = lambda: True) -> T:
         """Retries through any outage, for as long as the request is wanted. During a stop, it raises the last error after a while."""
+        return self._repeat(attempt, lambda error: self._is_outage(error) and is_wanted())
 
+    def repeat_unless_rejected(self, attempt: Callable[[], T], is_wanted: Callable[[PicoError], bool]) -> T:
+        """Like `repeat`, for a request that stores a handler's work. It also outlasts a token that is not accepted for a while."""
+        return self._repeat(attempt, lambda error: not is_rejection(error) and is_wanted(error))
+
+    def _is_outage(self, error: PicoError) -> bool:
+        if error.is_temporary or error.code == "internal":
+            return True
+        # Before the first response, any other error means a wrong address. Later it comes from a gateway or a certificate, and may pass.
+        return self._has_connected and not is_rejection(error) and error.code != "unauthenticated"
+
+    def _repeat(self, attempt: Callable[[], T], may_pass: Callable[[PicoError], bool]) -> T:
         def should_retry(error: PicoError, elapsed: float, _: float) -> bool:
             is_out_of_time = self.stopped_at is not None and min(elapsed, time.monotonic() - self.stopped_at) > STOP_RETRY_SECONDS
-            may_pass = error.is_temporary or (self._has_connected and error.code in CONNECTION_CODES)
-            return may_pass and not is_out_of_time and is_wanted()
+            return may_pass(error) and not is_out_of_time
 
         return self.transport.repeat(attempt, should_retry)
 

@@ -13,6 +13,7 @@ import time
 from typing import Literal
 
 from .._concurrency.scope import entered
+from .._errors import PicoError
 from .._json import Document, encode_json, json_object
 from .leases import Lease, Leases
 from .routes import Routes
@@ -21,6 +22,9 @@ from .routes import Routes
 Kind = Literal["value", "start", "end"]
 
 KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "signal": "end", "elapsed": "end"}
+
+#: A request gives up after this many responses with 500. The job's records may be damaged, and it must not hold its slot forever.
+INTERNAL_ERRORS_MAX = 5
 
 
 class StepLog:
@@ -87,9 +91,17 @@ class StepLog:
         if record is not None:
             members["step"] = record
         body = json_object(members)
+        internal_errors = 0
+
+        def is_wanted(error: PicoError) -> bool:
+            nonlocal internal_errors
+            if error.code == "internal" and not error.is_temporary:
+                internal_errors += 1
+            return internal_errors < INTERNAL_ERRORS_MAX
+
         # A function that has had its effect must be stored, even if the task that awaits its step is cancelled.
         with entered(None):
-            response = self._routes.repeat(lambda: self._routes.exchange_steps(self._lease.ref, body))
+            response = self._routes.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
         self._responded_at = time.monotonic()
         self._clock_offset = response["nowMs"] / 1000 - self._responded_at
         if response["status"] == "stale":

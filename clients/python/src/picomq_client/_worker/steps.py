@@ -140,6 +140,7 @@ class Steps:
             with self._changed:
                 self._calls.remove(call)
                 self._last_call_at = time.monotonic()
+                self._stop_handler_if_halted()
                 self._changed.notify_all()
 
     @contextlib.contextmanager
@@ -245,11 +246,11 @@ class Steps:
 
     def _require_lease(self) -> None:
         self._leases.check(self._lease)
-        if self._lease.lost.is_set():
+        if self._lease.loss is not None:
             raise self._reason_to_stop()
 
     def _reason_to_stop(self) -> BaseException:
-        if self._halt is None or self._lease.lost.is_set():
+        if self._halt is None or self._lease.loss is not None:
             return LeaseLost(f"job {self._lease.ref} was cancelled, or its lease has run out")
         return self._halt
 
@@ -266,4 +267,10 @@ class Steps:
         """The first reason counts, except that any other comes before a snooze."""
         if self._halt is None or (isinstance(self._halt, Snooze) and not isinstance(reason, Snooze)):
             self._halt = reason
+        self._stop_handler_if_halted()
         self._changed.notify_all()
+
+    def _stop_handler_if_halted(self) -> None:
+        """Code that catches every error stops only for `job.cancelled`. The steps that can still be stored end first."""
+        if self._halt is not None and not self._has_handler_ended and all(call.is_cut_short for call in self._calls):
+            self._lease.stop_handler.set()

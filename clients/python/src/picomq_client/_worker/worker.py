@@ -62,7 +62,7 @@ class Worker:
         self._options = options
         self._routes = Routes(transport, queue)
         self._leases = Leases(queue)
-        self._keeper = Keeper(self._routes, self._leases)
+        self._keeper = Keeper(self._routes, self._leases, self._fail)
         self._slots = Slots(options.concurrency)
         self._own_loop = BackgroundLoop()
         get_loop = self._own_loop.get if loop is None else lambda: loop
