@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
+import { installPythonEnvironment } from "../../support/python-environment.ts";
 
 export const ROOT = join(import.meta.dir, "../../..");
 export const PACKAGE_DIRECTORY = join(ROOT, "clients/python");
@@ -22,6 +23,15 @@ export async function installEnvironment(name: string, version: string): Promise
   await pipInstall(python, ["--requirement", requirementsPath]);
   writeFileSync(markerPath, wanted);
   return python;
+}
+
+/**
+ * Returns the command of a Python that imports the client from `sources`. It is the system's, because the client's own tests cover the
+ * range of versions. Each suite has its own environment, because suites run at the same time.
+ */
+export async function pythonWithSources(suite: string, sources = join(PACKAGE_DIRECTORY, "src")): Promise<string[]> {
+  const python = await installPythonEnvironment(join(CACHE, suite), join(PACKAGE_DIRECTORY, "requirements/runtime.txt"));
+  return ["env", `PYTHONPATH=${sources}`, python];
 }
 
 export async function pipInstall(python: string, words: readonly string[]): Promise<void> {

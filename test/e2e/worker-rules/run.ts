@@ -1,0 +1,125 @@
+/**
+ * Runs `scenarios.ts` with the worker of each language, against a real node behind a proxy that injects the failures.
+ *
+ *   bun test/e2e/worker-rules/run.ts [--language typescript|python] [--only PART_OF_A_NAME] [--timeout SECONDS]
+ */
+import { spawn } from "node:child_process";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { parseArgs } from "node:util";
+import { JobError, PicoClient, type PicoJob } from "../../../src/client/index.ts";
+import { FaultProxy } from "../../client/fault-proxy.ts";
+import { ServeProcess } from "../../client/serve-process.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
+import { SuiteVerdicts } from "../../support/test-report.ts";
+import { pythonWithSources } from "../python/environments.ts";
+import { Injector } from "./injector.ts";
+import type { Assignment, Ending, Language, Scenario, WorkerReport } from "./scenario.ts";
+import { SCENARIOS } from "./scenarios.ts";
+
+const CONCURRENT_SCENARIOS = 24;
+/** A worker extends a lease after a quarter of it, and the rest must outlast a stall of the machine. */
+const EXTENDED_LEASE_MS = 30_000;
+const LEASE_MS = 600_000;
+const WAKE_INTERVAL_MS = 250;
+
+const { values: flags } = parseArgs({
+  options: { language: { type: "string" }, only: { type: "string", default: "" }, timeout: { type: "string", default: "180" } },
+});
+
+class WorkerProcess implements Disposable {
+  readonly #child;
+  readonly #waiting = new Map<string, (report: WorkerReport) => void>();
+
+  constructor(
+    readonly language: Language,
+    [file = "", ...words]: readonly string[],
+  ) {
+    this.#child = spawn(file, words, { stdio: ["pipe", "pipe", "inherit"] });
+    createInterface(this.#child.stdout).on("line", (line) => {
+      const report: WorkerReport = JSON.parse(line);
+      this.#waiting.get(report.queue)?.(report);
+    });
+  }
+
+  get hasExited(): boolean {
+    return this.#child.exitCode !== null;
+  }
+
+  work(assignment: Assignment): Promise<WorkerReport> {
+    if (!this.hasExited) this.#child.stdin.write(`${JSON.stringify(assignment)}\n`);
+    return new Promise((resolve) => this.#waiting.set(assignment.queue, resolve));
+  }
+
+  [Symbol.dispose](): void {
+    this.#child.kill("SIGKILL");
+  }
+}
+
+/** Returns the problems. */
+async function runScenario(url: string, worker: WorkerProcess, scenario: Scenario): Promise<string[]> {
+  const { handler, failure, exception } = scenario;
+  const { expected } = exception?.language === worker.language ? exception : scenario;
+  const name = crypto.randomUUID();
+  const queue = new PicoClient({ url }).queue(name);
+  await queue.create({ leaseMs: failure?.request === "extend" ? EXTENDED_LEASE_MS : LEASE_MS, attemptsMax: 2, backoffMs: 10 });
+  const job = queue.job(await queue.send(1, { output: true }));
+  const injector = new Injector(failure, expected.worker !== "throws");
+  const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
+  try {
+    const hasTokenFunction = failure?.times === "token";
+    const working = worker.work({ url: failure === undefined ? url : proxy.url, queue: name, hasTokenFunction, handler });
+    const deadlineMs = performance.now() + 1000 * Number(flags.timeout);
+    while (!(await Promise.race([working, Bun.sleep(WAKE_INTERVAL_MS)]))) {
+      if (worker.hasExited) return ["the worker's process has exited"];
+      if (performance.now() > deadlineMs) return ["the worker has not ended"];
+      if (failure === undefined && (await job.describe()).isSnoozed) await job.retry();
+    }
+    if (failure !== undefined && injector.injectedCount === 0) return ["the worker has sent no such request"];
+    return compare(await readEnding(job, await working), expected);
+  } finally {
+    await proxy.close();
+  }
+}
+
+async function readEnding(job: PicoJob, report: WorkerReport): Promise<Ending> {
+  const { state, outcome, error } = await job.describe();
+  const reports: unknown[] = [];
+  let hasResult = false;
+  try {
+    if (outcome === "succeeded") hasResult = (await job.result({ onProgress: (value) => reports.push(value) })) === "done";
+  } catch (failure) {
+    if (!(failure instanceof JobError)) throw failure;
+  }
+  return { ...report, job: outcome ?? state, error: error ?? "", reports: reports.length, hasResult };
+}
+
+function compare(ending: Ending, expected: Partial<Ending>): string[] {
+  return (Object.keys(expected) as (keyof Ending)[])
+    .filter((name) => (name === "error" ? !ending.error.includes(expected.error ?? "") : ending[name] !== expected[name]))
+    .map((name) => `${name}: expected ${JSON.stringify(expected[name])}, got ${JSON.stringify(ending[name])}`);
+}
+
+async function runLanguage(url: string, language: Language, verdicts: SuiteVerdicts): Promise<void> {
+  const command =
+    language === "python"
+      ? [...(await pythonWithSources("worker-rules")), join(import.meta.dir, "worker.py")]
+      : [process.execPath, join(import.meta.dir, "worker.ts")];
+  using worker = new WorkerProcess(language, command);
+  const remaining = SCENARIOS.filter(({ name }) => name.includes(flags.only)).values();
+  const runRemaining = async (): Promise<void> => {
+    for (const scenario of remaining) verdicts.judge(`${language}: ${scenario.name}`, await runScenario(url, worker, scenario));
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_SCENARIOS }, runRemaining));
+}
+
+const languages = (["typescript", "python"] as const).filter((language) => language === (flags.language ?? language));
+if (languages.length === 0) throw new Error(`unknown language ${flags.language}; pass typescript or python`);
+const verdicts = new SuiteVerdicts();
+const server = await ServeProcess.start(CURRENT_PROGRAM, ["--no-kafka"]);
+try {
+  await Promise.all(languages.map((language) => runLanguage(server.picoUrl, language, verdicts)));
+} finally {
+  await server.remove();
+}
+process.exit(verdicts.close());

@@ -1,0 +1,80 @@
+/** The form of a scenario, and what the runner exchanges with the worker of each language. */
+import type { Fault } from "../../client/case-stage.ts";
+
+export type Language = "typescript" | "python";
+
+/** `receive` is a poll, `settle` carries an acknowledgement, and `step` stores a step's value. */
+export type RequestKind = "receive" | "settle" | "extend" | "snooze" | "step" | "report" | "result";
+
+export type Value =
+  /** A string whose JSON has this size. */
+  | { readonly kind: "text"; readonly bytes: number }
+  | { readonly kind: "nested"; readonly levels: number }
+  /** A list with the values of two functions that return nothing. */
+  | { readonly kind: "nothings" }
+  | { readonly kind: "cycle" };
+
+/** A handler is a list of these. After the last, it returns "done". */
+export type Action =
+  /** Its function has an effect, then runs `body`, and returns `value` or else 1. */
+  | { readonly do: "step"; readonly name: string; readonly body?: readonly Action[]; readonly value?: Value }
+  | { readonly do: "concurrent steps"; readonly count: number }
+  | { readonly do: "sleep"; readonly name: string; readonly ms: number }
+  | { readonly do: "report"; readonly value?: Value }
+  | { readonly do: "throw" }
+  | { readonly do: "snooze once" }
+  | { readonly do: "cancel the job" }
+  /** Waits until the worker has sent the extensions that the scenario expects. */
+  | { readonly do: "await extensions" }
+  /** Catches everything. */
+  | { readonly do: "swallow"; readonly body: readonly Action[] }
+  /** Catches everything, and repeats the body until it succeeds or the handler is told to stop. */
+  | { readonly do: "retry until stopped"; readonly body: readonly Action[] };
+
+/** What is compared once the worker has ended. */
+export interface Ending {
+  /** Whether `work` has returned or thrown. */
+  readonly worker: "returns" | "throws";
+  /** The job's outcome, or its state if it has none. */
+  readonly job: string;
+  readonly deliveries: number;
+  /** How often the function of a step was called. */
+  readonly effects: number;
+  /** The number of stored reports. */
+  readonly reports: number;
+  readonly hasResult: boolean;
+  /** The job's last error. A scenario gives a part of it. */
+  readonly error: string;
+}
+
+export interface Failure {
+  readonly fault: Fault;
+  /** How many requests get it. With `token`, all that have the same token as the first. */
+  readonly times: number | "token";
+}
+
+export interface Rule {
+  readonly expected: Partial<Ending>;
+  /** One language expects something else. */
+  readonly exception?: { readonly language: Language; readonly expected: Partial<Ending>; readonly why: string };
+}
+
+export interface Scenario extends Rule {
+  readonly name: string;
+  readonly handler: readonly Action[];
+  readonly failure?: Failure & { readonly request: RequestKind };
+}
+
+/** A line of a worker's input. It works on the queue until that is empty. */
+export interface Assignment {
+  readonly url: string;
+  readonly queue: string;
+  /** The function returns another token at each call. */
+  readonly hasTokenFunction: boolean;
+  readonly handler: readonly Action[];
+}
+
+/** A line of a worker's output. */
+export interface WorkerReport extends Pick<Ending, "worker" | "deliveries" | "effects"> {
+  readonly queue: string;
+}

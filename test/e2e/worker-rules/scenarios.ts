@@ -1,0 +1,204 @@
+/**
+ * The rules that the workers of all languages share: which errors are retried, what a halt does, and what a job's limits are.
+ * A language may differ only through an `exception`, which says why.
+ *
+ * Each scenario has a queue with one job, which has output and two attempts.
+ */
+import type { Fault } from "../../client/case-stage.ts";
+import type { Action, Failure, RequestKind, Rule, Scenario } from "./scenario.ts";
+
+const MIB = 1024 * 1024;
+const ALWAYS = Number.POSITIVE_INFINITY;
+
+function serverError(status: number, error: string, headers: Record<string, string> = {}): Fault {
+  const body = JSON.stringify({ error, message: `injected ${status}` });
+  return { kind: "answer", status, body, headers: { "content-type": "application/json", "cache-control": "no-store", ...headers } };
+}
+
+const FAILURES = {
+  "401 with a token function": { fault: serverError(401, "unauthenticated"), times: "token" },
+  "401 with a fixed token": { fault: serverError(401, "unauthenticated"), times: 2 },
+  "403": { fault: serverError(403, "permission_denied"), times: ALWAYS },
+  "404": { fault: serverError(404, "not_found"), times: ALWAYS },
+  "404 from a gateway": { fault: { kind: "answer", status: 404 }, times: 2 },
+  "409": { fault: serverError(409, "conflict"), times: ALWAYS },
+  "413": { fault: serverError(413, "internal"), times: ALWAYS },
+  "429": { fault: serverError(429, "rate_limited", { "retry-after": "0" }), times: 2 },
+  "500": { fault: serverError(500, "internal"), times: 1 },
+  "503": { fault: serverError(503, "unavailable", { "retry-after": "0" }), times: 2 },
+  "507": { fault: serverError(507, "storage_full"), times: 2 },
+  "a reset": { fault: { kind: "drop" }, times: 2 },
+  "a malformed response": { fault: { kind: "answer", status: 200, body: "<html>Back soon</html>" }, times: 2 },
+} satisfies Record<string, Failure>;
+
+type FailureName = keyof typeof FAILURES;
+
+const OUTAGES: FailureName[] = ["401 with a token function", "404 from a gateway", "429", "503", "a reset"];
+/** These do not say whether they will pass. */
+const UNEXPLAINED: FailureName[] = ["500", "507", "a malformed response"];
+const REJECTIONS: FailureName[] = ["403", "404", "409", "413"];
+const BAD_TOKEN: FailureName = "401 with a fixed token";
+
+const UNHARMED = { worker: "returns", job: "succeeded", deliveries: 1, effects: 1, reports: 1, hasResult: true } as const;
+const UNHARMED_AFTER_SNOOZE = { ...UNHARMED, deliveries: 2 };
+const WORKER_THROWS = { worker: "throws" } as const;
+const DEAD_AT_ONCE = { worker: "returns", job: "dead", deliveries: 1 } as const;
+const EACH_ATTEMPT_FAILS = { worker: "returns", job: "dead", deliveries: 2 } as const;
+
+interface RetryRule extends Rule {
+  readonly requests: readonly RequestKind[];
+  readonly failures: readonly FailureName[];
+}
+
+const RETRY_RULES: readonly RetryRule[] = [
+  { requests: ["receive", "settle", "extend"], failures: OUTAGES, expected: UNHARMED },
+  {
+    requests: ["receive", "settle", "extend"],
+    failures: UNEXPLAINED,
+    expected: UNHARMED,
+    exception: {
+      language: "typescript",
+      expected: WORKER_THROWS,
+      why: "for these requests it follows StreamError.isRetryable, like the other calls of its client",
+    },
+  },
+  { requests: ["receive", "settle", "extend"], failures: [BAD_TOKEN, ...REJECTIONS], expected: WORKER_THROWS },
+
+  { requests: ["snooze"], failures: [...OUTAGES, ...UNEXPLAINED], expected: UNHARMED_AFTER_SNOOZE },
+  {
+    requests: ["snooze"],
+    failures: [BAD_TOKEN, ...REJECTIONS],
+    expected: WORKER_THROWS,
+    exception: {
+      language: "typescript",
+      expected: UNHARMED_AFTER_SNOOZE,
+      why: "it also supports servers that have no snoozes, so it keeps the job for the delay, and then releases it",
+    },
+  },
+
+  // The work has been done, so only a rejection of the request itself gives it up.
+  { requests: ["step", "report", "result"], failures: [...OUTAGES, ...UNEXPLAINED, BAD_TOKEN], expected: UNHARMED },
+  { requests: ["report"], failures: REJECTIONS, expected: { ...UNHARMED, reports: 0 } },
+  { requests: ["result"], failures: REJECTIONS, expected: { ...UNHARMED, hasResult: false } },
+  { requests: ["step"], failures: ["409", "413"], expected: { ...DEAD_AT_ONCE, effects: 1, error: "cannot be stored" } },
+  { requests: ["step"], failures: ["403"], expected: EACH_ATTEMPT_FAILS },
+  {
+    requests: ["step"],
+    failures: ["404"],
+    expected: EACH_ATTEMPT_FAILS,
+    exception: {
+      language: "typescript",
+      expected: { worker: "throws", job: "ready" },
+      why: "it also supports servers that have no steps, on which no job must use up its attempts",
+    },
+  },
+];
+
+const CHARGE = { do: "step", name: "charge" } as const;
+const SHIP = { do: "step", name: "ship" } as const;
+const FAILING_CHARGE: Action = { ...CHARGE, body: [{ do: "throw" }] };
+/** The runner wakes a job that sleeps. */
+const SLEEP: Action = { do: "sleep", name: "night", ms: 3_600_000 };
+
+function handlerThatSends(request: RequestKind): Action[] {
+  const work: Action[] = [{ do: "report" }, CHARGE];
+  if (request === "extend") return [{ do: "await extensions" }, ...work];
+  if (request === "snooze") return [{ do: "snooze once" }, ...work];
+  return work;
+}
+
+const RETRIES: readonly Scenario[] = RETRY_RULES.flatMap(({ requests, failures, ...rule }) =>
+  requests.flatMap((request) =>
+    failures.map((failure) => ({
+      name: `${request} gets ${failure}`,
+      handler: handlerThatSends(request),
+      failure: { request, ...FAILURES[failure] },
+      ...rule,
+    })),
+  ),
+);
+
+const HALTS: readonly Scenario[] = [
+  {
+    name: "a step that always gets 500 fails its attempt, so that damaged records do not hold a slot forever",
+    handler: [CHARGE],
+    failure: { request: "step", fault: FAILURES["500"].fault, times: ALWAYS },
+    expected: EACH_ATTEMPT_FAILS,
+  },
+  {
+    name: "a job sleeps even if its handler swallows that and returns",
+    handler: [{ do: "swallow", body: [SLEEP] }],
+    expected: { job: "succeeded", deliveries: 2 },
+  },
+  {
+    name: "a step whose function swallows a sleep is not stored",
+    handler: [{ ...CHARGE, body: [{ do: "swallow", body: [SLEEP] }] }],
+    expected: { job: "succeeded", deliveries: 2, effects: 2 },
+  },
+  {
+    name: "no step starts after another has failed",
+    handler: [{ do: "swallow", body: [FAILING_CHARGE] }, SHIP],
+    expected: { ...EACH_ATTEMPT_FAILS, effects: 2, error: "declined" },
+  },
+  {
+    name: "a sleep tells the handler to stop",
+    handler: [{ do: "retry until stopped", body: [SLEEP] }, SHIP],
+    expected: { job: "succeeded", deliveries: 2, effects: 1 },
+  },
+  {
+    name: "a sleep within a step tells that step's function to stop",
+    handler: [{ ...CHARGE, body: [{ do: "retry until stopped", body: [SLEEP] }] }],
+    expected: { job: "succeeded", deliveries: 2, effects: 2 },
+  },
+  {
+    name: "going on after a failed step tells the handler to stop",
+    handler: [
+      { do: "swallow", body: [FAILING_CHARGE] },
+      { do: "retry until stopped", body: [SHIP] },
+    ],
+    expected: { ...EACH_ATTEMPT_FAILS, effects: 2, error: "declined" },
+  },
+  {
+    name: "a mistake tells the handler to stop",
+    handler: [CHARGE, { do: "retry until stopped", body: [CHARGE] }],
+    expected: { ...DEAD_AT_ONCE, effects: 1, error: "is used twice" },
+  },
+  {
+    name: "a step that cannot be stored tells the handler to stop",
+    handler: [{ do: "retry until stopped", body: [CHARGE] }],
+    failure: { request: "step", ...FAILURES["403"] },
+    expected: { ...EACH_ATTEMPT_FAILS, effects: 2 },
+  },
+  {
+    name: "a cancel tells the handler to stop, and no step starts",
+    handler: [{ do: "cancel the job" }, { do: "retry until stopped", body: [CHARGE] }],
+    expected: { worker: "returns", job: "cancelled", deliveries: 1, effects: 0 },
+  },
+];
+
+const STORED = { job: "succeeded", deliveries: 1, effects: 1 };
+const NOT_STORED = { ...DEAD_AT_ONCE, effects: 1, error: "cannot be stored" };
+const BAD_NAME = { ...DEAD_AT_ONCE, effects: 0, error: "1 to 255 characters" };
+
+const LIMITS: readonly Scenario[] = [
+  { name: "a name of 255 characters", handler: [{ do: "step", name: "é".repeat(255) }], expected: STORED },
+  { name: "a name of 256 characters", handler: [{ do: "step", name: "n".repeat(256) }], expected: BAD_NAME },
+  { name: "a name of 256 UTF-16 code units", handler: [{ do: "step", name: "😀".repeat(128) }], expected: BAD_NAME },
+  { name: "an empty name", handler: [{ do: "step", name: "" }], expected: BAD_NAME },
+  { name: "a value of 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB } }], expected: STORED },
+  { name: "a value of more than 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB + 1 } }], expected: NOT_STORED },
+  { name: "a value with a cycle", handler: [{ ...CHARGE, value: { kind: "cycle" } }], expected: NOT_STORED },
+  { name: "a sleep until a past date", handler: [{ do: "sleep", name: "late", ms: -5000 }, CHARGE], expected: STORED },
+  {
+    name: "a sleep of more than 100 years",
+    handler: [{ do: "sleep", name: "long", ms: 1e15 }],
+    expected: { job: "succeeded", deliveries: 2 },
+  },
+  {
+    name: "a report of 4 MiB is dropped, and the job goes on",
+    handler: [{ do: "report", value: { kind: "text", bytes: 4 * MIB } }, { do: "report" }, CHARGE],
+    expected: UNHARMED,
+  },
+];
+
+export const SCENARIOS: readonly Scenario[] = [...RETRIES, ...HALTS, ...LIMITS];

@@ -1,0 +1,110 @@
+"""Runs a Python worker for each `Assignment` on its input, and prints a `WorkerReport` when that has ended. See `scenario.ts`."""
+
+import asyncio
+import contextlib
+import json
+import logging
+import sys
+import threading
+import time
+import uuid
+
+import urllib3
+
+from picomq_client import Client, PicoError, Snooze
+
+output_lock = threading.Lock()
+
+
+class ScenarioWorker:
+    def __init__(self, assignment):
+        token = (lambda: uuid.uuid4().hex) if assignment["hasTokenFunction"] else "fixed"
+        self.assignment = assignment
+        self.queue = Client(assignment["url"], token=token).queue(assignment["queue"])
+        self.deliveries = 0
+        self.effects = 0
+
+    def run(self):
+        ending = "returns"
+        try:
+            self.queue.work(self.handle, until_empty=True)
+        except PicoError:
+            ending = "throws"
+        report = {"queue": self.queue.name, "worker": ending, "deliveries": self.deliveries, "effects": self.effects}
+        with output_lock:
+            print(json.dumps(report), flush=True)
+
+    def handle(self, job):
+        self.deliveries += 1
+        self.perform_all(job, self.assignment["handler"])
+        return "done"
+
+    def perform_all(self, job, actions):
+        for action in actions:
+            self.perform(job, action)
+
+    def perform(self, job, action):
+        match action["do"]:
+            case "step":
+                job.step(action["name"], self.run_step, job, action)
+            case "concurrent steps":
+                asyncio.run(self.gather_steps(job, action["count"]))
+            case "sleep":
+                job.sleep(action["name"], action["ms"] / 1000)
+            case "report":
+                job.report(build(action.get("value")))
+            case "throw":
+                raise ValueError("declined")
+            case "snooze once":
+                if self.deliveries == 1:
+                    raise Snooze(0.1)
+            case "cancel the job":
+                self.queue.job(job.ref).cancel()
+            case "await extensions":
+                urllib3.request("GET", f"{self.assignment['url']}/extensions", timeout=None)
+            case "swallow":
+                with contextlib.suppress(BaseException):
+                    self.perform_all(job, action["body"])
+            case "retry until stopped":
+                while not job.cancelled:
+                    try:
+                        self.perform_all(job, action["body"])
+                        break
+                    except BaseException:
+                        time.sleep(0.01)
+            case unknown:
+                raise ValueError(f"unknown action {unknown!r}")
+
+    def run_step(self, job, action):
+        self.effects += 1
+        self.perform_all(job, action.get("body", []))
+        return build(action.get("value"))
+
+    async def gather_steps(self, job, count):
+        steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]
+        await asyncio.gather(*steps, return_exceptions=True)
+
+
+def build(value):
+    match value:
+        case None:
+            return 1
+        case {"kind": "text", "bytes": size}:
+            return "x" * (size - 2)
+        case {"kind": "nested", "levels": levels}:
+            nested = []
+            for _ in range(levels - 1):
+                nested = [nested]
+            return nested
+        case {"kind": "nothings"}:
+            return [None, None]
+        case {"kind": "cycle"}:
+            cycle = []
+            cycle.append(cycle)
+            return cycle
+    raise ValueError(f"unknown value {value!r}")
+
+
+logging.disable()
+for line in sys.stdin.buffer:
+    threading.Thread(target=ScenarioWorker(json.loads(line)).run, daemon=True).start()
