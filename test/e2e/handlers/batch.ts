@@ -1,0 +1,67 @@
+/**
+ * Runs many cases at once, since each spends its time waiting.
+ *
+ * The cases share a worker, which is killed once. A case that asks for a kill after 700 ms is sent 700 ms before that moment, and a case
+ * without a kill is sent after it.
+ */
+import { PicoClient } from "../../../src/client/index.ts";
+import type { HandlerEvent } from "./events.ts";
+import { KILL_AFTER_MS_MAX } from "./generate.ts";
+import type { History } from "./history.ts";
+import { JobDriver } from "./job-driver.ts";
+import type { Case } from "./program.ts";
+import { startProxy } from "./proxy.ts";
+import { startWorker } from "./workers.ts";
+
+const QUEUE_SETTINGS = { leaseMs: 3000, backoffMs: 0, attemptsMax: 100 };
+const SEND_INTERVAL_MS = 30;
+
+export interface Stage {
+  readonly nodeUrl: string;
+  readonly isNodeReleased: boolean;
+  readonly workerCommand: string[];
+  readonly releasedWorkerCommand: string[];
+}
+
+export async function runBatch(stage: Stage, cases: Case[]): Promise<History[]> {
+  const groups = Map.groupBy(cases, ({ isBegunByRelease }) => isBegunByRelease === true);
+  const histories = await Promise.all([...groups].map(([isBegunByRelease, group]) => runInOneQueue(stage, group, isBegunByRelease)));
+  return histories.flat();
+}
+
+async function runInOneQueue(stage: Stage, cases: Case[], isBegunByRelease: boolean): Promise<History[]> {
+  using proxy = await startProxy(stage.nodeUrl, cases[0].seed);
+  const queueName = `handlers-${crypto.randomUUID()}`;
+  const queue = new PicoClient({ url: stage.nodeUrl }).queue(queueName);
+  await queue.create(QUEUE_SETTINGS);
+
+  const drivers = new Map<string, JobDriver>();
+  /** A job can start before its send has returned. */
+  const earlyEvents: HandlerEvent[] = [];
+  const onEvent = (event: HandlerEvent) => {
+    if (drivers.has(event.job)) drivers.get(event.job).onEvent(event);
+    else if (event.job) earlyEvents.push(event);
+    else if (event.type === "exit") for (const driver of drivers.values()) driver.onEvent(event);
+  };
+  const start = (isReleased: boolean) => {
+    const command = isReleased ? stage.releasedWorkerCommand : stage.workerCommand;
+    return startWorker([...command, proxy.url, queueName], (event) => onEvent({ ...event, isReleased }));
+  };
+  const runAfter = async (delayMs: number, tested: Case) => {
+    await Bun.sleep(delayMs);
+    const ref = await queue.send(tested.program, { output: true });
+    const driver = new JobDriver(queue, ref, tested, !stage.isNodeReleased);
+    drivers.set(ref, driver);
+    for (const event of earlyEvents) if (event.job === ref) driver.onEvent(event);
+    return driver.drive();
+  };
+
+  const { killed = [], spared = [] } = Object.groupBy(cases, ({ killAfterMs }) => (killAfterMs === undefined ? "spared" : "killed"));
+  const firstWorker = await start(isBegunByRelease);
+  const runs = killed.map((tested) => runAfter(KILL_AFTER_MS_MAX - tested.killAfterMs, tested));
+  await Bun.sleep(KILL_AFTER_MS_MAX);
+  await firstWorker.kill();
+  const secondWorker = await start(false);
+  runs.push(...spared.map((tested, index) => runAfter(index * SEND_INTERVAL_MS, tested)));
+  return await Promise.all(runs).finally(() => secondWorker.kill());
+}

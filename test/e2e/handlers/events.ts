@@ -1,0 +1,31 @@
+/**
+ * What an interpreter prints, one line of JSON for each event. It writes each line before it goes on, so a kill loses none.
+ *
+ * | type      | when                                                     | other members                         |
+ * | --------- | -------------------------------------------------------- | ------------------------------------- |
+ * | `ready`   | the process is about to call `work`                      | no `job` or `delivery`                |
+ * | `begin`   | the handler starts                                       |                                       |
+ * | `call`    | just before a leaf                                       | `name`                                |
+ * | `run`     | a step's function starts, which stands for its effect    | `name`                                |
+ * | `result`  | a leaf has returned                                      | `name`, and `value` or null           |
+ * | `error`   | a leaf has thrown, other than by the program's cancel    | `name`, `isSleep`, `text`             |
+ * | `winner`  | a race has ended                                         | `name`, and the branch as `value`     |
+ * | `end`     | the handler has returned or thrown                       |                                       |
+ * | `warning` | the worker has reported something, to explain a failure  | `text`                                |
+ * | `exit`    | an error would have ended the process                    | `text`; `job` only if it can be told  |
+ */
+export interface HandlerEvent {
+  readonly type: "ready" | "begin" | "call" | "run" | "result" | "error" | "winner" | "end" | "warning" | "exit";
+  /** The job's reference. */
+  readonly job?: string;
+  /** The delivery's receipt. The handler also returns it as the job's result. */
+  readonly delivery?: string;
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
+  readonly name?: string;
+  readonly value?: unknown;
+  readonly isSleep?: boolean;
+  readonly text?: string;
+  /** Added by the reader of the events, if the worker has the client of 0.6.0. */
+  readonly isReleased?: boolean;
+}

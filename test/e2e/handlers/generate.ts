@@ -1,0 +1,109 @@
+/** Makes a case from a seed. */
+import { SeededRandom } from "../../support/seeded-random.ts";
+import { type Block, type Case, type Group, HOUR_MS, type Instruction, type Leaf, type Race, type Step } from "./program.ts";
+
+const GROUP_DEPTH_MAX = 2;
+/** Longer than the 5 s within which a signal must be seen. */
+const LONG_STEP_MS = 9000;
+export const KILL_AFTER_MS_MAX = 3000;
+
+interface Place {
+  readonly depth: number;
+  /** False in a function that nobody awaits yet. A step that fails there ends the process through the program's own fault. */
+  readonly mayFail: boolean;
+}
+
+export function generateCase(seed: number): Case {
+  return new Generator(seed).generate();
+}
+
+class Generator {
+  readonly #random: SeededRandom;
+  #nameCount = 0;
+  /** Even in a row, a program's pauses and reports must end before the worker may put its job to sleep. */
+  #pauseMsLeft = 140;
+  #slowReportsLeft = 3;
+  #longStepsLeft = 1;
+
+  constructor(private readonly seed: number) {
+    this.#random = new SeededRandom(seed);
+  }
+
+  generate(): Case {
+    const program = this.seed % 2 === 0 ? this.#replayedRace() : this.#block({ depth: 0, mayFail: true });
+    const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(0.4) };
+    const release = this.#chance(0.2) && { releaseAfterMs: this.#between(20, 1500) };
+    return { seed: this.seed, program, ...kill, ...release };
+  }
+
+  /** A changed winner shows only if both branches have ended before a replay. The slow step lets them end, and the sleep causes one. */
+  #replayedRace(): Block {
+    const race = this.#race({ depth: GROUP_DEPTH_MAX, mayFail: true });
+    return [race, { op: "step", name: this.#name("step"), ms: 700 }, { op: "sleep", name: this.#name("sleep"), ms: 900 }];
+  }
+
+  #block(place: Place, lengthMin = 1, lengthMax = 3): Instruction[] {
+    const isGroup = () => place.depth < GROUP_DEPTH_MAX && this.#chance(place.depth === 0 ? 0.6 : 0.2);
+    const inner = { ...place, depth: place.depth + 1 };
+    return Array.from({ length: this.#between(lengthMin, lengthMax) }, () => (isGroup() ? this.#group(inner) : this.#leaf(place)));
+  }
+
+  #group(place: Place): Group {
+    switch (this.#random.pick(["all", "race", "race", "start", "try"])) {
+      case "all":
+        return { op: "all", branches: [this.#block(place), this.#block(place)] };
+      case "race":
+        return this.#race(place);
+      case "start":
+        return { op: "start", started: this.#block({ ...place, mayFail: false }), meanwhile: this.#block(place) };
+      default:
+        return { op: "try", body: this.#block(place), swallows: this.#chance(0.5), cleanup: this.#chance(0.6) ? [this.#leaf(place)] : [] };
+    }
+  }
+
+  #race(place: Place): Race {
+    const branch = () => [...this.#block(place, 0, 2), this.#recordedLeaf(place)];
+    const sequel = () => [this.#step(place), ...this.#block(place, 0, 1)];
+    return { op: "race", name: this.#name("race"), branches: [branch(), branch()], sequels: [sequel(), sequel()] };
+  }
+
+  #recordedLeaf(place: Place): Leaf {
+    return this.#leaf(place, ["step", "step", "step", "sleep", "wait", "wait", "wait"]);
+  }
+
+  #leaf(place: Place, ops = ["step", "step", "step", "sleep", "wait", "wait", "report", "report", "pause", "pause"]): Leaf {
+    const op = this.#random.pick(ops);
+    if (op === "step") return this.#step(place);
+    const name = this.#name(op);
+    if (op === "sleep") return { op, name, ms: this.#random.pick([0, 100, 600]) };
+    if (op === "report") return { op, name, isSlow: this.#chance(0.4) && this.#slowReportsLeft-- > 0 };
+    if (op === "wait") {
+      const signal = this.#random.pick(["early", this.#between(0, 800), this.#between(0, 800), "lost", "lost", undefined, undefined]);
+      return { op, name, ms: this.#chance(0.2) ? 500 : HOUR_MS, signal };
+    }
+    const ms = Math.min(this.#between(5, 90), this.#pauseMsLeft);
+    this.#pauseMsLeft -= ms;
+    return { op: "pause", name, ms };
+  }
+
+  #step(place: Place): Step {
+    const quickStep = (): Step => ({ op: "step", name: this.#name("step"), ms: 0 });
+    const step = quickStep();
+    if (this.#chance(0.08) && this.#longStepsLeft-- > 0) return { ...step, ms: LONG_STEP_MS, reports: this.#chance(0.5) };
+    if (this.#chance(0.1)) return { ...step, inner: [quickStep()] };
+    const ms = this.#chance(0.35) ? this.#between(50, 500) : 0;
+    return place.mayFail && this.#chance(0.08) ? { ...step, ms, failsOnce: true } : { ...step, ms };
+  }
+
+  #name(kind: string): string {
+    return `${kind} ${++this.#nameCount}`;
+  }
+
+  #chance(probability: number): boolean {
+    return this.#random.fraction() < probability;
+  }
+
+  #between(min: number, max: number): number {
+    return min + this.#random.below(max - min + 1);
+  }
+}

@@ -1,0 +1,94 @@
+/** What has happened to the job of one case. */
+import type { HandlerEvent } from "./events.ts";
+import { type Case, flatten, type Instruction, isRecorded } from "./program.ts";
+
+/** The worker allows a handler 250 ms of its own work, and 5 s of reports. */
+const PAUSE_MS_MAX = 220;
+const REPORTS_MS_MAX = 4500;
+
+export interface Violation {
+  readonly law: number;
+  readonly text: string;
+}
+
+export interface Signal {
+  readonly value: string;
+  readonly sentAtMs: number;
+  acceptedAtMs?: number;
+}
+
+export class History {
+  readonly case: Case;
+  /** The leaves and races, by their names. */
+  readonly instructions: ReadonlyMap<string, Instruction>;
+  readonly events: HandlerEvent[] = [];
+  readonly signals = new Map<string, Signal>();
+  /** The broken laws that only the server's responses show. */
+  readonly violations: Violation[] = [];
+  /** The delivery in which the job has succeeded. */
+  succeededIn: string | null = null;
+
+  constructor(tested: Case) {
+    this.case = tested;
+    this.instructions = new Map(flatten(tested.program).flatMap((each) => ("name" in each ? [[each.name, each]] : [])));
+  }
+
+  /** The events of each delivery, in the order in which those began. */
+  get deliveries(): HandlerEvent[][] {
+    return [...Map.groupBy(this.events, ({ delivery }) => delivery).values()].filter(([first]) => first.type === "begin");
+  }
+
+  /** Returns the names in the branches that have lost a race in these events. The job does not need them to end. */
+  lostNames(events: readonly HandlerEvent[]): Set<string> {
+    const losers = ofType(events, "winner").flatMap(({ name, value }) => this.instructions.get(name).branches.toSpliced(value, 1));
+    return new Set(losers.flatMap(flatten).map(({ name }) => name));
+  }
+
+  /** Returns the leaves that these events of one delivery leave unfinished, and that the job needs. */
+  openLeavesThatMatter(events: readonly HandlerEvent[]): Instruction[] {
+    const settled = new Set([...this.lostNames(events), ...ofType(events, "result").map(({ name }) => name)]);
+    return ofType(events, "call")
+      .filter(({ name }) => !settled.has(name))
+      .map(({ name }) => this.instructions.get(name));
+  }
+
+  /** True if a busy machine has stretched the handler's own work beyond the time for which the laws hold. */
+  get wasStalled(): boolean {
+    return this.deliveries.some((events) => {
+      const namesOnPath = new Set(beforeFirstError(events).map(({ name }) => name));
+      let recordedAtMs = events[0].atMs;
+      let visibleAtMs = events[0].atMs;
+      for (const { type, name, atMs } of events) {
+        if ((type !== "call" && type !== "result") || !namesOnPath.has(name)) continue;
+        const leaf = this.instructions.get(name);
+        if (leaf.op === "pause" && atMs - visibleAtMs > PAUSE_MS_MAX) return true;
+        if (leaf.op === "report" && atMs - recordedAtMs > REPORTS_MS_MAX) return true;
+        if (leaf.op !== "pause") visibleAtMs = atMs;
+        if (isRecorded(leaf)) recordedAtMs = atMs;
+      }
+      return false;
+    });
+  }
+
+  toString(): string {
+    const signals = [...this.signals].map(([name, { sentAtMs, acceptedAtMs }]) => {
+      return { type: "signal", atMs: sentAtMs, name, text: acceptedAtMs === undefined ? "refused" : "accepted" };
+    });
+    const events = [...this.events, ...signals].sort((left, right) => left.atMs - right.atMs);
+    const lines = events.map(({ atMs, delivery, isReleased, type, name, value, text }) => {
+      const words = [`${atMs - events[0].atMs} ms`.padStart(10), delivery, isReleased ? "0.6.0" : null, type, name, value, text];
+      return words.filter((word) => word !== undefined && word !== null).join("  ");
+    });
+    return [JSON.stringify(this.case), ...lines].join("\n");
+  }
+}
+
+export function ofType(events: readonly HandlerEvent[], type: HandlerEvent["type"]): HandlerEvent[] {
+  return events.filter((event) => event.type === type);
+}
+
+/** After an error that the program swallows, a branch may end without having won. So only the events before one show the job's path. */
+export function beforeFirstError(events: readonly HandlerEvent[]): readonly HandlerEvent[] {
+  const index = events.findIndex(({ type }) => type === "error");
+  return index < 0 ? events : events.slice(0, index);
+}

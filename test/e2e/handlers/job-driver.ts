@@ -1,0 +1,112 @@
+/** Plays the outside world for one job: it sends the signals, takes the lease away, and watches the job until it ends or is stuck. */
+import type { JobStatus, PicoJob, PicoQueue } from "../../../src/client/index.ts";
+import type { HandlerEvent } from "./events.ts";
+import { beforeFirstError, History, ofType } from "./history.ts";
+import { type Case, HOUR_MS } from "./program.ts";
+
+const LOOKUP_INTERVAL_MS = 400;
+/** A job is taken to be stuck only after this many lookups without an event, because its last events may still be in the worker's pipe. */
+const STUCK_LOOKUPS = 8;
+/** A delivery that neither ends nor sleeps shows only as silence. The longest step takes 9 s. */
+const SILENT_LOOKUPS_MAX = 150;
+const DELIVERIES_MAX = 60;
+
+export class JobDriver {
+  readonly history: History;
+  readonly #job: PicoJob;
+  readonly #requests: Promise<unknown>[] = [];
+  #silentLookups = 0;
+  #isOver = false;
+
+  constructor(
+    private readonly queue: PicoQueue,
+    ref: string,
+    tested: Case,
+    /** A node of 0.6.0 shows the oldest wait, and lists none. */
+    private readonly checksShownWait: boolean,
+  ) {
+    this.history = new History(tested);
+    this.#job = queue.job(ref);
+  }
+
+  onEvent(event: HandlerEvent): void {
+    const { history } = this;
+    history.events.push(event);
+    this.#silentLookups = 0;
+    const delayMs = history.instructions.get(event.name)?.signal;
+    if (event.type === "call" && typeof delayMs === "number") setTimeout(() => this.#signal(event.name), delayMs);
+    for (const name of history.lostNames([event])) if (history.instructions.get(name)?.signal === "lost") this.#signal(name);
+  }
+
+  async drive(): Promise<History> {
+    const { history } = this;
+    for (const [name, { signal }] of history.instructions) if (signal === "early") this.#signal(name);
+    if (history.case.releaseAfterMs !== undefined) setTimeout(() => this.#releaseLease(), history.case.releaseAfterMs);
+    while (!this.#isOver) {
+      await Bun.sleep(LOOKUP_INTERVAL_MS);
+      await Promise.all(this.#requests);
+      await this.#lookUp();
+    }
+    await Promise.all(this.#requests);
+    if (history.succeededIn === null) await this.#job.cancel();
+    return history;
+  }
+
+  async #lookUp(): Promise<void> {
+    const { deliveries } = this.history;
+    this.#silentLookups += 1;
+    if (this.#silentLookups > SILENT_LOOKUPS_MAX) return this.#giveUp(9, "the job neither ends nor sleeps");
+    if (deliveries.length > DELIVERIES_MAX) return this.#giveUp(9, "the job is delivered again and again");
+    if (ofType(deliveries.at(-1) ?? [], "end").length === 0) return;
+    const status = await this.#job.describe();
+    if (status.state === "dead") return this.#giveUp(9, `the job is dead: ${status.error}`);
+    if (status.state === "done") {
+      this.history.succeededIn = await this.#job.result();
+      this.#isOver = true;
+    } else if (status.state === "delayed" && status.dueAtMs > Date.now() + HOUR_MS / 2) await this.#wake(status);
+  }
+
+  /** Answers only a wait that matters. Any other signal would rescue a job that sleeps for a wait that has lost. */
+  async #wake(status: JobStatus): Promise<void> {
+    const { history } = this;
+    const records = await this.#job.steps();
+    if (this.#silentLookups === 0) return;
+    const events = beforeFirstError(history.deliveries.at(-1));
+    const needed = history.openLeavesThatMatter(events).filter(({ op }) => op === "wait");
+    const unanswered = needed.map(({ name }) => name).filter((name) => !history.signals.has(name));
+    if (unanswered.length > 0 && unanswered.length === needed.length) {
+      if (this.checksShownWait) this.#checkShownWait(status, records, history.lostNames(events), unanswered);
+      this.#signal(unanswered[history.case.seed % unanswered.length]);
+    } else if (events[0].isReleased) this.#signal(status.wait?.name);
+    else if (this.#silentLookups < STUCK_LOOKUPS) return;
+    else if (needed.length > 0) this.#giveUp(6, "the job sleeps although it has a signal");
+    else this.#giveUp(9, `the job sleeps for ${status.wait?.name}, which does not matter`);
+  }
+
+  #checkShownWait({ wait }: JobStatus, records, lost: Set<string>, needed: string[]): void {
+    const startOf = (name: string) => records.findIndex((record) => record.type === "wait" && record.name === name);
+    const later = lost.has(wait?.name) ? needed.find((name) => startOf(name) > startOf(wait.name)) : undefined;
+    if (later !== undefined) this.history.violations.push({ law: 8, text: `${wait.name} is shown instead of ${later}` });
+  }
+
+  #signal(name: string | undefined): void {
+    if (name === undefined || this.#isOver || this.history.signals.has(name)) return;
+    const signal = { value: `signal for ${name}`, sentAtMs: Date.now() };
+    this.history.signals.set(name, signal);
+    this.#silentLookups = 0;
+    const send = async () => {
+      if (await this.#job.signal(name, signal.value)) signal.acceptedAtMs = Date.now();
+    };
+    this.#requests.push(send());
+  }
+
+  #releaseLease(): void {
+    const receipt = ofType(this.history.events, "begin").at(-1)?.delivery;
+    if (receipt !== undefined && !this.#isOver) this.#requests.push(this.queue.settle({ release: [receipt] }));
+  }
+
+  #giveUp(law: number, text: string): void {
+    this.history.violations.push({ law, text });
+    this.#isOver = true;
+  }
+}

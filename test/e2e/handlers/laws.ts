@@ -1,0 +1,102 @@
+/** The laws that every handler can rely on. `job-driver.ts` checks the parts of laws 6, 8 and 9 that need a lookup of the sleeping job. */
+import type { HandlerEvent } from "./events.ts";
+import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
+import { isRecorded } from "./program.ts";
+
+export const LAWS = {
+  1: "The process never exits.",
+  2: "A stored step never runs again.",
+  3: "A step or a wait has one value in all deliveries. An accepted signal is that value.",
+  4: "A race has one winner, and its two sequels never both have an effect.",
+  5: "No step starts that is called after a sleep or a failure.",
+  6: "An accepted signal is seen within 5 s, even while a step runs.",
+  7: "The job never sleeps while a branch that matters is in a pause or a report.",
+  8: "A wait that has lost is not shown instead of a later one that matters.",
+  9: "The job ends if only the waits that matter are answered, and not in a delivery that went to sleep.",
+};
+
+const SIGNAL_DELAY_MS_MAX = 5000;
+
+export function judge(history: History): Violation[] {
+  const deliveries = history.deliveries.filter(([begin]) => !begin.isReleased);
+  const inEachDelivery = (check) => deliveries.flatMap((events) => check(events, history));
+  const textsByLaw = {
+    1: ofType(history.events, "exit").flatMap(({ text, isReleased }) => (isReleased ? [] : [text])),
+    2: inEachDelivery(repeatedSteps),
+    3: changedValues(history),
+    4: isPathUnrecorded(history) ? [] : changedWinners(history, history.deliveries),
+    5: inEachDelivery(stepsAfterHalt),
+    6: inEachDelivery(lateSignals),
+    7: inEachDelivery(interruptedWork),
+    9: inEachDelivery(successDespiteSleep),
+  };
+  const found = Object.entries(textsByLaw).flatMap(([law, texts]) => texts.map((text) => ({ law: Number(law), text })));
+  return [...found, ...history.violations];
+}
+
+function repeatedSteps(events: HandlerEvent[], history: History): string[] {
+  const earlier = history.events.slice(0, history.events.indexOf(events[0]));
+  const stored = new Set(ofType(earlier, "result").map(({ name }) => name));
+  return ofType(events, "run").flatMap(({ name }) => (stored.has(name) ? [`${name} ran again`] : []));
+}
+
+function changedValues({ events, signals }: History): string[] {
+  return [...Map.groupBy(ofType(events, "result"), ({ name }) => name)].flatMap(([name, results]) => {
+    const values = new Set(results.map(({ value }) => value));
+    const signal = signals.get(name);
+    if (signal?.acceptedAtMs !== undefined) values.add(signal.value);
+    return values.size > 1 ? [`${name} had the values ${JSON.stringify([...values])}`] : [];
+  });
+}
+
+function changedWinners({ instructions }: History, deliveries: HandlerEvent[][]): string[] {
+  const winners = ofType(deliveries.flatMap(beforeFirstError), "winner");
+  const effects = new Set(ofType(deliveries.flat(), "run").map(({ name }) => name));
+  const races = [...instructions.values()].filter(({ op }) => op === "race");
+  return races.flatMap(({ name, sequels }) => {
+    if (sequels.every(([first]) => effects.has(first.name))) return [`both sequels of ${name} ran`];
+    const branches = new Set(winners.filter((winner) => winner.name === name).map(({ value }) => value));
+    return branches.size > 1 ? [`${name} had two winners`] : [];
+  });
+}
+
+/**
+ * A new worker follows the path that a worker of 0.6.0 has recorded. That release may have taken two paths itself. And if a signal came
+ * before its wait, it did not record when the handler got there, which matters if the handler has work of its own between its steps.
+ */
+function isPathUnrecorded(history: History): boolean {
+  const released = history.deliveries.filter(([begin]) => begin.isReleased);
+  if (changedWinners(history, released).length > 0) return true;
+  const calls = ofType(released.flat(), "call");
+  const hasOwnWork = calls.some(({ name }) => !isRecorded(history.instructions.get(name)));
+  return hasOwnWork && calls.some(({ name }) => history.signals.get(name)?.sentAtMs <= calls.find((call) => call.name === name).atMs);
+}
+
+function stepsAfterHalt(events: HandlerEvent[]): string[] {
+  const later = events.slice(beforeFirstError(events).length);
+  const called = new Set(ofType(later, "call").map(({ name }) => name));
+  return ofType(later, "run").flatMap(({ name }) => (called.has(name) ? [`${name} started after: ${later[0].text}`] : []));
+}
+
+function lateSignals(events: HandlerEvent[], history: History): string[] {
+  return ofType(events, "call").flatMap(({ name, atMs }) => {
+    const acceptedAtMs = history.signals.get(name)?.acceptedAtMs;
+    if (acceptedAtMs === undefined) return [];
+    const dueAtMs = Math.max(atMs, acceptedAtMs) + SIGNAL_DELAY_MS_MAX;
+    const inTime = events.filter((event) => event.atMs <= dueAtMs);
+    const isRunning = inTime.length < events.length && !inTime.some(({ type }) => type === "error" || type === "end");
+    const isOpen = history.openLeavesThatMatter(inTime).some((leaf) => leaf.name === name);
+    return isRunning && isOpen ? [`the signal for ${name} was not seen in time`] : [];
+  });
+}
+
+function interruptedWork(events: HandlerEvent[], history: History): string[] {
+  if (!ofType(events, "error")[0]?.isSleep) return [];
+  const interrupted = history.openLeavesThatMatter(beforeFirstError(events)).filter((leaf) => !isRecorded(leaf));
+  return interrupted.map(({ name }) => `the job went to sleep during ${name}`);
+}
+
+function successDespiteSleep(events: HandlerEvent[], { succeededIn }: History): string[] {
+  const hasSlept = events.some(({ isSleep }) => isSleep);
+  return hasSlept && events[0].delivery === succeededIn ? ["the job succeeded in a delivery that went to sleep"] : [];
+}

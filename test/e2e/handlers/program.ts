@@ -1,0 +1,95 @@
+/** A generated handler, as data. It is the body of its job, and `interpreter.ts` or `interpreter.py` runs it. Every name is unique. */
+
+export type Block = readonly Instruction[];
+export type Instruction = Leaf | Group;
+
+export type Leaf =
+  | Step
+  | { readonly op: "sleep"; readonly name: string; readonly ms: number }
+  | Wait
+  /** Awaits a report, whose value is `SLOW_REPORT` if it is slow. */
+  | { readonly op: "report"; readonly name: string; readonly isSlow: boolean }
+  /** The handler's own work, which the client cannot see. */
+  | { readonly op: "pause"; readonly name: string; readonly ms: number };
+
+/** Its function runs `inner`, takes `ms`, and returns a value that no other run returns. */
+export interface Step {
+  readonly op: "step";
+  readonly name: string;
+  readonly ms: number;
+  /** The function reports every 100 ms. */
+  readonly reports?: boolean;
+  /** The function throws at the end of its first run in each process. */
+  readonly failsOnce?: boolean;
+  readonly inner?: Block;
+}
+
+export interface Wait {
+  readonly op: "wait";
+  readonly name: string;
+  readonly ms: number;
+  /**
+   * When the test sends the signal: with the job, this many milliseconds after the handler has reached the wait, or once the wait has lost
+   * a race. In any case it is sent if the job cannot go on without it.
+   */
+  readonly signal?: "early" | number | "lost";
+}
+
+export type Group =
+  | { readonly op: "all"; readonly branches: readonly Block[] }
+  | Race
+  /** Starts one block without awaiting it, runs the other, and then awaits the first. */
+  | { readonly op: "start"; readonly started: Block; readonly meanwhile: Block }
+  /** `cleanup` is the `finally` block. */
+  | { readonly op: "try"; readonly body: Block; readonly swallows: boolean; readonly cleanup: Block };
+
+/** Runs the sequel of the branch that ends first. A branch ends with a step, a sleep or a wait, and a sequel begins with a step. */
+export interface Race {
+  readonly op: "race";
+  readonly name: string;
+  readonly branches: readonly Block[];
+  readonly sequels: readonly Block[];
+}
+
+/** A program, and what happens to its job. The times count from the send. */
+export interface Case {
+  readonly seed: number;
+  readonly program: Block;
+  /** The worker is killed, and another takes its place. */
+  readonly killAfterMs?: number;
+  /** The worker that is killed has the client of 0.6.0. */
+  readonly isBegunByRelease?: boolean;
+  /** The lease is taken from the worker, so that two deliveries overlap. */
+  readonly releaseAfterMs?: number;
+}
+
+export const HOUR_MS = 3_600_000;
+/** The proxy delays a request that contains this text. */
+export const SLOW_REPORT = "a slow report";
+
+export function blocksOf(instruction: Instruction): readonly Block[] {
+  switch (instruction.op) {
+    case "step":
+      return [instruction.inner ?? []];
+    case "all":
+      return instruction.branches;
+    case "race":
+      return [...instruction.branches, ...instruction.sequels];
+    case "start":
+      return [instruction.started, instruction.meanwhile];
+    case "try":
+      return [instruction.body, instruction.cleanup];
+    default:
+      return [];
+  }
+}
+
+/** Returns the instructions of a block at every depth. */
+export function flatten(block: Block): Instruction[] {
+  return block.flatMap((instruction) => [instruction, ...blocksOf(instruction).flatMap(flatten)]);
+}
+
+/** Whether the job's records show when this instruction has ended. */
+export function isRecorded(instruction: Instruction | undefined): boolean {
+  return instruction?.op === "step" || instruction?.op === "sleep" || instruction?.op === "wait";
+}

@@ -1,0 +1,102 @@
+/**
+ * Generates handlers, runs them in real workers against a real node, and checks the laws in `laws.ts`.
+ *
+ *   bun test/e2e/handlers/run.ts [--runtime NAME]... [--seeds 200] [--from 1] [--batch 200] [--shrink] [--released-node] [--client CHECKOUT]
+ *
+ * `workers.ts` lists the runtimes. `--batch` is the number of programs that run at once in each. `--released-node` uses a node of 0.6.0,
+ * and `--client` the clients of another checkout.
+ */
+import { parseArgs } from "node:util";
+import { ServeProcess } from "../../client/serve-process.ts";
+import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { closeSuite } from "../../support/test-report.ts";
+import { THIS_CHECKOUT } from "../compatibility/checkout.ts";
+import { extractRelease, SIXTH_RELEASE } from "../compatibility/release.ts";
+import { runBatch, type Stage } from "./batch.ts";
+import { generateCase } from "./generate.ts";
+import type { History } from "./history.ts";
+import { judge, LAWS } from "./laws.ts";
+import type { Case } from "./program.ts";
+import { shrink } from "./shrink.ts";
+import { RUNTIMES } from "./workers.ts";
+
+const REPEATS_MAX = 3;
+/** These hold only if the handler's own work is short. */
+const LAWS_OF_PAUSES = [4, 7, 9];
+const LAW_WITH_DEADLINE = 6;
+
+const { values: flags } = parseArgs({
+  options: {
+    runtime: { type: "string", multiple: true, default: ["node", "bun"] },
+    seeds: { type: "string", default: "200" },
+    from: { type: "string", default: "1" },
+    batch: { type: "string", default: "200" },
+    shrink: { type: "boolean", default: false },
+    "released-node": { type: "boolean", default: false },
+    client: { type: "string", default: THIS_CHECKOUT },
+  },
+});
+
+process.exit(await main());
+
+async function main(): Promise<number> {
+  const unknown = flags.runtime.find((name) => !(name in RUNTIMES));
+  if (unknown !== undefined) throw new Error(`unknown runtime ${unknown}; pass one of ${Object.keys(RUNTIMES).join(", ")}`);
+  await using scratch = await makeTemporaryFolder();
+  using release = await extractRelease(SIXTH_RELEASE);
+  const node = await ServeProcess.start(flags["released-node"] ? release.program : CURRENT_PROGRAM);
+  const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index));
+  const countFailures = async (runtime: string) => {
+    const stage = {
+      nodeUrl: node.picoUrl,
+      isNodeReleased: flags["released-node"],
+      workerCommand: await RUNTIMES[runtime](flags.client, scratch.path),
+      releasedWorkerCommand: await RUNTIMES[runtime](release.checkout, scratch.path),
+    };
+    const failures = await findFailures(runtime, stage, cases, REPEATS_MAX);
+    await printFailures(runtime, stage, failures);
+    return failures.length;
+  };
+  const counts = await Promise.all(flags.runtime.map(countFailures)).finally(() => node.remove());
+  const failedCount = counts.reduce((sum, count) => sum + count, 0);
+  return closeSuite(cases.length * counts.length - failedCount, failedCount);
+}
+
+/** A case runs again if a busy machine can explain all that went wrong in it. Any other failure counts at once. */
+async function findFailures(runtime: string, stage: Stage, cases: Case[], repeatsLeft: number): Promise<History[]> {
+  const failures: History[] = [];
+  const doubtful: Case[] = [];
+  const batchSize = Number(flags.batch);
+  for (let from = 0; from < cases.length; from += batchSize) {
+    for (const history of await runBatch(stage, cases.slice(from, from + batchSize))) {
+      const violations = judge(history);
+      if (violations.length === 0) continue;
+      const mayBeSlowness = violations.every(
+        ({ law }) => law === LAW_WITH_DEADLINE || (LAWS_OF_PAUSES.includes(law) && history.wasStalled),
+      );
+      if (mayBeSlowness && repeatsLeft > 0) doubtful.push(history.case);
+      else failures.push(history);
+    }
+    console.log(
+      `${runtime}: ${Math.min(from + batchSize, cases.length)} of ${cases.length} programs have run, and ${failures.length} failed`,
+    );
+  }
+  if (doubtful.length === 0) return failures;
+  console.log(`${runtime}: repeating the seeds that a busy machine may have disturbed: ${doubtful.map(({ seed }) => seed).join(" ")}`);
+  return [...failures, ...(await findFailures(runtime, stage, doubtful, repeatsLeft - 1))];
+}
+
+/** Prints the seeds that break each law, and the shortest history among them. */
+async function printFailures(runtime: string, stage: Stage, failures: History[]): Promise<void> {
+  for (const [number, statement] of Object.entries(LAWS)) {
+    const violationOf = (history: History) => judge(history).find(({ law }) => law === Number(number));
+    const broken = failures.filter(violationOf).sort((left, right) => left.events.length - right.events.length);
+    if (broken.length === 0) continue;
+    const example = flags.shrink ? await shrink(broken[0], Number(number), (cases) => runBatch(stage, cases)) : broken[0];
+    console.log(`\nFAIL ${runtime}, law ${number}, ${broken.length} programs: ${statement}`);
+    console.log(`seeds: ${broken.map((history) => history.case.seed).join(" ")}`);
+    console.log(`${violationOf(example).text}\n${example}`);
+    console.log(`to repeat: bun test/e2e/handlers/run.ts --runtime ${runtime} --from ${example.case.seed} --seeds 1 --shrink`);
+  }
+}
