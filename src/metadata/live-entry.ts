@@ -1,6 +1,7 @@
 /** Looks at a stream's entry in the same way whether it is a plain stream or a segment of a topic. */
 import { topicOf } from "./apply/topic.ts";
 import type { StreamEntry } from "./state/entries.ts";
+import { originalName } from "./state/final-export.ts";
 import type { View } from "./state/view.ts";
 import { isSegment } from "./tables/topic-table.ts";
 
@@ -13,5 +14,6 @@ export function liveEntry(view: View, streamId: number): StreamEntry | null {
 
 /** The name that clients use: the stream's own, or its topic's. */
 export function sourceName(view: View, entry: StreamEntry): string {
-  return isSegment(entry) ? topicOf(view, entry).name : entry.name;
+  const { name } = isSegment(entry) ? topicOf(view, entry) : entry;
+  return originalName(name);
 }

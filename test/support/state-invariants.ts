@@ -33,7 +33,12 @@ function checkStreams(state: MetadataState): void {
     assert(entry.streamId < state.counters.nextStreamId, `stream ${entry.streamId} has a reserved id`);
     assert(state.streamByName(entry.name)?.streamId === entry.streamId, `the name of stream ${entry.streamId} is its own`);
     assert(entry.owner === null || state.registration(entry.owner) !== null, `the owner of stream ${entry.streamId} is known`);
-    assert(entry.isDeleted ? entry.forkCount > 0 : true, `stream ${entry.streamId} is kept only for its forks`);
+    const hasFinalExport = entry.finalExport !== undefined;
+    assert(entry.isDeleted ? entry.forkCount > 0 || hasFinalExport : !hasFinalExport, `stream ${entry.streamId} is kept only while needed`);
+    assert(
+      state.streamIdsInFinalExport().has(entry.streamId) === hasFinalExport,
+      `the final export of stream ${entry.streamId} is indexed`,
+    );
     if (entry.base !== undefined) {
       assert(state.streamOfBase(entry.base.streamId)?.streamId === entry.streamId, `the base of stream ${entry.streamId} is its own`);
       assert(entry.fork === null && entry.forkCount === 0, `compacted stream ${entry.streamId} neither is nor has a fork`);
@@ -54,7 +59,7 @@ export function checkTopics(state: MetadataState): void {
     const { topicId, name, status } = topic;
     assert(state.topics.byName(name) === topic && state.streamByName(name) === null, `the name of topic ${topicId} is its own`);
     const segments = [...state.topics.segmentsOf(topicId)];
-    const unsealed = segments.filter(({ segment }) => segment.seal === null);
+    const unsealed = segments.filter(({ segment, isDeleted }) => segment.seal === null && !isDeleted);
     assert(segments.length > 0, `topic ${topicId} has a segment`);
     assert(
       unsealed.length === topic.active.length && unsealed.every(({ streamId }) => topic.active.includes(streamId)),

@@ -8,6 +8,7 @@
 import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { firstNeededOffset } from "../../metadata/state/file-export.ts";
+import { needsOwnRecords } from "../../metadata/state/final-export.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { OffsetRange } from "./writer.ts";
 
@@ -32,9 +33,10 @@ export function retainedRangeOf(view: RetainedView, streamId: number): OffsetRan
 
 /** The offsets that must stay readable, wherever they are stored. */
 export function neededRangeOf(view: Pick<View, "forksOf">, stream: StreamEntry): OffsetRange {
-  if (stream.startOffset === 0 && !stream.isDeleted) return ALL;
-  let start = stream.isDeleted ? OFFSET_MAX : firstNeededOffset(stream);
-  let end = stream.isDeleted ? 0 : OFFSET_MAX;
+  const isNeeded = needsOwnRecords(stream);
+  if (stream.startOffset === 0 && isNeeded) return ALL;
+  let start = isNeeded ? firstNeededOffset(stream) : OFFSET_MAX;
+  let end = isNeeded ? OFFSET_MAX : 0;
   /** Streams still to visit, each with the offset below which it reads the original stream. */
   const open: { readonly reader: StreamEntry; readonly end: number }[] = [{ reader: stream, end: OFFSET_MAX }];
   for (let at = open.pop(); at !== undefined && at.reader.forkCount > 0; at = open.pop()) pushForks(at);
@@ -44,7 +46,7 @@ export function neededRangeOf(view: Pick<View, "forksOf">, stream: StreamEntry):
     for (const fork of view.forksOf(source.reader.streamId)) {
       const below = Math.min(source.end, fork.fork?.offset ?? 0);
       if (below === 0) continue;
-      if (!fork.isDeleted && firstNeededOffset(fork) < below) {
+      if (needsOwnRecords(fork) && firstNeededOffset(fork) < below) {
         start = Math.min(start, firstNeededOffset(fork));
         end = Math.max(end, below);
       }

@@ -19,6 +19,7 @@ import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry, StreamEntry } from "../../metadata/state/entries.ts";
+import { isRetiredName } from "../../metadata/state/final-export.ts";
 import type { Compression } from "../kafka-batch/compression.ts";
 import type { LogCache } from "../log-cache/log-cache.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
@@ -327,7 +328,9 @@ export class StreamReader {
   /** A concurrent delete or trim is not corruption. Throws the error that a new request would get, or returns the current entry. */
   #assertStillReadable(entry: StreamEntry, offset: number): StreamEntry {
     const current = this.metadata.view.streamById(entry.streamId);
-    if (current === null) throw new PicoError("not_found", `stream ${entry.name} was deleted during the read`, { name: entry.name });
+    if (entry.finalExport !== undefined && current?.finalExport !== undefined) return current;
+    if (current === null || isRetiredName(current.name))
+      throw new PicoError("not_found", `stream ${entry.name} was deleted during the read`, { name: entry.name });
     const { startOffset, isDeleted } = current;
     // Records that its forks do not need may already have been dropped.
     if (isDeleted) throw new PicoError("gone", `stream ${entry.name} was deleted during the read`, { name: entry.name });

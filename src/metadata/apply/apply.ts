@@ -17,7 +17,15 @@ import { applyCleanStreams } from "./cleaning.ts";
 import { applyGcHold, applyRaiseIds } from "./cluster.ts";
 import { applySetContentType } from "./content-type.ts";
 import type { ApplyContext } from "./context.ts";
-import { applyFailFile, applyFinishFile, applyFlushFiles, applyPlanFile, applySetFiles, applySkipFileGap } from "./files.ts";
+import {
+  applyEndFinalExport,
+  applyFailFile,
+  applyFinishFile,
+  applyFlushFiles,
+  applyPlanFile,
+  applySetFiles,
+  applySkipFileGap,
+} from "./files.ts";
 import { applyEnd, applyFence, applyRegister, applyRemoveNode, applyReserveIds, applyResize } from "./node.ts";
 import { applyCommit, applyDestroy, applyMerge, applyPrepare, applyRemove } from "./object.ts";
 import { applySetOptions } from "./options.ts";
@@ -91,6 +99,7 @@ const TRANSITIONS: { readonly [Type in Exclude<Command["type"], "register">]: Tr
   finish_file: applyFinishFile,
   fail_file: applyFailFile,
   skip_file_gap: applySkipFileGap,
+  end_final_export: applyEndFinalExport,
   set_columns: applySetColumns,
   finish_typed_file: applyFinishTypedFile,
   commit_table: applyCommitTable,

@@ -11,10 +11,11 @@ import type { Outcome } from "../commands/command.ts";
 import type { FilesChange } from "../commands/file-commands.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { StreamEntry } from "../state/entries.ts";
-import { type FileExport, isTableProgress, NO_PROGRESS, newFileExport } from "../state/file-export.ts";
+import { type FileExport, isTableProgress, NO_PROGRESS, newFileExport, scopeIdOf } from "../state/file-export.ts";
 import type { View } from "../state/view.ts";
 import type { ApplyContext } from "./context.ts";
-import { isRejection, ownedStream } from "./stream.ts";
+import { releaseTopic, removeUnlessNeeded } from "./removal.ts";
+import { exportedStream, isRejection } from "./stream.ts";
 import { changeTableExport, tableExportOf } from "./table-scope.ts";
 
 /**
@@ -106,13 +107,41 @@ export function applyFailFile(context: ApplyContext, { streamId, reason }: Comma
   return updateFiles(context, streamId, (files) => ({ ...files, error: reason }));
 }
 
+export function applyEndFinalExport(context: ApplyContext, { streamId, isAbandoned }: CommandOf<"end_final_export">): Outcome {
+  const { state } = context;
+  const entry = exportedStream(context, streamId);
+  if (isRejection(entry)) return entry;
+  const { finalExport, ...ended } = entry;
+  // An export that has just recovered is not abandoned.
+  const isDue = isAbandoned ? exportErrorOf(state, entry) !== null : isFlushComplete(state, entry);
+  if (finalExport === undefined || !isDue) return rejected("not_due");
+  removeUnlessNeeded(state, ended);
+  if (entry.segment !== undefined) releaseTopic(state, entry.segment.topicId);
+  return done();
+}
+
+/** Whether the stream's latest flush is carried out, and no file waits for a commit to its table. */
+export function isFlushComplete(view: View, entry: StreamEntry): boolean {
+  const { files } = entry;
+  const isWritten = files === undefined || files.format === null || files.flushedIndex >= files.flushIndex;
+  return isWritten && (tableExportOf(view, scopeIdOf(entry))?.table?.waiting.length ?? 0) === 0;
+}
+
+/** Returns why the stream's files or the commits to its table are failing, or null if they are not. */
+export function exportErrorOf(view: View, entry: StreamEntry): string | null {
+  const { files } = entry;
+  const table = tableExportOf(view, scopeIdOf(entry))?.table;
+  const filesError = files === undefined || files.format === null ? null : files.error;
+  return filesError ?? (table === undefined || table.waiting.length === 0 ? null : table.error);
+}
+
 /** `update` returns null if the command was made for an earlier state. */
 function updateFiles(
   context: ApplyContext,
   streamId: number,
   update: (files: FileExport, entry: StreamEntry) => FileExport | null,
 ): Outcome {
-  const entry = ownedStream(context, streamId);
+  const entry = exportedStream(context, streamId);
   if (isRejection(entry)) return entry;
   const files = entry.files === undefined ? null : update(entry.files, entry);
   if (files === null) return rejected("not_due");

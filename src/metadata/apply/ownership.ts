@@ -14,7 +14,8 @@ import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
 import { type MetadataState, ttlMsOf } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
-import { dropStream, isRejection, ownedStream } from "./stream.ts";
+import { dropStream } from "./removal.ts";
+import { isRejection, ownedStream } from "./stream.ts";
 
 /**
  * Returns the `streamEpoch`. If the stream is past its deadline, `acquire_stream` deletes it and rejects with `expired`. Acquiring a
@@ -33,7 +34,7 @@ export function applyAcquire(
   }
   const deadlineMs = state.unownedDeadlineMs(entry);
   if (deadlineMs !== null && atMs >= deadlineMs && command.type === "acquire_stream") {
-    dropStream(state, entry);
+    dropStream(state, entry, "expired");
     return rejected("expired");
   }
   if (isTransferPending(state, entry, atMs) && entry.transfer?.toNodeId !== proposer.name.nodeId) return rejected("transfer_pending");

@@ -4,28 +4,35 @@
  * Invariants:
  * - Only the current owner can change a stream. Between the owner's fence and its end, no node can (`owner_in_recovery`). Any
  *   live registration can expire an unowned stream.
- * - A deleted stream is retained, and its name stays taken, until the last fork that needs it is removed.
+ * - A deleted stream is retained while its forks or its export need it (`removal.ts`).
  * - `forkCount` increases only in the command that creates the fork.
  * - A stream's lifetime is never shortened: the stored deadline never decreases, and a stated deadline counts only if it is
  *   later.
- *
- * Known limit: removing the last fork in a chain of 100,000 deleted forks removes all of them in one event loop turn of about 2 s.
  */
 
-import { assert } from "../../lib/assert.ts";
 import { sameRegistration } from "../../lib/identity/registration.ts";
 import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isCompacted, isProtected } from "../commands/stream-options.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";
-import type { MetadataState } from "../tables/state.ts";
 import type { ApplyContext } from "./context.ts";
+import { dropStream } from "./removal.ts";
 
 /** Returns the stream if the proposer currently owns it, otherwise a rejection. */
-export function ownedStream({ state, proposer }: ApplyContext, streamId: number): StreamEntry | Outcome {
-  const entry = state.streamById(streamId);
-  if (entry === null || entry.isDeleted) return rejected("unknown_stream");
+export function ownedStream(context: ApplyContext, streamId: number): StreamEntry | Outcome {
+  const entry = context.state.streamById(streamId);
+  return entry === null || entry.isDeleted ? rejected("unknown_stream") : checkOwner(context, entry);
+}
+
+/** Like `ownedStream`, but also returns a stream in its final export. That cannot be acquired, so any node may export an unowned one. */
+export function exportedStream(context: ApplyContext, streamId: number): StreamEntry | Outcome {
+  const entry = context.state.streamById(streamId);
+  if (entry?.finalExport === undefined) return ownedStream(context, streamId);
+  return context.state.ownerOf(entry) === null ? entry : checkOwner(context, entry);
+}
+
+function checkOwner({ state, proposer }: ApplyContext, entry: StreamEntry): StreamEntry | Outcome {
   const owner = state.ownerOf(entry);
   if (owner?.recovering) return rejected("owner_in_recovery");
   if (owner === null || !sameRegistration(owner.owner.name, proposer.name)) return rejected("not_owner");
@@ -79,7 +86,7 @@ export function applyDelete(context: ApplyContext, command: CommandOf<"delete_st
   if (isRejection(entry)) return entry;
   if (entry.segment !== undefined) return rejected("topic_state");
   if (isProtected(entry.settings)) return rejected("protected");
-  dropStream(context.state, entry);
+  dropStream(context.state, entry, "deleted");
   return done();
 }
 
@@ -89,7 +96,7 @@ export function applyExpire(context: ApplyContext, command: CommandOf<"expire_st
   if (isRejection(entry)) return entry;
   const floorMs = state.unownedDeadlineMs(entry);
   if (floorMs === null || atMs < floorMs || atMs < command.deadlineMs) return rejected("not_due");
-  dropStream(state, entry);
+  dropStream(state, entry, "expired");
   return done();
 }
 
@@ -99,28 +106,6 @@ export function applyTrim(context: ApplyContext, command: CommandOf<"trim_stream
   if (isRejection(entry)) return entry;
   if (command.startOffset > entry.startOffset) context.state.putStream({ ...entry, startOffset: command.startOffset });
   return done({ startOffset: Math.max(command.startOffset, entry.startOffset) });
-}
-
-/**
- * Deletes a stream, or only hides it if forks still need its records. Removing a fork also removes each deleted ancestor that
- * was retained only for it, so the cost is proportional to the length of that chain.
- */
-export function dropStream(state: MetadataState, entry: StreamEntry): void {
-  let current = entry;
-  for (;;) {
-    if (current.forkCount > 0) {
-      state.putStream({ ...current, isDeleted: true, transfer: null });
-      return;
-    }
-    state.removeStream(current);
-    if (current.fork === null) return;
-    const source = state.streamById(current.fork.sourceId);
-    assert(source !== null, "the source of a fork outlives the fork");
-    const updated = { ...source, forkCount: source.forkCount - 1 };
-    state.putStream(updated);
-    if (!updated.isDeleted || updated.forkCount > 0) return;
-    current = updated;
-  }
 }
 
 /** A later record of a compacted source would remove a value that its fork needs. */

@@ -1,16 +1,23 @@
 /** Finds and changes a scope's columns and table. A topic's own entry has them, because any of its segments may be removed. */
+
+import { supports } from "../commands/features.ts";
 import type { StreamEntry } from "../state/entries.ts";
+import { needsOwnRecords } from "../state/final-export.ts";
 import type { TableExport, TablePointer } from "../state/table-export.ts";
 import type { TopicEntry } from "../state/topic-entries.ts";
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
 
-/** Returns the entry of the topic or the plain stream, or null if it is deleted. */
+/** Returns the entry of the topic or the plain stream, or null if it is deleted and has no final export. */
 export function tableExportOf(view: View, scopeId: number): TopicEntry | StreamEntry | null {
   const topic = view.topics.byId(scopeId);
-  if (topic !== null) return topic.status === "deleting" ? null : topic;
+  if (topic !== null) return topic.status === "deleting" && !supports(view, "finalExport") ? null : topic;
   const entry = view.streamById(scopeId);
-  return entry === null || entry.isDeleted || entry.segment !== undefined ? null : entry;
+  return entry === null || !needsOwnRecords(entry) || entry.segment !== undefined ? null : entry;
+}
+
+export function isDeletedScope(scope: TopicEntry | StreamEntry): boolean {
+  return "topicId" in scope ? scope.status === "deleting" : scope.isDeleted;
 }
 
 /** An absent field stays as it is, and null removes the table with its backfill. */

@@ -14,8 +14,8 @@ import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts
 import { type Backfill, type ColumnSet, isStaleFile, NO_COLUMNS, type StoredColumn, type TablePointer } from "../state/table-export.ts";
 import type { ApplyContext } from "./context.ts";
 import { finishedFile, streamsOfScope } from "./files.ts";
-import { isRejection, ownedStream } from "./stream.ts";
-import { changeTableExport, tableExportOf } from "./table-scope.ts";
+import { exportedStream, isRejection } from "./stream.ts";
+import { changeTableExport, isDeletedScope, tableExportOf } from "./table-scope.ts";
 
 /** A file waits for those of other segments for this share of the interval, so that they need only one snapshot. */
 const COMMIT_DELAY_SHARE = 1 / 5;
@@ -23,7 +23,7 @@ const COMMIT_DELAY_MS_MAX = 60_000;
 
 export function applySetColumns({ state }: ApplyContext, { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">): Outcome {
   const scope = tableExportOf(state, scopeId);
-  if (scope === null) return rejected("unknown_stream");
+  if (scope === null || isDeletedScope(scope)) return rejected("unknown_stream");
   const before = scope.columns ?? NO_COLUMNS;
   const isBackfill = type === "start_backfill";
   let { nextColumnId } = before;
@@ -45,7 +45,7 @@ export function applySetColumns({ state }: ApplyContext, { type, scopeId, column
 
 export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"finish_typed_file">): Outcome {
   const { state, atMs } = context;
-  const entry = ownedStream(context, command.streamId);
+  const entry = exportedStream(context, command.streamId);
   if (isRejection(entry)) return entry;
   const scopeId = scopeIdOf(entry);
   const scope = tableExportOf(state, scopeId);
@@ -53,6 +53,7 @@ export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"
   if (entry.files === undefined || files === null || scope === null) return rejected("not_due");
   state.putStream({ ...entry, files });
   const { plan, exportedOffset, intervalMs } = entry.files;
+  if (entry.finalExport !== undefined) state.noteTableFlush(scopeId);
   if (plan === null) return done();
   const { columns, table, backfill } = scope;
   const recordCount = plan.to - exportedOffset;
@@ -128,7 +129,7 @@ export function applyFailTable(context: ApplyContext, { scopeId, reason }: Comma
 export function applyForgetTable({ state }: ApplyContext, { scopeId, tableId }: CommandOf<"forget_table">): Outcome {
   const entries = streamsOfScope(state, scopeId);
   const isInUse = entries.some(({ files }) => files?.format === "iceberg");
-  if (isInUse || tableExportOf(state, scopeId)?.table?.tableId !== tableId) return rejected("not_due");
+  if (isInUse || entries.length === 0 || tableExportOf(state, scopeId)?.table?.tableId !== tableId) return rejected("not_due");
   for (const entry of entries) {
     if (entry.files === undefined || entry.otherFiles === undefined) continue;
     if (isTableProgress(entry)) state.putStream({ ...entry, files: { ...entry.files, ...NO_PROGRESS } });

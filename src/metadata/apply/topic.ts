@@ -21,6 +21,7 @@ import { type SegmentDetails, segmentName, type TopicEntry } from "../state/topi
 import type { View } from "../state/view.ts";
 import { isSegment } from "../tables/topic-table.ts";
 import type { ApplyContext } from "./context.ts";
+import { dropStream, releaseTopic } from "./removal.ts";
 import { areFreeIds, isRejection, ownedOrUnownedStream, ownedStream } from "./stream.ts";
 import { splitTableExport } from "./table-scope.ts";
 
@@ -121,13 +122,11 @@ export function applyRemoveSegment(context: ApplyContext, command: CommandOf<"re
   if (isRejection(entry)) return entry;
   if (!isSegment(entry) || !isRemovable(state, entry)) return rejected("topic_state");
   const topic = topicOf(state, entry);
-  state.removeStream(entry);
-  if (!state.topics.hasSegments(topic.topicId)) {
-    state.removeTopic(topic);
-    return done();
-  }
+  if (topic.status === "deleting") dropStream(state, entry, "deleted");
+  else state.removeStream(entry);
   const active = topic.active.filter((streamId) => streamId !== entry.streamId);
   state.putTopic({ ...topic, active, removedRecords: topic.removedRecords + (entry.segment.seal?.finalOffset ?? 0) });
+  releaseTopic(state, topic.topicId);
   return done();
 }
 

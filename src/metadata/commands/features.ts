@@ -77,6 +77,7 @@ const FEATURES = {
   outputExpiry: { version: 12, label: "keeping the output of a job until it has ended" },
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
+  finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
   version13: { version: 13, label: "the features of command version 13" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

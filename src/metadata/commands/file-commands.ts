@@ -1,6 +1,6 @@
 /** The commands with which streams are exported as files. A scope is a plain stream or a whole topic. */
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
-import { changes, enumeration, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
+import { changes, enumeration, flag, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 
 /** Each is also the extension of its files. */
 export const FILE_FORMATS = ["parquet", "jsonl"] as const;
@@ -37,6 +37,8 @@ export const FILE_COMMANDS = {
   skip_file_gap: { number: 127, feature: "gaps", fields: { streamId: varint, from: varint, to: varint } },
   /** Lets every node show why the export is failing. */
   fail_file: { number: 100, feature: "files", fields: { streamId: varint, reason: text } },
+  /** Frees the records that a deleted stream has kept for its export. Unless that is abandoned, it must be complete. */
+  end_final_export: { number: 220, feature: "finalExport", fields: { streamId: varint, isAbandoned: flag } },
 } satisfies CommandDefinitions;
 
 export type FileCommand = CommandIn<typeof FILE_COMMANDS>;

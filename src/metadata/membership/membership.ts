@@ -12,6 +12,7 @@ import { formatRegistration, type RegistrationName } from "../../lib/identity/re
 import { FAST_HEARTBEAT_MS, HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import type { Command } from "../commands/command.ts";
 import { Proposer } from "../log/proposer.ts";
 import type { Snapshotter } from "../log/snapshotter.ts";
 import { LogTruncation } from "../log/truncation.ts";
@@ -42,6 +43,8 @@ export interface MembershipOptions {
   readonly hasFastFailover: boolean;
   readonly isRetentionPaused: boolean;
   readonly needsConsentToExpire: (entry: StreamEntry) => boolean;
+  /** Called just before the maintenance proposes a command. */
+  readonly enableFeaturesFor: (command: Command) => void;
   readonly store: SqlStore;
   readonly heartbeatReader: HeartbeatReader;
   readonly clock: Clock;
@@ -145,7 +148,10 @@ export class Membership {
       databaseNowMs: () => databaseClock.nowMs(),
       isInUse: (streamId) => this.#sources?.isInUse?.(streamId) === true,
       withhold: (streamId, applied) => this.#sources?.withhold?.(streamId, applied),
-      propose: (command) => this.proposer.propose(command, [], this.lease.claim()),
+      propose: (command) => {
+        options.enableFeaturesFor(command);
+        return this.proposer.propose(command, [], this.lease.claim());
+      },
     });
     this.#saving = this.#newLoop("snapshot", "the metadata snapshot", LOG_TRUNCATE_INTERVAL_MS, () => this.#saveRound());
     this.#maintaining = this.#newLoop("maintenance", "metadata maintenance", MAINTENANCE_INTERVAL_MS, async () => {

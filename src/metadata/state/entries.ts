@@ -8,6 +8,7 @@ import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, Wal
 import type { TokenDefinition } from "../commands/token-commands.ts";
 import type { CompactedBase } from "./compacted-base.ts";
 import type { FileExport, OtherFiles } from "./file-export.ts";
+import type { FinalExport } from "./final-export.ts";
 import type { TableExport } from "./table-export.ts";
 import type { SegmentDetails } from "./topic-entries.ts";
 
@@ -30,7 +31,7 @@ export interface StreamEntry extends TableExport {
   readonly fork: ForkOrigin | null;
   /** Number of forks that still need this stream's records, including deleted forks that are retained. */
   readonly forkCount: number;
-  /** Deleted, but retained until `forkCount` is 0. The name stays taken, and requests get `gone`. */
+  /** Deleted, but retained for its forks or its final export. Forks keep its name taken, and requests then get `gone`. */
   readonly isDeleted: boolean;
   readonly transfer: { readonly toNodeId: number; readonly deadlineMs: number } | null;
   /** Absent unless the stream is a segment of a topic. */
@@ -39,6 +40,8 @@ export interface StreamEntry extends TableExport {
   readonly files?: FileExport;
   /** Absent unless the format has ever been `iceberg`. */
   readonly otherFiles?: OtherFiles;
+  /** Present while a deleted stream is retained for the export of its last records. */
+  readonly finalExport?: FinalExport;
   /** Present if the content type has changed, or its topic's has. Readers may then hold the same records in another form. */
   readonly isRetyped?: true;
   /** Absent until the stream is first compacted. It stays if compaction is turned off. */

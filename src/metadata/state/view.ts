@@ -24,7 +24,7 @@ export interface View {
   /** Database time at which the GC hold (`hold_removal`) expires, or null if there is no hold. */
   readonly gcHeldUntilMs: number | null;
 
-  /** Includes deleted streams that are retained for their forks (`isDeleted`). */
+  /** Includes deleted streams that are retained for their forks or their export (`isDeleted`). */
   streamByName(name: string): StreamEntry | null;
   streamById(streamId: number): StreamEntry | null;
   /** Lists streams whose names start with `prefix` and follow `after`, in UTF-8 byte order. Excludes deleted ones and segments. */
@@ -51,10 +51,12 @@ export interface View {
   compactedStreamIds(): ReadonlySet<number>;
   /** Returns the stream whose current base has this id, or null. */
   streamOfBase(baseId: number): StreamEntry | null;
-  /** The streams whose export as files is on. Excludes deleted ones. */
+  /** The streams whose export as files is on. Excludes deleted ones, except during their final export. */
   streamIdsWithFiles(): ReadonlySet<number>;
   /** The plain streams and segments that have ever been exported to a table. Excludes deleted ones. */
   streamIdsWithTables(): ReadonlySet<number>;
+  /** The deleted streams that are retained for their export. */
+  streamIdsInFinalExport(): ReadonlySet<number>;
   /** All streams, in no particular order. If the state changes during iteration, surviving streams appear once and new ones may appear. */
   streams(): Iterable<StreamEntry>;
   /** The streams with a TTL or an expiry time. Excludes deleted ones. The state may change during iteration, as for `streams`. */

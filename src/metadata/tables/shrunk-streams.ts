@@ -8,6 +8,7 @@
  */
 import type { StreamEntry } from "../state/entries.ts";
 import { firstNeededOffset } from "../state/file-export.ts";
+import { needsOwnRecords } from "../state/final-export.ts";
 
 export class ShrunkStreams {
   readonly #ids = new Set<number>();
@@ -24,16 +25,16 @@ export class ShrunkStreams {
 
   /** Records a change; `after` is null if the stream is being removed. Call while its sources are still in the state. */
   note(before: StreamEntry, after: StreamEntry | null, streamById: (streamId: number) => StreamEntry | null): void {
-    // A deleted stream retains records only for its forks, so it was already recorded when they shrank or were removed.
-    if (before.isDeleted) return;
-    const isDropped = after === null || after.isDeleted;
+    // Such a stream retains records only for its forks, so it was already recorded when they shrank or were removed.
+    if (!needsOwnRecords(before)) return;
+    const isDropped = after === null || !needsOwnRecords(after);
     if (!isDropped && firstNeededOffset(after) === firstNeededOffset(before) && after.base?.streamId === before.base?.streamId) return;
     if (before.base !== undefined) this.#ids.add(before.base.streamId);
     this.#ids.add(before.streamId);
     for (let reader = before; reader.fork !== null; ) {
       const source = streamById(reader.fork.sourceId);
       // A source with an equal or lower trim point still needs these records itself, including those it inherits.
-      if (source === null || (!source.isDeleted && firstNeededOffset(source) <= firstNeededOffset(before))) return;
+      if (source === null || (needsOwnRecords(source) && firstNeededOffset(source) <= firstNeededOffset(before))) return;
       this.#ids.add(source.streamId);
       reader = source;
     }

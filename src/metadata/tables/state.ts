@@ -147,6 +147,10 @@ export class MetadataState implements View {
     return this.#streams.counts.withFiles;
   }
 
+  streamIdsInFinalExport(): ReadonlySet<number> {
+    return this.#streams.counts.inFinalExport;
+  }
+
   streamIdsWithRetention(): Iterable<number> {
     return this.#streams.counts.withRetention();
   }
@@ -404,8 +408,11 @@ export class MetadataState implements View {
 
   putStream(entry: StreamEntry): void {
     const before = this.streamById(entry.streamId);
-    const isRenamed = before !== null && before.name !== entry.name;
-    assert(!isRenamed || (before.segment === undefined && entry.segment !== undefined), "a stream is renamed only to become a partition");
+    const isRenamed = before !== null && before.name !== entry.name && !entry.isDeleted;
+    assert(
+      !isRenamed || (before.segment === undefined && entry.segment !== undefined),
+      "a live stream is renamed only to become a partition",
+    );
     assert(before === null || before.startOffset <= entry.startOffset, "a trim point never decreases");
     assert(entry.forkCount >= 0, "a fork count is not negative");
     this.#touch(streamKey(entry.streamId), rowOf("stream", before));

@@ -8,6 +8,7 @@ import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
 import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { isCompacted } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
+import { needsOwnRecords } from "../state/final-export.ts";
 
 export class StreamCounts {
   /** The plain streams that users can list. */
@@ -19,6 +20,7 @@ export class StreamCounts {
   readonly #withRetention = new Set<number>();
   readonly #withFiles = new Set<number>();
   readonly #withTables = new Set<number>();
+  readonly #inFinalExport = new Set<number>();
   readonly #compacted = new Set<number>();
   readonly #streamIdsByBase = new Map<number, number>();
   readonly #forks = new Map<number, Set<number>>();
@@ -38,11 +40,13 @@ export class StreamCounts {
     else if (before !== null) this.#expiring.delete(before.streamId);
     if (after?.settings.retention !== undefined && !after.isDeleted) this.#withRetention.add(after.streamId);
     else if (before?.settings.retention !== undefined) this.#withRetention.delete(before.streamId);
-    if (after?.files?.format && !after.isDeleted) this.#withFiles.add(after.streamId);
+    if (after?.files?.format && needsOwnRecords(after)) this.#withFiles.add(after.streamId);
     else if (before?.files?.format) this.#withFiles.delete(before.streamId);
-    if (after?.otherFiles !== undefined && !after.isDeleted) this.#withTables.add(after.streamId);
+    if (after?.otherFiles !== undefined && needsOwnRecords(after)) this.#withTables.add(after.streamId);
     else if (before?.otherFiles !== undefined) this.#withTables.delete(before.streamId);
-    if (after !== null && isCompacted(after.settings)) this.#compacted.add(after.streamId);
+    if (after?.finalExport !== undefined) this.#inFinalExport.add(after.streamId);
+    else if (before?.finalExport !== undefined) this.#inFinalExport.delete(before.streamId);
+    if (after !== null && !after.isDeleted && isCompacted(after.settings)) this.#compacted.add(after.streamId);
     else if (before !== null && isCompacted(before.settings)) this.#compacted.delete(before.streamId);
     if (before?.base !== undefined) this.#streamIdsByBase.delete(before.base.streamId);
     if (after?.base !== undefined) this.#streamIdsByBase.set(after.base.streamId, after.streamId);
@@ -78,6 +82,10 @@ export class StreamCounts {
     return this.#withTables;
   }
 
+  get inFinalExport(): ReadonlySet<number> {
+    return this.#inFinalExport;
+  }
+
   get compacted(): ReadonlySet<number> {
     return this.#compacted;
   }
@@ -111,7 +119,7 @@ export class StreamCounts {
   }
 }
 
-/** A deleted stream that is retained for its forks is neither served nor moved, so it is not counted. */
+/** A deleted stream that is retained is neither served nor moved, so it is not counted. */
 function countedOwner(entry: StreamEntry | null): RegistrationName | null {
   return entry === null || entry.isDeleted ? null : entry.owner;
 }

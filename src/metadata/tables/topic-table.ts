@@ -86,6 +86,8 @@ export class TopicTable implements TopicView {
   }
 
   put(topic: TopicEntry): void {
+    const before = this.byId(topic.topicId);
+    if (before !== null && before.name !== topic.name) this.remove(before);
     if (!this.#topics.has(topic.topicId)) this.#names.add(topic.name, topic.topicId);
     this.#topics.set(topic.topicId, topic);
     this.#byName.set(topic.name, topic);
@@ -106,8 +108,8 @@ export class TopicTable implements TopicView {
     this.#segments.set(topicId, (this.#segments.get(topicId) ?? new Map<number, SegmentEntry>()).set(segmentId, entry));
     this.#byStreamId.set(entry.streamId, entry);
     setIf(this.#sealed, entry.streamId, entry, seal !== null);
-    setIf(this.#requested, entry.streamId, entry, request !== null);
-    setIf(this.#drained, entry.streamId, entry, seal !== null && entry.startOffset >= seal.finalOffset);
+    setIf(this.#requested, entry.streamId, entry, !entry.isDeleted && request !== null);
+    setIf(this.#drained, entry.streamId, entry, !entry.isDeleted && seal !== null && entry.startOffset >= seal.finalOffset);
   }
 
   noteStreamRemoved({ streamId, segment }: StreamEntry): void {

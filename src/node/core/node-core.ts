@@ -32,10 +32,12 @@ import type { KafkaAddress, NodeLoad } from "../../metadata/membership/heartbeat
 import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.ts";
 import { MetadataLog } from "../../metadata/metadata-log.ts";
 import type { Mirror } from "../../metadata/mirror/mirror.ts";
+import { originalName } from "../../metadata/state/final-export.ts";
 import { Tokens } from "../../services/auth/tokens.ts";
 import { ClusterStreams } from "../../services/cluster/cluster-streams.ts";
 import { Exporter } from "../../services/export/exporter.ts";
 import { Files } from "../../services/export/files.ts";
+import { FinalExports } from "../../services/export/final-exports.ts";
 import { EncodingPriority } from "../../services/export/formats/encoding-priority.ts";
 import { openLocalBuilder } from "../../services/export/formats/file-builder.ts";
 import { withRootGuard } from "../../services/export/root-guard.ts";
@@ -324,7 +326,10 @@ export class NodeCore {
     const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;
     const { clusterId, fileBytes, tableUpkeep } = settings;
     this.files = new Files({ ...shared, store, ids, isOpenedBackup });
-    const scopeOf = (scopeId: number): SchemaScope | null => metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId);
+    const scopeOf = (scopeId: number): SchemaScope | null => {
+      const scope = metadata.view.topics.byId(scopeId) ?? metadata.view.streamById(scopeId);
+      return scope === null ? null : { ...scope, name: originalName(scope.name) };
+    };
     this.schemas = new Schemas({ ...shared, scopeOf, schemaRegistry: context.schemaRegistry });
     const writing = { ...shared, schemas: this.schemas, store, openBuilder, priority: new EncodingPriority(clock), isOwn, onFatal };
     this.exporter = new Exporter({ ...writing, clusterId, fileBytes, budgets, engine, router });
@@ -344,6 +349,7 @@ export class NodeCore {
       ...(this.outbox === null ? [] : [this.outbox]),
       this.exporter.loop,
       this.tableCommitter.loop,
+      new FinalExports({ clock, log, metadata, engine, isOwn, onFatal }).loop,
       this.cleaner,
       this.tokens.loop,
       groupExpiry.loop,

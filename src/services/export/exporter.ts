@@ -3,7 +3,7 @@
  * costs nothing and is not kept open.
  *
  * A file is due when its first record is as old as the interval or is from an earlier day, when the unexported records would fill it,
- * when the stream has ended, and on a flush.
+ * when the stream has ended, and on a flush. A delete or an expiry starts a last flush (`final-exports.ts`).
  */
 import type { Engine } from "../../engine/engine.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
@@ -24,8 +24,9 @@ import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { type FileExport, scopeIdOf } from "../../metadata/state/file-export.ts";
 import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
 import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
-import type { StreamService } from "../streams/stream-service.ts";
+import type { StreamInfo, StreamService } from "../streams/stream-service.ts";
 import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
+import { type FinalTailSource, readFinalTail } from "./final-exports.ts";
 import { dayEndMs } from "./formats/paths.ts";
 import { isClaimNotice } from "./root-guard.ts";
 
@@ -45,7 +46,7 @@ export interface ExporterDeps extends FileWriterDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata & FileWriterDeps["metadata"];
-  readonly engine: Pick<Engine, "read">;
+  readonly engine: Pick<Engine, "read"> & FinalTailSource;
   readonly streams: Pick<StreamService, "head"> & { readonly tailFeed: TailFeed };
   readonly router: Router;
   readonly isOwn: (registration: RegistrationName) => boolean;
@@ -142,7 +143,7 @@ export class Exporter {
       for (const streamId of exportedIds) this.#markStale(streamId, true);
     if (event.type !== "stream_changed" || !exportedIds.has(event.streamId)) return;
     const [before, after] = [event.before?.files, event.after?.files];
-    // A user has changed the settings or asked for a flush.
+    // A user has changed the settings or asked for a flush, or the stream is deleted.
     const isUrgent =
       before?.format !== after?.format || before?.intervalMs !== after?.intervalMs || before?.flushIndex !== after?.flushIndex;
     this.#markStale(event.streamId, isUrgent);
@@ -167,11 +168,12 @@ export class Exporter {
   /** Returns the stream if it is exported, can have more to export, and is unowned or owned by this node. */
   #candidate(streamId: number): ExportedStream | null {
     const { metadata, isOwn } = this.deps;
-    const entry = liveEntry(metadata.view, streamId);
+    const { view } = metadata;
+    const entry = view.streamIdsInFinalExport().has(streamId) ? view.streamById(streamId) : liveEntry(view, streamId);
     if (entry === null || !isExported(entry)) return null;
     const { exportedOffset, flushIndex, flushedIndex } = entry.files;
     if (exportedOffset === entry.segment?.seal?.finalOffset && flushIndex <= flushedIndex) return null;
-    const ownership = metadata.view.ownerOf(entry);
+    const ownership = view.ownerOf(entry);
     return ownership === null || isOwn(ownership.owner.name) ? entry : null;
   }
 
@@ -222,7 +224,8 @@ export class Exporter {
       if (!(error instanceof Superseded) && !isPicoError(error)) throw error;
       watch.isStale = true;
       watch.retryAtMs = this.deps.clock.monotonicMs() + RETRY_MS_MIN;
-      if (isPicoError(error)) await this.#fail(entry.streamId, watch, error);
+      const wasDeletedMeanwhile = !entry.isDeleted && liveEntry(this.deps.metadata.view, entry.streamId) === null;
+      if (isPicoError(error) && !wasDeletedMeanwhile) await this.#fail(entry.streamId, watch, error);
     } finally {
       this.#runningCount -= 1;
       watch.isRunning = false;
@@ -234,12 +237,11 @@ export class Exporter {
 
   /** Returns true if it has moved the watermark, and there is more to do. */
   async #step(before: ExportedStream, watch: Watch): Promise<boolean> {
-    const { streams, metadata } = this.deps;
+    const { metadata } = this.deps;
     const { streamId } = before;
-    if (metadata.view.ownerOf(before) === null && !(await this.#mayAcquire(before.name))) throw new Superseded();
     // The tail is read after the flush was seen, so it covers every record that was acknowledged before the flush.
     const { flushIndex } = before.files;
-    const info = await streams.head(before.name);
+    const info = await this.#readTail(before);
     const entry = this.#candidate(streamId);
     if (entry === null || info.streamId !== streamId) throw new Superseded();
     const { format, exportedOffset: from, plan, flushedIndex, error } = entry.files;
@@ -279,6 +281,19 @@ export class Exporter {
     watch.sample = null;
     watch.isStale = true;
     return from < to && to < end;
+  }
+
+  /** Throws `Superseded` if another node should export the stream, or if its tail is not known yet. */
+  async #readTail(entry: ExportedStream): Promise<Pick<StreamInfo, "streamId" | "nextOffset" | "highWatermark" | "isClosed">> {
+    const { streams, metadata, engine } = this.deps;
+    const isUnowned = metadata.view.ownerOf(entry) === null;
+    if (entry.finalExport === undefined) {
+      if (isUnowned && !(await this.#mayAcquire(entry.name))) throw new Superseded();
+      return streams.head(entry.name);
+    }
+    const tail = isUnowned && !metadata.isLeaseHeld ? null : await readFinalTail(engine, entry);
+    if (tail === null) throw new Superseded();
+    return { streamId: entry.streamId, nextOffset: tail.stableOffset, isClosed: true };
   }
 
   /** An unowned stream is left to the node that a request for it would reach. */

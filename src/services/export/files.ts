@@ -146,10 +146,10 @@ export class Files implements FileService {
   }
 
   async listTables(): Promise<readonly string[]> {
-    const { metadata, store, isOpenedBackup } = this.deps;
+    const { metadata, isOpenedBackup } = this.deps;
     if (isOpenedBackup === true) return [];
     await requireCurrentView(metadata);
-    return [...tableScopeIds(metadata.view)].flatMap((scopeId) => findTable(metadata, store, scopeId)?.name ?? []).sort();
+    return [...tableScopeIds(metadata.view)].flatMap((scopeId) => this.#liveTable(scopeId)?.name ?? []).sort();
   }
 
   async firstExisting(names: readonly string[]): Promise<string | null> {
@@ -298,7 +298,12 @@ export class Files implements FileService {
 
   #tableOf(name: string): Table | null {
     const scopeId = this.#findScopeId(name);
-    return scopeId === null ? null : findTable(this.deps.metadata, this.deps.store, scopeId);
+    return scopeId === null ? null : this.#liveTable(scopeId);
+  }
+
+  #liveTable(scopeId: number): Table | null {
+    const table = findTable(this.deps.metadata, this.deps.store, scopeId);
+    return table === null || table.isDeleted ? null : table;
   }
 
   #hasFramedBodies(name: string): boolean {

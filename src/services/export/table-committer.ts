@@ -150,7 +150,8 @@ export class TableCommitter {
     return (ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name)) ? findTable(metadata, store, scopeId) : null;
   }
 
-  #isCommitDue({ pointer: { version, schemaId, waiting }, columns }: Table, watch: Watch): boolean {
+  #isCommitDue({ pointer: { version, schemaId, waiting }, columns, isDeleted }: Table, watch: Watch): boolean {
+    if (isDeleted) return waiting.length > 0;
     if (watch.isMoveDue) return true;
     if (version === 0 || schemaId !== columns.schemaId || waiting.length >= COMMIT_FILES_MAX || watch.merge !== null) return true;
     const nowMs = this.deps.metadata.databaseNowMs();
@@ -158,9 +159,9 @@ export class TableCommitter {
   }
 
   /** A backfill takes the place of the table's merges until it has finished. */
-  #isMergeDue({ backfill }: Table, { nextDay, mergeAtMs, backfillAtMs }: Watch): boolean {
+  #isMergeDue({ backfill, isDeleted }: Table, { nextDay, mergeAtMs, backfillAtMs }: Watch): boolean {
     const { clock, metadata } = this.deps;
-    if (this.#isMerging) return false;
+    if (this.#isMerging || isDeleted) return false;
     if (isRunning(backfill)) return clock.monotonicMs() >= backfillAtMs;
     return nextDay !== null && metadata.databaseNowMs() >= nextDay.atMs && clock.monotonicMs() >= mergeAtMs;
   }

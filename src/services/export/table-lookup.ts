@@ -1,7 +1,8 @@
 /** Finds tables in the view. */
 
-import { tableExportOf } from "../../metadata/apply/table-scope.ts";
+import { isDeletedScope, tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
+import { originalName } from "../../metadata/state/final-export.ts";
 import { type Backfill, type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { byName, type SettingValue, storedValue } from "../../wire/setting.ts";
@@ -15,6 +16,8 @@ export interface Table {
   readonly scopeId: number;
   /** Of the stream or topic. */
   readonly name: string;
+  /** The stream or topic is deleted, so the table only gets its last records, and is in no catalog. */
+  readonly isDeleted: boolean;
   readonly pointer: TablePointer;
   readonly columns: ColumnSet;
   readonly backfill: Backfill | undefined;
@@ -24,7 +27,7 @@ export interface Table {
   readonly directory: TableDirectory;
 }
 
-/** Returns null if the stream or topic is deleted, or has never had a table. A table stays while its export is off. */
+/** Returns null if the stream or topic is removed, or has never had a table. A table stays while its export is off. */
 export function findTable(
   metadata: { readonly view: View; readonly clusterIdentity: string },
   store: TableStore,
@@ -32,10 +35,21 @@ export function findTable(
 ): Table | null {
   const scope = tableExportOf(metadata.view, scopeId);
   if (scope?.table === undefined) return null;
-  const { name, table: pointer, columns = NO_COLUMNS, backfill, settings } = scope;
+  const name = originalName(scope.name);
+  const { table: pointer, columns = NO_COLUMNS, backfill, settings } = scope;
   const directory = new TableDirectory(store, tableDirectory(name, metadata.clusterIdentity, pointer.tableId));
   const formats = byName(FORMAT_SETTINGS, (setting) => storedValue(setting, settings));
-  return { scopeId, name, pointer, columns, backfill, framedParts: framedPartsOf(settings), formats, directory };
+  return {
+    scopeId,
+    name,
+    isDeleted: isDeletedScope(scope),
+    pointer,
+    columns,
+    backfill,
+    framedParts: framedPartsOf(settings),
+    formats,
+    directory,
+  };
 }
 
 /** Includes every scope that has a table, and may include others. */

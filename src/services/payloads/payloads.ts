@@ -16,6 +16,7 @@ import { scopeExists } from "../../metadata/apply/payload.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import { isRetiredName } from "../../metadata/state/final-export.ts";
 import { type PayloadName, parsePayloadPath, payloadKey, payloadPath } from "../../metadata/state/payload-key.ts";
 import { periodAt, TICKET_VALID_MS } from "../../metadata/state/payload-scope.ts";
 import { expiredTicket } from "../streams/sessions/payload-rule.ts";
@@ -219,7 +220,8 @@ export class Payloads implements PayloadService {
     const name = parsePayloadPath(path);
     if (name === null) throw noSuchPayload();
     if (!scopeExists(metadata.view, name.scopeId)) await requireCurrentView(metadata);
-    if (!scopeExists(metadata.view, name.scopeId)) throw noSuchPayload();
+    const scope = metadata.view.topics.byId(name.scopeId) ?? metadata.view.streamById(name.scopeId);
+    if (scope === null || isRetiredName(scope.name)) throw noSuchPayload();
     return name;
   }
 

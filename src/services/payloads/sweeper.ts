@@ -141,7 +141,7 @@ export class PayloadSweeper {
   async #sweepLive(scope: PayloadScopeEntry, progress: Progress): Promise<void> {
     const { clock, metadata, references, space } = this.deps;
     const { scopeId, sweptBelow } = scope;
-    if (metadata.view.topics.byId(scopeId)?.status === "deleting") return;
+    if (metadata.view.topics.byId(scopeId)?.status === "deleting" || metadata.view.streamIdsInFinalExport().has(scopeId)) return;
     const belowPeriod = Math.max(scope.closedBelow, Math.min(scope.lastPeriod + 1, firstOpenPeriod(metadata.databaseNowMs())));
     const extent = references.extentOf(scopeId);
     const hasShrunk = extent !== progress.extent && (clock.monotonicMs() >= progress.resweepAtMs || space.isLow("objects"));

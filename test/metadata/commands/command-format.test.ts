@@ -230,6 +230,7 @@ const golden: readonly (readonly [Command, string])[] = [
   [{ type: "enable_version_12" }, "c2"],
   [{ type: "enable_version_13" }, "c3"],
   [{ type: "acquire_expired_stream", streamId: 7 }, "c107"],
+  [{ type: "end_final_export", streamId: 7, isAbandoned: true }, "dc0701"],
   [{ type: "set_content_type", scopeId: 7, contentType: "t" }, "1d070174"],
   [
     {
@@ -316,7 +317,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [160, 170, 171, 172, 173, 174, 175, 176, 177],
     [192],
     [193, 194, 200, 201, 202, 210, 211, 212],
-    [195],
+    [195, 220],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

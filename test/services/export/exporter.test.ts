@@ -255,7 +255,7 @@ test("a topic that is deleted while its records are being read does not stop the
   deleted.resolve();
   await stage.append("b");
   await stage.flush();
-  expect([stage.store.files("t"), stage.store.files()]).toEqual([[], ["b"]]);
+  expect([stage.store.files("t"), stage.store.files()]).toEqual([["a"], ["b"]]);
 });
 
 test("a different file at the planned key is not taken for the planned one", async () => {

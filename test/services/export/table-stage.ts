@@ -10,6 +10,7 @@ import { findTable, type Table } from "../../../src/services/export/table-lookup
 import { coreSettings } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+import { collectedLog } from "../../support/node-logs.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { FakeRegistry } from "../schemas/fake-registry.ts";
 
@@ -70,17 +71,23 @@ export class TestFileStore implements FileStore {
 }
 
 /** The clock starts a few minutes before midnight, and a day is finished ten seconds after it. */
-export async function startTableStage({ root = "fake:", snapshotsMax = 100, format = "iceberg" as FilesChange["format"] } = {}) {
+export async function startTableStage({
+  root = "fake:",
+  snapshotsMax = 100,
+  format = "iceberg" as FilesChange["format"],
+  log = collectedLog,
+} = {}) {
   const clock = new ManualClock(Date.UTC(2030, 0, 1, 23, 58));
   const store = new TestFileStore(root);
   const tableUpkeep = { snapshotsMax, openDayMs: 86_400_000, dayQuietMs: 10_000 };
   const registry = new FakeRegistry();
-  const deps = { ...memoryBackends(clock), schemaRegistry: registry, fileStore: store, settings: { ...coreSettings(), tableUpkeep } };
+  const deps = { ...memoryBackends(clock), log, schemaRegistry: registry, fileStore: store, settings: { ...coreSettings(), tableUpkeep } };
   const stage = {
     clock,
     store,
     registry,
     sql: deps.sql,
+    objects: deps.store,
     core: await startMemoryCore(clock, deps),
     createStream: (name: string) => settled(stage.core.streams.create({ ...STREAM, name })),
     append: (...bodies: readonly Body[]): Promise<void> => stage.appendTo("/s", ...bodies),

@@ -2,9 +2,13 @@
  * Checks each exported file as it appears: no record is in two files, and each row agrees with the models of streams, topics and
  * payloads. It also finds the records that are missing from the files, without relying on the server's watermarks.
  *
+ * The records of a deleted or expired scope must get there too, unless its export is given up, which only a failure allows.
+ *
  * A table's records count once they are in a committed version (`table-checker.ts`). A scope is a plain stream or a whole topic.
  */
 import type { Command } from "../../../src/metadata/commands/command.ts";
+import { supports } from "../../../src/metadata/commands/features.ts";
+import { originalName } from "../../../src/metadata/state/final-export.ts";
 import type { PayloadStream } from "../actors/payloads/payload-stage.ts";
 import type { FileRow } from "../model/file-rows.ts";
 import type { TopicScenarioDeps } from "../scenario/topic-scenario.ts";
@@ -34,6 +38,11 @@ export class FileChecker {
   readonly #keys = new Map<number, string[]>();
   /** By scope id. The state may lack a stream that is deleted in the same log row as its table's commit. */
   readonly #names = new Map<number, string>();
+  /** The streams and scopes for which the log has reported a failure. */
+  readonly #failedIds = new Set<number>();
+  /** The removed scopes whose last records need not be exported. */
+  readonly #excusedIds = new Set<number>();
+  #hasFinalExports = false;
 
   constructor(
     private readonly deps: TopicScenarioDeps,
@@ -44,13 +53,14 @@ export class FileChecker {
 
   /** Call it for each applied command, in log order. */
   noteApplied(command: Command): void {
+    this.#noteRemovals(command);
     if (command.type === "commit_table" || command.type === "commit_backfill")
       this.tables?.checkCommit(command, this.#names.get(command.scopeId) ?? "");
     if (command.type !== "set_files" || command.change.format === undefined) return;
     const { scopeId, change } = command;
     const { state } = this.deps.checker;
     const scope = state.topics.byId(scopeId) ?? state.streamById(scopeId);
-    if (scope !== null) this.#names.set(scopeId, scope.name);
+    if (scope !== null) this.#names.set(scopeId, originalName(scope.name));
     const known = this.#exports.get(scopeId);
     const isTable = change.format === "iceberg";
     if (change.format === null) {
@@ -61,6 +71,23 @@ export class FileChecker {
       const startOf = (streamId: number) => this.deps.checker.state.streamById(streamId)?.startOffset ?? Number.POSITIVE_INFINITY;
       this.#exports.set(scopeId, { isOn: true, isTable, starts: new Map(streamIds.map((streamId) => [streamId, startOf(streamId)])) });
     }
+  }
+
+  #noteRemovals(command: Command): void {
+    const { checker, model, stage } = this.deps;
+    if (!this.#hasFinalExports) {
+      const isRemoved = (scopeId: number) => !this.#exists(scopeId) && !checker.state.streamIdsInFinalExport().has(scopeId);
+      for (const scopeId of this.#exports.keys().filter(isRemoved)) this.#excusedIds.add(scopeId);
+      this.#hasFinalExports = supports(checker.state, "finalExport");
+    }
+    if (command.type === "fail_file") this.#failedIds.add(command.streamId);
+    if (command.type === "fail_table") this.#failedIds.add(command.scopeId);
+    if (command.type !== "end_final_export" || !command.isAbandoned) return;
+    const { streamId } = command;
+    const scopeId = model.history.segment(streamId)?.topic.topicId ?? streamId;
+    const hasFailed = this.#failedIds.has(streamId) || this.#failedIds.has(scopeId);
+    stage.world.check(hasFailed, () => `the final export of stream ${streamId} was given up, but has never failed`);
+    this.#excusedIds.add(scopeId);
   }
 
   checkFile(key: string, rows: readonly FileRow[]): void {
@@ -89,6 +116,8 @@ export class FileChecker {
     const { world } = this.deps.stage;
     const entry = this.deps.checker.state.streamById(streamId);
     world.trace.count("file");
+    if (entry?.finalExport)
+      world.trace.count(`file after its stream has ${entry.finalExport.cause === "deleted" ? "been deleted" : "expired"}`);
     if (entry?.fork) world.trace.count("file of a fork");
     if (entry?.segment?.seal) world.trace.count("file of a sealed segment");
     if (rows.some(({ offset }) => offset < (entry?.startOffset ?? 0))) world.trace.count("file with trimmed records");
@@ -111,7 +140,10 @@ export class FileChecker {
 
   /** Describes a record below `tails` that must be in a file and is not. Returns null if there is none, or if the scope is deleted. */
   findMissing(scopeId: number, tails: Tails): string | null {
-    if (!this.#exists(scopeId)) return null;
+    return this.#exists(scopeId) ? this.#findUnexported(scopeId, tails) : null;
+  }
+
+  #findUnexported(scopeId: number, tails: Tails): string | null {
     for (const [streamId, tail] of tails) {
       const keys = this.#keys.get(streamId);
       const { starts, isTable = false } = this.#exports.get(scopeId) ?? {};
@@ -124,13 +156,14 @@ export class FileChecker {
     return null;
   }
 
-  /** Like `findMissing`, for all known records of all scopes whose export is on. */
+  /** Like `findMissing`, for all known records of all scopes whose export is on, or was on when they were removed. */
   findAnyMissing(): string | null {
     for (const [scopeId, { isOn }] of this.#exports) {
-      const missing = isOn ? this.findMissing(scopeId, this.tailsOf(scopeId)) : null;
+      const missing = isOn && !this.#excusedIds.has(scopeId) ? this.#findUnexported(scopeId, this.tailsOf(scopeId)) : null;
       if (missing !== null) return missing;
     }
-    return null;
+    const [streamId] = this.deps.checker.state.streamIdsInFinalExport();
+    return streamId === undefined ? null : `the final export of stream ${streamId} has not ended`;
   }
 
   #checkRow(key: string, streamId: number, row: FileRow): void {

@@ -1,4 +1,6 @@
 /** The part of a run that concerns exported files: their actors, and the check after the faults have ended. */
+
+import { ExportEnder } from "../actors/files/export-ender.ts";
 import type { FileStage } from "../actors/files/file-stage.ts";
 import { FileSwitcher } from "../actors/files/file-switcher.ts";
 import { Flusher } from "../actors/files/flusher.ts";
@@ -25,7 +27,7 @@ export class FileScenario {
   ) {
     const { stage, client, cluster } = deps;
     const checker = new FileChecker(deps, payloadStreams);
-    // Every third plain stream never gets files.
+    // Every third plain stream gets files only for its end.
     const streamNames = stage.plans.filter((_, at) => at % 3 !== 1).map(({ name }) => name);
     const names = () => [...streamNames, ...topicNames, ...payloadStreams.map(({ name }) => name)];
     this.checker = checker;
@@ -37,7 +39,7 @@ export class FileScenario {
   createActors(): readonly Actor[] {
     const { stage, cluster } = this.deps;
     const { outageEveryMs } = this.#shared.options;
-    const actors: Actor[] = [new FileSwitcher(this.#shared), new Flusher(this.#shared)];
+    const actors: Actor[] = [new FileSwitcher(this.#shared), new Flusher(this.#shared), new ExportEnder(this.#shared)];
     if (outageEveryMs !== null) actors.push(new ServiceOutage(stage, "files outage", outageEveryMs, cluster.fileService, cluster.nodes));
     return actors;
   }

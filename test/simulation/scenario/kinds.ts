@@ -150,6 +150,8 @@ const COMMON_KINDS: readonly string[] = [
   "file of a fork",
   "file of a sealed segment",
   "file with trimmed records",
+  "file after its stream has been deleted",
+  "file after its stream has expired",
   "command fail_file",
   "table commit",
   "table files merged",

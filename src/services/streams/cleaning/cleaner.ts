@@ -181,7 +181,7 @@ export class Cleaner {
   #responsibleFor(streamId: number): StreamEntry | null {
     const { metadata, isOwn } = this.deps;
     const entry = metadata.view.streamById(streamId);
-    if (entry === null || !isCompacted(entry.settings) || this.#stopping.signal.aborted) return null;
+    if (entry === null || entry.isDeleted || !isCompacted(entry.settings) || this.#stopping.signal.aborted) return null;
     const ownership = metadata.view.ownerOf(entry);
     if (ownership !== null) return isOwn(ownership.owner.name, streamId) ? entry : null;
     // Causes a scan even if the lease is back before the next round.

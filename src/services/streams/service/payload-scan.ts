@@ -53,6 +53,7 @@ export async function scanWindow(
   const { metadata, engine } = deps;
   const retained = ownRetainedRange(metadata.view, entry);
   // A deleted stream has no session. Its forks share only records that were durable.
+  if (entry.finalExport !== undefined) throw unavailable(`${entry.name} is still being exported`);
   const end = entry.isDeleted ? retained.end : Math.min(retained.end, await deps.settledTail(entry));
   const range = { start: Math.max(retained.start, from ?? 0), end };
   const start = from === null && window !== null ? await firstAtOrAfter(engine, entry, range, window.startMs) : range.start;

@@ -12,6 +12,7 @@ import type { Outcome, StreamSettings } from "../../../metadata/commands/command
 import type { RetentionChange } from "../../../metadata/commands/retention.ts";
 import { isCompacted, isProtected } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import { awaitFinalExport } from "../../../metadata/log/final-export-wait.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
@@ -396,11 +397,13 @@ export class Streams implements StreamService {
   async delete(name: string, precondition?: Precondition): Promise<void> {
     this.#engine.space.checkStart();
     let outcome: Outcome;
+    let streamId: number | undefined;
     try {
       outcome = await this.#access.use(name, (session) => {
         const rejection = checkPrecondition(session, precondition);
         if (rejection !== null) return session.reject(rejection);
-        return this.#changes.change(session, { type: "delete_stream", streamId: session.streamId });
+        streamId = session.streamId;
+        return this.#changes.change(session, { type: "delete_stream", streamId });
       });
     } catch (error) {
       if (!isPicoError(error, "corrupt") || precondition !== undefined) throw error;
@@ -408,6 +411,7 @@ export class Streams implements StreamService {
     }
     if (!outcome.applied && outcome.code === "protected") throw protectedError(name, "be deleted");
     if (!outcome.applied) throw outcome.code === "unknown_stream" ? notFound(name) : unavailable(`stream ${name} cannot be deleted now`);
+    if (streamId !== undefined) await awaitFinalExport(this.#metadata, this.#clock, streamId);
   }
 
   /** Deletes a stream that is too corrupt to have a session. Rethrows `corruption` if this node does not own the stream. */

@@ -27,6 +27,7 @@ import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { isRetiredName } from "../../../metadata/state/final-export.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import { gone, notFound } from "../stream-service.ts";
@@ -200,7 +201,7 @@ export class SessionTable {
       const entry = this.metadata.view.streamByName(name);
       if (entry === null || entry.isDeleted) {
         // Another node may have created the stream, or reused a deleted stream's name, since this view was updated.
-        if (isCaughtUp) throw entry === null ? notFound(name) : gone(name);
+        if (isCaughtUp) throw entry === null || isRetiredName(name) ? notFound(name) : gone(name);
         await this.metadata.catchUp();
         isCaughtUp = true;
         continue;

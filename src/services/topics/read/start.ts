@@ -107,7 +107,7 @@ export class StartFinder {
         const result = results[at];
         if (result?.kind === "failed") throw result.error;
         const located = result?.kind === "done" ? result.value : null;
-        if (located === null && metadata.view.streamById(streamId) !== null) return true;
+        if (located === null && metadata.view.streamById(streamId)?.isDeleted === false) return true;
         offsets.set(segment.segmentId, located?.offset ?? segment.seal?.finalOffset ?? startOffset);
         if (segment.seal === null && located?.isSealed !== false) isCurrent = false;
         return false;

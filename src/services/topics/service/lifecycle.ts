@@ -9,6 +9,7 @@ import { sameRetention } from "../../../metadata/commands/retention.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Placement, Scaling } from "../../../metadata/commands/topic-commands.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import { awaitFinalExport } from "../../../metadata/log/final-export-wait.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
@@ -180,7 +181,9 @@ export class TopicLifecycle {
   }
 
   async delete(name: string): Promise<void> {
-    await this.#mark(name, "delete", (topicId) => this.deps.metadata.view.topics.byId(topicId) === null);
+    const { clock, metadata } = this.deps;
+    const topic = await this.#mark(name, "delete", (topicId) => metadata.view.topics.byName(name)?.topicId !== topicId);
+    await awaitFinalExport(metadata, clock, topic.topicId);
   }
 
   async #mark(name: string, mark: "close" | "delete", isDone: (topicId: number) => boolean): Promise<TopicEntry> {

@@ -112,6 +112,7 @@ export class SegmentWorker {
 
   /** Starts the task if this node is responsible for the segment and has no task for it. A failed task is retried in a later round. */
   #start(entry: SegmentEntry, task: () => Promise<void>): void {
+    if (entry.isDeleted) return;
     const { metadata, log, onFatal } = this.deps;
     const { streamId, name } = entry;
     const isResponsible = metadata.view.ownerOf(entry) === null ? metadata.isLeaseHeld : this.#isOwn(entry);

@@ -74,6 +74,7 @@ test("each background loop reports its last success", async () => {
     "failover",
     "fence_notice",
     "file_export",
+    "final_exports",
     "group_expiry",
     "group_marks",
     "heartbeat",

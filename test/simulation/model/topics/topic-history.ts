@@ -55,15 +55,15 @@ export class TopicHistory {
       const topic = view.topics.byName(name);
       const stream = view.streamByName(name);
       if (stream !== null) this.#noteEntry(view, name, stream);
-      for (const entry of topic === null ? [] : view.topics.segmentsOf(topic.topicId)) this.#noteEntry(view, name, entry);
+      for (const entry of topic === null ? [] : view.topics.segmentsOf(topic.topicId))
+        if (!entry.isDeleted) this.#noteEntry(view, name, entry);
     }
     for (const topic of this.#topics.values()) {
       if (topic.status === "removed") continue;
-      topic.status = view.topics.byId(topic.topicId)?.status ?? (view.streamById(topic.topicId) === null ? "removed" : "open");
+      topic.status = statusOf(view, topic);
       if (topic.status === "closed") topic.closedMs ??= this.world.nowMs;
       if (topic.status === "removed") topic.removedMs = this.world.nowMs;
-      for (const segment of topic.segments)
-        if (!segment.isRemoved && view.streamById(segment.streamId) === null) this.#noteRemoved(segment);
+      for (const segment of topic.segments) if (!segment.isRemoved && !exists(view, segment.streamId)) this.#noteRemoved(segment);
     }
   }
 
@@ -71,7 +71,7 @@ export class TopicHistory {
   rewind(view: View): void {
     for (const segment of this.#segments.values()) {
       const { topic, streamId, label } = segment;
-      if (view.streamById(streamId) !== null) Object.assign(topic, { status: "open", closedMs: null, removedMs: null });
+      if (exists(view, streamId)) Object.assign(topic, { status: "open", closedMs: null, removedMs: null });
       if (segment.createdIndex <= view.appliedIndex) continue;
       this.world.check(segment.tail === 0, () => `${label} has acknowledged records, but was created by a command that the restore lost`);
       this.world.trace.count("restore lost a topic segment");
@@ -127,4 +127,15 @@ export class TopicHistory {
     );
     this.world.trace.count("sealed segment removed");
   }
+}
+
+/** For its users, a stream that is retained for its final export is removed. */
+function exists(view: View, streamId: number): boolean {
+  return view.streamById(streamId)?.isDeleted === false;
+}
+
+function statusOf(view: View, { topicId, name }: TopicIncarnation): TopicIncarnation["status"] {
+  const entry = view.topics.byName(name);
+  if (entry?.topicId === topicId) return entry.status;
+  return exists(view, topicId) ? "open" : "removed";
 }
