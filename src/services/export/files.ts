@@ -125,8 +125,10 @@ export class Files implements FileService {
       throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; ${remedy}`);
     }
     const hasNewValues = columns.some((column) => !current.some((known) => known.name === column.name && known.path === column.path));
-    if (hasNewValues && isRunning(this.#tableOf(name)?.backfill)) return this.#startBackfill(name, columns);
-    await this.#propose(name, (scopeId) => ({ type: "set_columns", scopeId, columns }));
+    const restartsBackfill = hasNewValues && isRunning(this.#tableOf(name)?.backfill);
+    // The columns change first, because a backfill that itself gives a column another field drops the column's values.
+    const changing = this.#propose(name, (scopeId) => ({ type: "set_columns", scopeId, columns }));
+    await Promise.all([changing, restartsBackfill ? this.#startBackfill(name, columns) : null]);
   }
 
   async changeFormats(name: string, change: () => Promise<unknown>): Promise<void> {

@@ -95,10 +95,10 @@ test("a file that was begun before the backfill, and arrives after its end, is f
 test.each([
   ["another field", ["amount=gross:long"], [12n, 25n, 7n]],
   ["another field and back", ["amount=gross:long", "amount=net:long"], [10n, 20n, null]],
-  ["a field that does not fit", ["amount=note:long"], [null, null, null]],
+  ["a field that does not fit", ["amount=note:long"], [10n, null, null]],
   ["two columns that swap their fields", ["amount=gross:long,other=net:long", "amount=net:long,other=gross:long"], [10n, 20n, null]],
   ["a drop", ["other=net:long", "amount=gross:long"], [12n, 25n, 7n]],
-] as const)("after %s, a backfill gives each row the value of today's column", async (_change, lists, expected) => {
+] as const)("after %s, a backfill gives each row the value of today's field, if its body has that", async (_change, lists, expected) => {
   using stage = await startTableStage();
   const bodies = [{ net: 10, gross: 12 }, { net: 20, gross: 25, note: "none" }, { gross: 7 }];
   for (const [at, body] of bodies.entries()) {
@@ -112,6 +112,35 @@ test.each([
   await finish(stage);
   expect(await column(stage, "amount")).toEqual([...expected]);
   expect((await stage.status())?.misfits?.amount).toBe(lists[0].includes("note") ? 1 : 0);
+});
+
+test("a backfill for a new column keeps the values that another column took from a renamed field", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("amount=net:decimal(12,2)");
+  await stage.append({ net: 10.5, item: "tea" }, { net: 11, gross: null });
+  await stage.flush();
+  await stage.setColumns("amount=gross:decimal(12,2)");
+  await stage.append({ gross: 12, item: "rum" });
+  await stage.flush();
+  const [first, , last] = await column(stage, "amount");
+  expect([first, last]).not.toContain(null);
+  await stage.setColumns("amount=gross:decimal(12,2),item:string", true);
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual([first, null, last]);
+  expect(await column(stage, "item")).toEqual(["tea", null, "rum"]);
+});
+
+test.each([
+  ["keeps its values during a running backfill", false, [10n, 10n]],
+  ["starts afresh if the same request asks for a backfill", true, [null, null]],
+])("a column that gets another field %s", async (_outcome, isBackfill, expected) => {
+  using stage = await startTableStage();
+  await stage.setColumns("amount=net:long");
+  await startHalfFilled(stage, { net: 10 });
+  await stage.setColumns("amount=gross:long", isBackfill);
+  stage.store.fault = null;
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual(expected);
 });
 
 /** The backfill has rewritten the second row, and fails at the first, which is of the day before. */
@@ -177,6 +206,7 @@ test("a backfill decodes each row again, and keeps its JSON only if that fails",
   using stage = await startTableStage();
   const ids = [stage.registry.add(avroRecord("R", { user: "long" })), stage.registry.add(avroRecord("R", { cents: "long" }))];
   await useRegistry(stage);
+  await stage.setColumns("user:long");
   await stage.append(...ids.map((id) => framed(id, 500)));
   await stage.flush();
   // The first id now has the right schema, and the second has none.
@@ -184,8 +214,9 @@ test("a backfill decodes each row again, and keeps its JSON only if that fails",
   repaired.add(avroRecord("R", { cents: "long" }));
   stage.registry.get = (path) => repaired.get(path);
   await stage.restart();
-  await stage.setColumns("cents:long", true);
+  await stage.setColumns("user:long,cents:long", true);
   await finish(stage);
+  expect(await column(stage, "user")).toEqual([null, null]);
   expect(await column(stage, VALUE)).toEqual(['{"cents":500}', '{"cents":500}']);
   expect(await column(stage, "cents")).toEqual([500n, 500n]);
 });

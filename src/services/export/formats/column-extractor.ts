@@ -13,7 +13,7 @@ export interface FileColumn extends TypedColumn {
   readonly id: number;
 }
 
-export type ExtractedRecord = Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes">;
+export type ExtractedRecord = Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
 
 interface Slot {
   readonly column: FileColumn;
@@ -54,27 +54,38 @@ export class ColumnExtractor {
   }
 
   /** Returns the record's value for each column. The next call overwrites them. */
-  valuesOf({ body, payload, decodedBody, bodyWithTypes }: ExtractedRecord): readonly (ColumnValue | null)[] {
+  valuesOf({ body, payload, decodedBody, bodyWithTypes, typedValues }: ExtractedRecord): readonly (ColumnValue | null)[] {
     if (this.#slots.length === 0) return this.#values;
     const hasBody = body !== null && payload === undefined;
     if (decodedBody === undefined) {
-      this.#takeValues(this.#slots, hasBody, body);
+      this.#takeValues(this.#slots, hasBody, body, typedValues);
       return this.#values;
     }
-    this.#takeValues(this.#fieldSlots, hasBody, decodedBody);
+    this.#takeValues(this.#fieldSlots, hasBody, decodedBody, typedValues);
     if (this.#typeSlots.length === 0) return this.#values;
     // A row that keeps its JSON without its schema loses the names of its types. Its old values may be those of another path.
-    if (bodyWithTypes === undefined) this.#takeValues(this.#typeSlots, hasBody, decodedBody, losesType);
-    else this.#takeValues(this.#typeSlots, hasBody, bodyWithTypes);
+    if (bodyWithTypes === undefined) this.#takeValues(this.#typeSlots, hasBody, decodedBody, undefined, losesType);
+    else this.#takeValues(this.#typeSlots, hasBody, bodyWithTypes, typedValues);
     return this.#values;
   }
 
-  /** `json` is null if the body cannot be decoded. */
-  #takeValues(slots: readonly Slot[], hasBody: boolean, json: Uint8Array | null, isLoss = losesValue): void {
+  /**
+   * `json` is null if the body cannot be decoded. A row that is backfilled keeps its earlier value if its body lacks the field, because the
+   * column may have taken that value from the field's previous name.
+   */
+  #takeValues(
+    slots: readonly Slot[],
+    hasBody: boolean,
+    json: Uint8Array | null,
+    earlierValues: ExtractedRecord["typedValues"],
+    isLoss = losesValue,
+  ): void {
     const text = hasBody && json !== null ? this.#findFields(json) : null;
     for (const slot of slots) {
       const isPresent = text !== null && hasValue(text, slot.field);
-      const value = isPresent ? valueIn(text, slot) : null;
+      const isAbsent = text !== null && slot.field.start >= slot.field.end;
+      let value = isPresent ? valueIn(text, slot) : null;
+      if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id);
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;
       this.#values[slot.position] = value;
     }

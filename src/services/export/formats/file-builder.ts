@@ -3,6 +3,7 @@
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { assert } from "../../../lib/assert.ts";
+import { equalBytes } from "../../../lib/bytes.ts";
 import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
@@ -125,7 +126,10 @@ class LocalBuilder implements FileBuilder {
     const key = this.decoder.decode(record, "key");
     const body = this.decoder.decode(record, "body");
     if (key !== null) record.decodedKey = jsonToStore(key, record.decodedKey);
-    if (body !== null) record.decodedBody = jsonToStore(body, record.decodedBody);
+    const earlierBody = record.decodedBody;
+    if (body !== null) record.decodedBody = jsonToStore(body, earlierBody);
+    // Values that came from a wrong schema must not outlast it.
+    if (earlierBody && record.decodedBody && !equalBytes(earlierBody, record.decodedBody)) record.typedValues = () => null;
     if (body?.hasHalfSurrogate) record.hasHalfSurrogate = true;
     if (body !== null && this.#needsTypes) record.bodyWithTypes = this.decoder.decode(record, "body", "full")?.json;
     return record;
