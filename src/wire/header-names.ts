@@ -79,6 +79,12 @@ export function settingHeader({ prefix }: ProtocolHeaders, { header }: { readonl
 /** In both protocols, requests a read from data objects, whichever node owns the stream. */
 export const COMMITTED_READ_HEADER = "pico-read";
 
+/**
+ * In both protocols, tells a stream from an earlier one of its name on the live responses that have no `ETag`. An event stream must not have
+ * one, because a cache could then answer a reconnect with its stored events.
+ */
+export const STREAM_TAG_HEADER = "pico-stream-tag";
+
 /** On every listener, marks a 429 that is due to a token's limit, and names that limit. */
 export const LIMIT_HEADER = "pico-limit";
 

@@ -94,8 +94,9 @@ def test_following_gets_each_record_once_through_faults_and_ends_at_the_close(st
     writer.join()
 
 
-def test_a_reader_notices_that_its_stream_was_created_again(stream, monkeypatch):
-    monkeypatch.setattr(_reader, "RECHECK_SECONDS", 0)
+@pytest.mark.parametrize("recheck_seconds", [0, 3600], ids=["plain read", "long poll"])
+def test_a_reader_notices_that_its_stream_was_created_again(stream, monkeypatch, recheck_seconds):
+    monkeypatch.setattr(_reader, "RECHECK_SECONDS", recheck_seconds)
     stream.append("old", create=True)
     reader = stream.read(follow=True)
     next(reader)

@@ -68,11 +68,13 @@ export class DurableStreamClient implements StreamClient {
       for await (const page of retrying.follow({ from })) yield* toChunks(page);
       return;
     }
+    let streamTag: string | null = null;
     for (;;) {
-      const page = await retrying.read({ from, wait: true });
+      const page: DurablePage = await retrying.read({ from, streamTag, wait: true });
       yield* toChunks(page);
       if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;
+      streamTag = page.streamTag;
     }
   }
 

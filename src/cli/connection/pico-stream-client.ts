@@ -7,6 +7,7 @@ import { isJsonType } from "../../client/durable-streams/page.ts";
 import { requireNumber } from "../../client/http/headers.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import type { PicoPage } from "../../client/pico/page.ts";
 import { PicoStream } from "../../client/pico/stream.ts";
 import { PicoTopic } from "../../client/pico/topic.ts";
 import { MIB, OFFSET_MAX } from "../../lib/limits.ts";
@@ -79,11 +80,13 @@ export class PicoStreamClient implements StreamClient {
       yield* this.#retrying.follow({ from, bytesMax, decode });
       return;
     }
+    let streamTag: string | null = null;
     for (;;) {
-      const page = await this.#retrying.read({ from, wait: true, bytesMax, decode });
+      const page: PicoPage = await this.#retrying.read({ from, streamTag, wait: true, bytesMax, decode });
       yield page;
       if (page.isUpToDate || page.isEnd || page.next === from) return;
       from = page.next;
+      streamTag = page.streamTag;
     }
   }
 

@@ -154,8 +154,7 @@ export interface Page<Position> {
   /** True if the page reaches the end of a closed stream, so no more records will follow. */
   readonly isEnd: boolean;
   /**
-   * Distinguishes this stream from a later one with the same name; store it with `next`. Null if no response has reported it yet
-   * (live responses do not).
+   * Distinguishes this stream from a later one with the same name; store it with `next`. Null if no response has reported it yet.
    */
   readonly streamTag: string | null;
 }

@@ -52,6 +52,7 @@ export class DurableLiveSource implements LiveSource<string, DurablePage> {
   async openEvents(from: string, signal: AbortSignal | undefined): Promise<PageEvents<DurablePage>> {
     const path = withQuery(this.#path, { offset: from, live: "sse", cursor: this.#cursor ?? undefined });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
+    this.#identity.noteEvents(response);
     const isBase64 = response.headers.get(NAMES.sseDataEncoding)?.toLowerCase() === "base64";
     if (this.#wasBase64 && !isBase64) {
       await this.readPage("tail", signal).catch((error: unknown) => {

@@ -168,7 +168,7 @@ class LiveReader<Position extends string | number, SomePage extends Page<Positio
   /** Returns null if no page arrived and the caller should try again. */
   #attempt(): Promise<SomePage | null> {
     if (this.#events !== null) return this.#nextEvent(this.#events);
-    // The stream may have been recreated while no request was open. Only a plain read reveals that.
+    // The stream may have been recreated while no request was open. Servers up to 0.6.0 reveal that only in a plain read.
     const isRecent = this.#nowMs() - this.#respondedMs < RECHECK_AFTER_IDLE_MS;
     if (this.#liveFrom === null || !isRecent) return this.#timestamped(this.#source.readPage(this.#from, this.#signal));
     this.#requestedMs = this.#nowMs();

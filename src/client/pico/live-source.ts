@@ -64,6 +64,7 @@ export class PicoLiveSource implements LiveSource<number, PicoPage> {
   async openEvents(from: number, signal: AbortSignal | undefined): Promise<PageEvents<PicoPage>> {
     const path = withQuery(this.#path, { seq: from, live: "sse", decode: this.#format.decode });
     const response = await this.#transport.open({ method: "GET", path, headers: EVENT_STREAM, isRepeatable: true, signal });
+    this.#identity.noteEvents(response, toBinaryTag);
     let position = from;
     return new SsePages(response, new SseParser(), (data, control) => {
       const page = readEvents(position, data, control);

@@ -104,6 +104,34 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
         await expectError(iterator.next(), "bad_request");
       },
     },
+    ...(["pico", "durable", "topic handle"] as const).map((reader) => ({
+      name: `${live}, ${reader}: fails with gone if the stream is replaced just before the first live request`,
+      async run({ pico, durable, name }) {
+        const stream = pico.stream(name);
+        await stream.create();
+        await stream.append(["old 0", "old 1"]);
+        const pages = { pico: stream, durable: durable.stream(name), "topic handle": pico.topic(name) }[reader].follow({ live });
+        await pages.next();
+        await stream.delete();
+        await stream.create();
+        await stream.append(["new 0", "new 1", "new 2"]);
+        await expectError(pages.next(), "gone");
+      },
+    })),
+    {
+      name: `${live}: fails with bad_request if a topic is replaced just before the first live request`,
+      async run({ pico, name }) {
+        const topic = pico.topic(name);
+        await topic.create({ partitions: 2 });
+        await topic.append(["old 0", "old 1"]);
+        const pages = topic.follow({ live });
+        await pages.next();
+        await topic.delete();
+        await topic.create({ partitions: 2 });
+        await topic.append(["new 0", "new 1", "new 2"]);
+        await expectError(pages.next(), "bad_request");
+      },
+    },
     {
       name: `${live}: fails with gone if the stream is recreated and grows longer while a live page is held`,
       async run({ pico, durable, name }) {

@@ -20,7 +20,7 @@ from ._records import Record
 PAGE_BYTES = 1024 * 1024
 #: Longer than the server holds a long poll by default.
 LONG_POLL_SECONDS = 35
-#: Only a plain read shows that a stream was deleted and created again, so one follows any gap of this length between requests.
+#: Servers up to 0.6.0 show only in a plain read that a stream was replaced, so one follows any gap of this length between requests.
 RECHECK_SECONDS = 1.0
 #: An empty long poll that ends sooner than this was cut short, perhaps by a proxy.
 QUICK_RESPONSE_SECONDS = 1.0

@@ -3,6 +3,7 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { isRelativePosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { cursorFor, DURABLE_STREAMS_CURSOR } from "../../../wire/cursor.ts";
+import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";
 import { isOversized } from "../codec/page-encoding.ts";
 import { hasUnsentBytes } from "../codec/text-carry.ts";
 import { makePageSource } from "../live/live-pages.ts";
@@ -29,6 +30,7 @@ export async function longPollDurableStream(
   const page = canRespond ? first : await waitForPage(context, exchange, request, first);
   const head = resumedPageHeaders(page, carry);
   head["Stream-Cursor"] = String(cursorFor(DURABLE_STREAMS_CURSOR, context.clock.nowMs(), cursor, context.random));
+  head[STREAM_TAG_HEADER] = String(page.info.streamId);
   const isEmpty = page.next === page.from || (page.recordCount === 0 && page.isUpToDate);
   if (isEmpty && !hasUnsentBytes(carry)) return durableStreamsResponse(exchange, 204, null, head);
   if (!isRelativePosition(request.from)) head.etag = durableStreamsEtag(page.info, page.from, page.next, page.isEnd);
@@ -82,6 +84,7 @@ export async function followDurableStream(context: DurableStreamsContext, exchan
   liveReads.checkOpen();
   const source = makePageSource(context, first, request, events);
   const head: ResponseHeaders = { "content-type": "text/event-stream", "cache-control": EVENT_STREAM_CACHING, "x-accel-buffering": "no" };
+  head[STREAM_TAG_HEADER] = String(first.info.streamId);
   if (events.isBase64) head["Stream-SSE-Data-Encoding"] = "base64";
   liveReads.checkCapacity(exchange.grant);
   const resume = suspendIdleTimer(context, exchange);

@@ -13,7 +13,7 @@ import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Create, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
-const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
+const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Stream-Tag, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);

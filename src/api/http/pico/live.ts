@@ -7,11 +7,13 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import type { ReadPage, StreamService } from "../../../services/streams/stream-service.ts";
 import { cursorFor, PICO_CURSOR } from "../../../wire/cursor.ts";
+import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";
 import type { Chunks } from "../codec/chunks.ts";
 import { encodePicoJsonPage, PageCache, picoJsonChunks } from "../codec/page-encoding.ts";
 import { encodeSseEvent, SSE_COMMENT, sseEventChunks, sseEventText, sseFrame } from "../codec/sse-encoder.ts";
 import { makePageSource, type PageEvents } from "../live/live-pages.ts";
 import type { EventSource } from "../live/live-reads.ts";
+import { picoPageEtag, picoStreamTag } from "../server/etag.ts";
 import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
 import { EVENT_STREAM_CACHING, NO_STORE } from "../server/response.ts";
@@ -63,6 +65,8 @@ async function readAgain(service: StreamService, empty: ReadPage, read: PicoRead
 function livePageResponse(context: PicoContext, exchange: Exchange, read: PicoRead, page: ReadPage): MaybePromise<Response> {
   const head = pageHeaders(page);
   head["cache-control"] = NO_STORE;
+  // The tag tells a follower that the stream was replaced between two polls.
+  head.etag = picoPageEtag(page, read.format, page.next);
   head["Pico-Cursor"] = String(cursorFor(PICO_CURSOR, context.clock.nowMs(), read.cursor, context.random));
   if (page.recordCount === 0) return picoResponse(exchange, 204, null, head);
   if (read.decode !== null) return decodedResponse(context, exchange, page, read.decode, head);
@@ -87,6 +91,7 @@ export async function followPico(context: PicoContext, exchange: Exchange, name:
   if (read.isHeaderPosition && first?.isEnd && first.next === first.from) {
     return picoResponse(exchange, 204, null, { ...pageHeaders(first), "cache-control": NO_STORE });
   }
+  if (first !== null) head[STREAM_TAG_HEADER] = picoStreamTag(first.info.name, "json", first.info.streamId);
   const events: PageEvents =
     decode === null ? EVENTS : { ...EVENTS, load: async (page) => eventChunks(page, await decodePage(context, page, decode)) };
   // Only now can a response still say that the registry is down.

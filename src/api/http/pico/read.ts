@@ -9,7 +9,7 @@ import { checkFields, invalidField } from "../../../wire/schema-check.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";
 import { parseRelativePosition } from "../pipeline/relative-position.ts";
 import { rejectLiveRead } from "../server/committed-read.ts";
-import { picoEtag } from "../server/etag.ts";
+import { picoPageEtag } from "../server/etag.ts";
 import { type Exchange, queryOf, type ResponseHeaders } from "../server/exchange.ts";
 import { readU64 } from "../server/header-values.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
@@ -136,9 +136,7 @@ function isUnchanged(exchange: Exchange, read: PicoRead, page: ReadPage, next: n
   const isCacheable = next < page.info.nextOffset && next > page.from && !read.isHeaderPosition && !isRelativePosition(read.from);
   head["cache-control"] = isCacheable ? CACHEABLE : NO_STORE;
   if (isCacheable) head.vary = "Origin";
-  const isClosedEmpty = page.isEnd && next === page.from;
-  const { name, streamId, isRetyped, generation } = page.info;
-  const etag = picoEtag(name, read.format, { streamId, isRetyped, generation, from: page.from, next, isClosedEmpty });
+  const etag = picoPageEtag(page, read.format, next);
   head.etag = etag;
   return isNotModified(exchange.headers, etag);
 }

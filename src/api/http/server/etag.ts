@@ -7,7 +7,7 @@
  * serve cached pages of the old stream.
  */
 import { isAscii, utf8Encoder } from "../../../lib/bytes.ts";
-import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import type { ReadPage, StreamInfo } from "../../../services/streams/stream-service.ts";
 
 export interface PageIdentity {
   readonly streamId: number;
@@ -24,10 +24,21 @@ const PICO_FORMATS = ["json", "binary", "raw"] as const;
 
 /** `"<base64 of name:format:id>:<from>:<next>"`, with positions of 20 digits, and `:c` for the empty page at the end of a closed stream. */
 export function picoEtag(name: string, format: string, page: PageIdentity): string {
-  const text = `${name}:${format}:${page.streamId}`;
-  const what = isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
+  const what = picoStreamTag(name, format, page.streamId);
   const suffix = (page.isRetyped && format === "raw" ? RETYPED_SUFFIX : "") + generationSuffix(page);
   return `"${what}:${padOffset(page.from)}:${padOffset(page.next)}${suffix}${page.isClosedEmpty ? ":c" : ""}"`;
+}
+
+/** The part of a Pico page's tag that identifies the stream. */
+export function picoStreamTag(name: string, format: string, streamId: number): string {
+  const text = `${name}:${format}:${streamId}`;
+  return isAscii(text) ? btoa(text) : utf8Encoder.encode(text).toBase64();
+}
+
+/** The tag of a Pico response that starts with the page and ends at `next`. */
+export function picoPageEtag({ info, from, isEnd }: ReadPage, format: string, next: number): string {
+  const { name, streamId, isRetyped, generation } = info;
+  return picoEtag(name, format, { streamId, isRetyped, generation, from, next, isClosedEmpty: isEnd && next === from });
 }
 
 /** `"<id>:<from>:<next>"`, with `:c` if the page ends a closed stream. */

@@ -16,7 +16,7 @@ function bodies(events: readonly SseEvent[]): unknown[] {
 export const liveCases: CaseList = [
   {
     topics: ["long poll"],
-    name: "a long poll returns existing data immediately, with a cursor and without an ETag",
+    name: "a long poll returns existing data immediately, with a cursor and the ETag of a plain read",
     async run({ pico, newName }) {
       const name = newName();
       await pico.fill(name, ["a"]);
@@ -24,7 +24,8 @@ export const liveCases: CaseList = [
       status(response, 200);
       equal((response.json() as { body: string }[])[0]?.body, "a", "record");
       matches(response.headers.get("pico-cursor"), /^\d+$/, "Pico-Cursor");
-      equal([response.headers.get("etag"), response.headers.get("cache-control")], [null, "no-store"], "headers");
+      const etag = (await pico.get(name)).headers.get("etag");
+      equal([response.headers.get("etag"), response.headers.get("cache-control")], [etag, "no-store"], "headers");
     },
   },
   {

@@ -209,6 +209,7 @@ function readSpec(): StreamOperation["spec"] {
     "Stream-Next-Offset": NEXT_OFFSET,
     "Stream-Up-To-Date": header("The page reaches the tail", FlagValue),
     "Stream-Closed": CLOSED,
+    "Pico-Stream-Tag": header("On a live read: differs from that of an earlier stream with the same name"),
     "Stream-Cursor": header("The `cursor` for the next live read"),
     "Stream-SSE-Data-Encoding": header("`base64` if the content type cannot be sent as event text", t.Literal("base64")),
     ETag: header("The page's entity tag"),
