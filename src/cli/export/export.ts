@@ -23,6 +23,7 @@ import { ProgressLine } from "../framework/progress-line.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { checkOutsideFilesRoot } from "./files-root.ts";
+import { findOverlap } from "./overlap.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
@@ -113,6 +114,11 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   await files.finish();
   await staged.publish();
   await self.output.write(utf8Encoder.encode(files.paths.map((path) => `${join(output, path)}\n`).join("")));
+  const overlap = await findOverlap(directory, files.paths);
+  if (overlap !== null) {
+    const problem = `${join(output, overlap.earlier)} and ${join(output, overlap.later)} have records in common, which a query counts twice`;
+    self.errors.write(`pico: ${problem}; remove the new files, and continue the earlier export with --from or --position\n`);
+  }
   if (isDefaultType(contentType) && hasJson) warnAboutDefaultType(self, topic.name);
   // The Pico listener does not report the cluster's id.
   if (hasPayloads && values.text("--cluster-id") === null) {

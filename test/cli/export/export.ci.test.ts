@@ -133,3 +133,14 @@ test("a directory with the exports of several streams is not imported as one", a
   const message = "holds the exports of several streams, such as several/one and several/two";
   expect(await pico("import /one several")).toMatchObject({ exitCode: 2, errors: expect.stringContaining(message) });
 });
+
+test.each(["parquet", "jsonl"])("an export as %s warns if it overlaps an earlier one, but not if it adjoins it", async (format) => {
+  const stream = client().stream(`/overlap-${format}`);
+  await stream.create({ contentType: "text/plain" });
+  await stream.append(keyed(0, 10));
+  const errorsOf = async (range: string) => (await succeed(`export ${stream.name} --format ${format} -o overlap ${range}`)).errors;
+  await errorsOf("--from 3 --before 5");
+  expect(await errorsOf("--from 5 --before 8")).toStartWith("records=3");
+  expect(await errorsOf("--from 7")).toMatch(/^pico: \S+05\.\w+ and \S+07\.\w+ have records in common/);
+  expect(await errorsOf("--from 1 --before 4")).toMatch(/^pico: \S+01\.\w+ and \S+03\.\w+ have records in common/);
+});
