@@ -4,6 +4,7 @@ import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
 import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
 import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
@@ -26,6 +27,7 @@ import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { ColumnsChange, FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
+import { formatColumns } from "./formats/column-list.ts";
 import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
 import { needsMove } from "./iceberg/table-move.ts";
@@ -46,6 +48,7 @@ const DEFAULT_TYPE_WARNING = `the content type is ${OCTET_STREAM}, so the files 
 
 export interface FilesDeps {
   readonly clock: Clock;
+  readonly log: Logger;
   readonly metadata: Metadata & { readonly clusterIdentity: string };
   readonly cluster: Pick<ClusterStreams, "knownTails">;
   readonly store: FileStore;
@@ -88,6 +91,10 @@ export class Files implements FileService {
     const isOffAgain = change.format === null && files?.format === null;
     if (startsTable || isOffAgain) await this.#forgetRemovedTable(name);
     await this.#propose(name, (scopeId) => ({ type: "set_files", scopeId, change }));
+    if (files?.format === "iceberg" && change.format && change.format !== "iceberg") {
+      const fields = { stream: name, files: change.format };
+      this.deps.log.warn("changed a table to plain files, so it gets no more rows; set files to iceberg to continue it", fields);
+    }
   }
 
   /** This is not automatic, because a node that lacks the shared files root would also find the directory missing. */
@@ -117,7 +124,15 @@ export class Files implements FileService {
   async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
     await this.checkTypePaths(name, { columns, isBackfill });
     const current = this.columnsOf(name);
-    if (isBackfill) return this.#startBackfill(name, columns);
+    if (isBackfill) await this.#startBackfill(name, columns);
+    else await this.#changeColumns(name, current, columns);
+    const dropped = current.filter((known) => columns.every((column) => column.name !== known.name));
+    if (dropped.length === 0) return;
+    const fields = { stream: name, columns: formatColumns(dropped) };
+    this.deps.log.warn("dropped the columns that the new list leaves out; if you need them, add them again and backfill the table", fields);
+  }
+
+  async #changeColumns(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
       if (!columns.some((other) => other.name === column && other.type !== type)) continue;
