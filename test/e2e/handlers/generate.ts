@@ -78,7 +78,7 @@ class Generator {
     if (op === "sleep") return { op, name, ms: this.#random.pick([0, 100, 600]) };
     if (op === "report") return { op, name, isSlow: this.#chance(0.4) && this.#slowReportsLeft-- > 0 };
     if (op === "wait") {
-      const signal = this.#random.pick(["early", this.#between(0, 800), this.#between(0, 800), "lost", "lost", undefined, undefined]);
+      const signal = this.#random.pick(["early", this.#between(0, 800), this.#between(0, 800), "lost", "lost", "needed", "needed"]);
       return { op, name, ms: this.#chance(0.2) ? 500 : HOUR_MS, signal };
     }
     const ms = Math.min(this.#between(5, 90), this.#pauseMsLeft);

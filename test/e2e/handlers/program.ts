@@ -30,9 +30,9 @@ export interface Wait {
   readonly ms: number;
   /**
    * When the test sends the signal: with the job, this many milliseconds after the handler has reached the wait, or once the wait has lost
-   * a race. In any case it is sent if the job cannot go on without it.
+   * a race. In any case, and with `needed` only then, it is sent if the job cannot go on without it.
    */
-  readonly signal?: "early" | number | "lost";
+  readonly signal: "early" | number | "lost" | "needed";
 }
 
 export type Group =

@@ -45,8 +45,8 @@ async function main(): Promise<number> {
   if (unknown !== undefined) throw new Error(`unknown runtime ${unknown}; pass one of ${Object.keys(RUNTIMES).join(", ")}`);
   await using scratch = await makeTemporaryFolder();
   using release = await extractRelease(SIXTH_RELEASE);
-  const node = await ServeProcess.start(flags["released-node"] ? release.program : CURRENT_PROGRAM);
   const cases = Array.from({ length: Number(flags.seeds) }, (_, index) => generateCase(Number(flags.from) + index));
+  const node = await ServeProcess.start(flags["released-node"] ? release.program : CURRENT_PROGRAM);
   const countFailures = async (runtime: string) => {
     const stage = {
       nodeUrl: node.picoUrl,
