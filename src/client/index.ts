@@ -92,6 +92,7 @@ export { type TopicPage, TopicRecord } from "./pico/topic-page.ts";
 export { PicoClient, type PicoClientOptions, type PicoListOptions } from "./pico-client.ts";
 export type { ProducerOptions, TakenBatch } from "./producer/options.ts";
 export { Producer, type ProducerLink } from "./producer/producer.ts";
+export { isJobInterruption } from "./queue/core/excused-rejections.ts";
 export { DeadLetter, JobWarning, PermanentError, QueueMessage, QueueRecord, RetryLaterError, SnoozeError } from "./queue/core/message.ts";
 export type { QueueSettlement, QueueStatus } from "./queue/core/routes.ts";
 export type { Stored } from "./queue/core/step-methods.ts";

@@ -3,11 +3,13 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { describeValue, invalidInput, isError, isPlainObject, remedyFor } from "./input.ts";
 import { isStreamError, StreamError } from "./stream-error.ts";
 
-/** Follows `toJSON`, and leaves out members that are undefined. Throws `bad_request`. */
-export function encodeJson(value: unknown): Uint8Array {
+type Replace = (holder: object, member: unknown) => unknown;
+
+/** Follows `toJSON`, and leaves out members that are undefined. `replace` sees each value before it is checked. Throws `bad_request`. */
+export function encodeJson(value: unknown, replace?: Replace): Uint8Array {
   if (value === undefined) throw invalidInput("cannot serialize undefined as JSON; use null");
   try {
-    return utf8Encoder.encode(JSON.stringify(value, checkMember));
+    return utf8Encoder.encode(JSON.stringify(value, replace === undefined ? checkMember : replacingFirst(replace)));
   } catch (error) {
     if (isStreamError(error)) throw error;
     const reason = error instanceof Error ? error.message.split("\n")[0] : String(error);
@@ -34,6 +36,12 @@ function checkMember(this: Readonly<Record<string, unknown>>, name: string, valu
   const kind = isInvalidDate ? "an invalid Date" : describeValue(value);
   const place = Array.isArray(this) ? ` in element ${name}` : name === "" ? "" : ` in member ${JSON.stringify(name)}`;
   throw invalidInput(`cannot serialize ${kind}${place} as JSON; ${remedy}`);
+}
+
+function replacingFirst(replace: Replace): typeof checkMember {
+  return function (name, value) {
+    return checkMember.call(this, name, replace(this, value));
+  };
 }
 
 /** Returns null if JSON keeps the value. */

@@ -238,7 +238,7 @@ export class DurableStream implements StreamHandle<string, DurablePage> {
    * cannot represent, such as `undefined`, `NaN` or a `Map`.
    */
   async appendJson<Value>(values: readonly Value[] | Value, options: DurableAppendOptions = {}): Promise<AppendResult<string>> {
-    const encoded = listOfValues(values).map(encodeJson);
+    const encoded = listOfValues(values).map((value) => encodeJson(value));
     checkJson(await this.#typeOf(options.signal), true);
     return this.append(joinJson(encoded), options);
   }

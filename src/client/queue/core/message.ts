@@ -91,7 +91,11 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
    * In `work`, appends a value to the job's output if it has one, encoded as by `JSON.stringify`. Resolves once that is durable or has
    * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later. So it is if `signal` aborts.
    */
-  async report(_value: unknown, _options?: CallOptions): Promise<void> {}
+  async report(_value: unknown, _options?: CallOptions): Promise<void> {
+    // The worker replaces this method if the job has output. Without output, a report still shows that the handler is working. A handler
+    // may also have taken the method off its message.
+    if (this instanceof QueueMessage && #openSteps in this) await this.#openSteps?.().trackReport(Promise.resolve());
+  }
 
   /**
    * In `work`, calls `run` and stores its value as JSON, unless an earlier delivery of the job has. Returns the stored value either way.

@@ -1,6 +1,9 @@
 /** What a message needs to know about the steps of its delivery. */
 
-/** What a value becomes when it is stored as JSON and parsed again. A `Date`, for example, becomes a string. */
+/**
+ * What a value becomes when it is stored as JSON and parsed again. A `Date`, for example, becomes a string. The type does not show that
+ * an undefined element of an array becomes null, or that the getters of a class are left out.
+ */
 export type Stored<Value> = unknown extends Value
   ? Value
   : Value extends { toJSON(): infer Json }
@@ -12,4 +15,6 @@ export type Stored<Value> = unknown extends Value
 export interface StepMethods {
   step(name: string, run: () => unknown): Promise<unknown>;
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
+  /** Keeps the job awake while this report is open, and settles as it does. */
+  trackReport(report: Promise<void>): Promise<void>;
 }

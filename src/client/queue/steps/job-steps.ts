@@ -1,132 +1,127 @@
 /**
  * Runs the steps, sleeps and waits of one delivery of a job.
  *
- * A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts* once nothing is left but parked
- * waits, which then throw. It also halts if its lease is lost, if a step cannot be stored, or if the handler goes on after a step has failed.
+ * A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job goes to sleep, once
+ * nothing is left but parked waits and the handler has been quiet for a moment. It also halts if its lease is lost, if a step cannot be
+ * stored, or if the handler goes on after a step has failed. `#decide` has these rules.
  *
  * Invariants:
- * - A handler gets only values that are stored, and gets them as parsed JSON even in the run that has made them.
+ * - A handler gets only values that are stored, in the order of their records, and as parsed JSON even in the run that has made them.
+ * - A step's function runs only if the job has room for its value.
  * - After a halt, no step starts. Those that are running are still stored.
- * - The halt is the delivery's outcome, whatever the handler catches or returns.
  * - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
  *   and would then ship the order that this one has refunded.
  */
-import { type CallContext, type ClientTimer, nativeCallContext } from "../../core/environment.ts";
+import { STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import type { Delivery } from "../core/delivery.ts";
 import { endsWithin } from "../core/ends-within.ts";
-import { errorWithoutStack } from "../core/error-text.ts";
-import { JobWarning, PermanentError, QueueMessage, SnoozeError } from "../core/message.ts";
+import { errorText, errorWithoutStack } from "../core/error-text.ts";
+import { excuseRejectionsWith } from "../core/excused-rejections.ts";
+import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { StepMethods } from "../core/step-methods.ts";
-import { checkMayRun, checkName, encodeValue, permanentIfRefused, toWaitMs } from "./step-checks.ts";
-import { type KnownStep, type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
-import { StepOrder } from "./step-order.ts";
+import { ParkedWaits } from "./parked-waits.ts";
+import { QuietTimer } from "./quiet-timer.ts";
+import { StepCall } from "./step-call.ts";
+import { checkFunction, checkName, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
+import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
+import { letPromisesSettle, StepOrder } from "./step-order.ts";
+import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
+import type { StepValues } from "./step-values.ts";
+import { failedStepWarning, interruptedWorkWarning, lateCallWarning } from "./step-warnings.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
 const CONFIRMED_MS = 100;
-/** A branch may await something else between two steps, which cannot be seen from here. So a handler with branches gets this long. */
-const BRANCH_PAUSE_MS = 250;
-
-/** One call of `step` or `wait`. */
-interface Call {
-  readonly steps: JobSteps;
-  readonly name: string;
-  /** The steps within whose functions this call was made, as far as the runtime can tell. */
-  readonly ancestors: readonly Call[];
-  /** The names of the calls within its own function. */
-  readonly innerNames: string[];
-  /** A call within its function has been halted. If the function catches that, what it returns is only a part of its value. */
-  isCutShort: boolean;
-}
-
-interface ParkedWait {
-  /** By the server's clock. */
-  readonly untilMs: number;
-  /** Makes the wait look again at whether it is over. */
-  readonly resume: () => void;
-}
-
-/** Undefined until a step runs, because tracking calls slows down all promises in some runtimes. */
-let currentCall: CallContext<Call> | null | undefined;
+/** After its job has gone to sleep, a handler has this long for its `finally` blocks before it counts as still working. */
+const CLEANUP_MS = 100;
 
 export interface JobStepsDeps extends StepLogDeps {
-  /** Aborts the message if its lease has run out. After a pause of the process, a handler goes on before any timer fires. */
-  readonly checkLease: () => void;
-  /** Called when the queue has started to count the job's attempts again. */
-  readonly onProgress: () => void;
-  readonly onWarning: (warning: JobWarning) => void;
+  readonly sleepAfterMs: number;
+  readonly stepValues: StepValues;
 }
 
 export class JobSteps implements StepMethods {
+  readonly #records = new StepRecords();
+  readonly #order = new StepOrder(this.#records, () => this.#decide());
   readonly #log: StepLog;
-  readonly #order = new StepOrder(() => this.#haltIfBlocked());
+  readonly #parked: ParkedWaits;
+  readonly #quiet: QuietTimer;
   readonly #usedNames = new Set<string>();
   /** The calls that have not ended, including the parked ones. The promises never reject. */
-  readonly #calls = new Map<Call, Promise<unknown>>();
-  readonly #parked = new Map<Call, ParkedWait>();
+  readonly #calls = new Map<StepCall, Promise<unknown>>();
+  /** The calls that are about to add a record, and have been promised room for it. */
+  readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
-  #halt: { readonly reason: unknown } | null = null;
   #loading: Promise<void> | null = null;
-  /** Runs until a parked wait is over, or the pause for branches is. */
-  #timer: ClientTimer | null = null;
-  #hasBranches = false;
-  #hasHandlerEnded = false;
+  #hasHandlerThrown = false;
+  /** True while the worker waits for quiet, before a sleep or a skip. */
+  #isWaiting = false;
+  /** The monotonic time at which the worker, and not a call of the handler, last ended such a wait. */
+  #waitedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Set once the job sleeps, for the first sign that its handler is still working. */
+  #warningIfStillWorking: string | null = null;
 
   constructor(
     private readonly deps: JobStepsDeps,
-    private readonly message: QueueMessage,
+    private readonly delivery: Delivery,
   ) {
-    this.#log = new StepLog(deps, message);
+    this.#log = new StepLog(deps, delivery, this.#records, () => this.#noteResponse());
+    this.#parked = new ParkedWaits(deps.clock, this.#log, this.#records);
+    this.#quiet = new QuietTimer(deps.clock);
+  }
+
+  /** The time since the handler was last blocked by a wait or a held result. Infinite if it never was. */
+  get msSinceWaiting(): number {
+    return this.#isWaiting ? 0 : this.deps.clock.monotonicMs() - this.#waitedUntilMs;
   }
 
   step(name: string, run: () => unknown): Promise<unknown> {
     return this.#call(name, async (call) => {
       const isConfirmed = this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
-      if (!isConfirmed && this.#log.find("value", name) === undefined) await this.#request(name, this.#log.read());
-      return this.#log.find("value", name) ?? this.#runAndStore(call, run);
+      if (!isConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
+      return resultOf(this.#records.find("value", name) ?? (await this.#runAndStore(call, run)));
     });
   }
 
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown> {
     return this.#call(name, async (call) => {
       const wholeMs = toWaitMs(name, ms);
-      const findEnd = (): KnownStep | undefined => this.#log.find("end", name);
-      const start = findEnd() ?? (await this.#store({ type, name, ms: wholeMs }));
-      const untilMs = start.atMs + (start.ms ?? 0);
-      while (findEnd() === undefined && untilMs > this.#log.serverNowMs) await this.#park(call, untilMs);
-      return findEnd() ?? this.#store({ type: "elapsed", name });
+      const start = this.#records.find("start", name) ?? (await this.#storeStart(call, { type, name, ms: wholeMs }));
+      if (this.#records.find("end", name) === undefined) await this.#park(call, start.atMs + (start.ms ?? 0));
+      return resultOf(start, this.#records.find("end", name) ?? (await this.#store(call, { type: "elapsed", name })));
     });
   }
 
-  /** Takes the handler's promise, and settles as the delivery does once the steps that still run are stored. */
-  async finish(handler: Promise<unknown>): Promise<unknown> {
-    await Promise.allSettled([handler]);
-    // From here on, a halt only ends what the handler has left behind, such as the wait that has lost a race.
-    const wasHalted = this.#halt !== null;
-    this.#hasHandlerEnded = true;
-    if (this.#parked.size > 0) this.#order.wake();
+  trackReport(report: Promise<void>): Promise<void> {
+    if (this.delivery.hasReached("draining")) this.#warnIfAsleep();
+    return this.#quiet.trackReport(report);
+  }
+
+  /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
+  async drain(handlerEnd: "returned" | "threw"): Promise<void> {
+    this.#hasHandlerThrown = handlerEnd === "threw";
+    if (handlerEnd === "returned") this.#warnIfAsleep();
+    this.#quiet.cancel();
+    if (this.#calls.size === 0) return;
+    this.#noteActivity();
+    if (this.delivery.halt !== null || this.#failures.size > 0) return this.#allCallsEnded();
     // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
-    const hasAbandoned = this.#calls.size > 0 && !wasHalted && this.#failures.size === 0;
-    if (!hasAbandoned) await this.#allCallsEnded();
-    else await endsWithin(this.deps.clock, this.message.leaseMs, () => this.#allCallsEnded());
-    this.#cancelTimer();
-    // A step that has had its effect and cannot be stored must not run again, whatever else has failed.
-    if (wasHalted || this.#halt?.reason instanceof PermanentError) throw this.#halt?.reason;
-    return handler;
+    const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#allCallsEnded());
+    if (!isDrained) this.#halt(handlerEndedBefore("wait"));
   }
 
   async #allCallsEnded(): Promise<void> {
     while (this.#calls.size > 0) await Promise.all(this.#calls.values());
   }
 
-  #call(name: string, findOrStore: (call: Call) => Promise<KnownStep>): Promise<unknown> {
-    const outer = currentCall?.getStore();
-    const ancestors = outer?.steps === this ? [...outer.ancestors, outer] : [];
-    const call: Call = { steps: this, name, ancestors, innerNames: [], isCutShort: false };
-    this.#hasBranches ||= this.#calls.size > ancestors.length;
-    if (this.#parked.size > 0) this.#order.wake();
+  // The life of one call.
+
+  #call(name: string, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
+    this.#warnIfAsleep();
+    const call = new StepCall(name, this.delivery, this.#calls.keys());
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
-      // Of two waits that are started together and awaited in turn, the second is never awaited. That must not end the process.
+      // Of two waits that are started together and awaited in turn, the second is never awaited.
       if (!this.#failures.has(name)) result.catch(() => {});
       throw error;
     });
@@ -136,143 +131,220 @@ export class JobSteps implements StepMethods {
   }
 
   /** Any error but that of a step's own function halts the delivery. */
-  async #work(call: Call, findOrStore: (call: Call) => Promise<KnownStep>): Promise<unknown> {
+  async #work(call: StepCall, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
+    const followsOwnWork = this.#order.isIdle && call.ancestors.length === 0;
+    this.#noteActivity();
     try {
       this.#admit(call);
-      this.#loading ??= this.#request(call.name, this.#log.read());
+      this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
-      const record = await findOrStore(call);
-      await this.#order.turnOf(record.index);
-      return record.value;
+      const result = await findOrStore(call);
+      if (followsOwnWork && this.#order.wasSkipped(result)) this.delivery.warn(lateCallWarning(call.name));
+      call.hasResult = true;
+      await this.#order.turnOf(result);
+      return result.value;
     } catch (error) {
       if (this.#failures.has(call.name) && this.#failures.get(call.name) === error) throw error;
-      for (const ancestor of call.ancestors) ancestor.isCutShort = true;
-      this.#noteHalt(error);
+      call.cutAncestorsShort();
+      this.#halt(error);
       throw error;
     }
   }
 
-  #admit({ name, ancestors }: Call): void {
-    if (this.#halt !== null) throw this.#halt.reason;
-    if (this.#hasHandlerEnded && ancestors.length === 0) throw errorWithoutStack("the handler has ended before this step; await each step");
+  #admit({ name, ancestors }: StepCall): void {
+    this.#requireRunning();
+    if (this.delivery.hasReached("draining") && ancestors.length === 0) throw handlerEndedBefore("step");
     this.#failures.delete(name);
     if (this.#failures.size > 0) throw this.#explainFailure();
     checkName(name, this.#usedNames);
     this.#usedNames.add(name);
     for (const { innerNames } of ancestors) innerNames.push(name);
-    this.#requireLease();
   }
 
-  /** Call it if the handler goes on after a step has failed. Returns that step's error. */
-  #explainFailure(): unknown {
-    const [name = ""] = this.#failures.keys();
-    const problem = `the step ${JSON.stringify(name)} has failed, so the job cannot go on in this attempt, although its handler does`;
-    this.deps.onWarning(
-      new JobWarning(`${problem}; to go on after a failure, catch the error inside the step's function, and return a value`),
-    );
-    return this.#failures.get(name);
-  }
-
-  async #runAndStore(call: Call, run: () => unknown): Promise<KnownStep> {
+  async #runAndStore(call: StepCall, run: () => unknown): Promise<KnownStep> {
     const { name } = call;
-    this.#requireLease();
-    checkMayRun(name, run, this.#log.count);
-    currentCall ??= nativeCallContext();
-    const [outcome] = await Promise.allSettled([(async () => (currentCall ? currentCall.run(call, run) : run()))()]);
+    this.#requireRunning();
+    checkFunction(name, run);
+    if (!this.#reserveRoom(call)) throw noRoomFor(name);
+    const outcome = await call.runFunction(run);
     for (const innerName of call.innerNames) this.#failures.delete(innerName);
+    const fromOtherDelivery = this.#records.find("value", name);
+    if (fromOtherDelivery !== undefined) return fromOtherDelivery;
+    if (outcome === null || call.isCutShort) throw this.#reasonToStop;
+    if (outcome.status === "rejected") throw this.#noteFailure(call, outcome.reason);
     // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
-    if (call.isCutShort) throw this.#reasonToStop;
-    if (outcome.status === "fulfilled" && QueueMessage.isInterrupted(this.message)) throw this.#reasonToStop;
-    if (outcome.status === "fulfilled") return this.#store({ type: "step", name, value: encodeValue(name, outcome.value) });
+    if (QueueMessage.isInterrupted(this.delivery.message)) throw this.#reasonToStop;
+    return this.#store(call, { type: "step", name, value: this.deps.stepValues.encode(name, outcome.value, this.delivery) });
+  }
+
+  /** Returns the error. */
+  #noteFailure({ name, innerNames }: StepCall, error: unknown): unknown {
+    // If something else has thrown first, the handler may never get to await this step.
+    const isInterrupted = this.delivery.halt !== null || this.delivery.abortReason !== null;
+    if (isInterrupted || this.#hasHandlerThrown || this.#failures.size > 0) excuseRejectionsWith(error);
     // The handler may try the step again.
-    for (const usedName of [name, ...call.innerNames]) this.#usedNames.delete(usedName);
-    this.#failures.set(name, outcome.reason);
-    throw outcome.reason;
+    for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
+    this.#failures.set(name, error);
+    return error;
   }
 
-  /** Resolves when the wait may be over, and rejects if the delivery halts first. */
-  async #park(call: Call, untilMs: number): Promise<void> {
-    if (this.#halt === null) {
-      this.#order.wake();
-      await new Promise<void>((resume) => this.#parked.set(call, { untilMs, resume }));
-    }
-    if (this.#halt !== null) throw this.#halt.reason;
+  /**
+   * The start is stored even after its signal, because it shows when the handler could first have had that. A worker of 0.6.0 stored none
+   * then, and gave the signal in its own place. If it may have passed this wait, the signal stands for the start, so the job keeps its path.
+   */
+  async #storeStart(call: StepCall, start: NewStep): Promise<KnownStep> {
+    const signal = this.#records.find("end", call.name);
+    if (signal !== undefined && this.#records.hasUnmarkedAfter(signal) && this.#order.isReplaying) return signal;
+    if (this.#reserveRoom(call)) return this.#store(call, start);
+    if (signal === undefined) throw noRoomFor(call.name);
+    return signal;
   }
 
-  #resumeWaits(isWanted: (name: string, untilMs: number) => boolean): void {
-    for (const [call, { untilMs, resume }] of this.#parked) {
-      if (!isWanted(call.name, untilMs)) continue;
-      this.#parked.delete(call);
-      resume();
-    }
-  }
-
-  #resumeEndedWaits(): void {
-    this.#resumeWaits((name, untilMs) => this.#log.find("end", name) !== undefined || untilMs <= this.#log.serverNowMs);
-  }
-
-  /** Puts the job to sleep if nothing is left that could go on. */
-  #haltIfBlocked(hasPaused = false): void {
-    this.#cancelTimer();
-    this.#resumeEndedWaits();
-    if (this.#parked.size === 0 || !this.#order.isIdle) return;
-    const blocked = new Set([...this.#parked.keys()].flatMap((call) => [call, ...call.ancestors]));
-    // Without a context, a step that is running may be the one that contains the wait.
-    const isBusy = currentCall !== null && [...this.#calls.keys()].some((call) => !blocked.has(call));
-    const leftMs = Math.min(...Array.from(this.#parked.values(), ({ untilMs }) => untilMs)) - this.#log.serverNowMs;
-    const { clock } = this.deps;
-    if (isBusy) this.#timer = clock.schedule(leftMs, () => this.#haltIfBlocked());
-    else if (this.#hasHandlerEnded) this.#noteHalt(errorWithoutStack("the handler has ended before this wait; await each wait"));
-    else if (this.#hasBranches && !hasPaused) this.#timer = clock.schedule(BRANCH_PAUSE_MS, () => this.#haltIfBlocked(true));
-    else this.#noteHalt(this.#failures.size > 0 ? this.#explainFailure() : new SnoozeError(leftMs));
-  }
-
-  #cancelTimer(): void {
-    this.#timer?.cancel();
-    this.#timer = null;
-  }
-
-  /** Code that catches every error, such as an agent's loop over its tools, stops only for the message's signal. */
-  #leave(call: Call): void {
-    this.#calls.delete(call);
-    if (this.#parked.size > 0) this.#order.wake();
-    if (this.#halt === null || this.#hasHandlerEnded) return;
-    const mayStoreMore = [...this.#calls.keys()].some(({ isCutShort }) => !isCutShort);
-    if (!mayStoreMore) QueueMessage.abort(this.message, this.#halt.reason as Error);
+  #reserveRoom(call: StepCall): boolean {
+    if (this.#log.count + this.#reservations.size >= STEP_RECORDS_MAX) return false;
+    this.#reservations.add(call);
+    return true;
   }
 
   /** Returns the record that counts. A value is stored even after the lease is lost, but the handler does not get it then. */
-  async #store(step: NewStep): Promise<KnownStep> {
-    const countBefore = this.#log.count;
-    const stored = await this.#request(step.name, this.#log.store(step));
-    if (this.#log.count > countBefore) this.deps.onProgress();
+  async #store(call: StepCall, step: NewStep): Promise<KnownStep> {
+    const stored = await permanentIfRefused(step.name, this.#log.store({ ...step, outer: call.outerName }));
     this.#requireLease();
     if (stored === null) throw this.#reasonToStop;
     return stored;
   }
 
-  async #request<Result>(name: string, request: Promise<Result>): Promise<Result> {
-    const result = await request.catch((error: unknown) => Promise.reject(permanentIfRefused(name, error)));
-    // The response may have brought a signal, whose record then comes before that of the request.
-    this.#resumeEndedWaits();
-    return result;
+  /** Resolves when the wait is over, and rejects if the delivery halts first. */
+  async #park(call: StepCall, untilMs: number): Promise<void> {
+    this.#requireRunning();
+    this.#noteActivity();
+    await this.#parked.park(call, untilMs);
+    this.#noteEndOfWaiting();
+    this.#noteActivity();
+    this.#requireRunning();
   }
 
+  /** Code that catches every error, such as an agent's loop over its tools, stops only for the message's signal. */
+  #leave(call: StepCall): void {
+    const { delivery } = this;
+    this.#calls.delete(call);
+    this.#reservations.delete(call);
+    this.#noteActivity();
+    if (delivery.state !== "halted") return;
+    const mayStoreMore = [...this.#calls.keys()].some(({ isCutShort }) => !isCutShort);
+    if (!mayStoreMore) delivery.abort(delivery.halt?.reason as Error);
+  }
+
+  // What happens between calls.
+
+  #noteActivity(): void {
+    if (this.delivery.halt === null) this.#quiet.cancel();
+    this.#isWaiting = false;
+    this.#order.wake();
+  }
+
+  #noteResponse(): void {
+    for (const call of this.#reservations) {
+      if ((this.#records.find("value", call.name) ?? this.#records.find("start", call.name)) !== undefined) this.#reservations.delete(call);
+    }
+    this.#parked.noteResponse();
+    if (this.delivery.abortReason !== null) this.#noteActivity();
+  }
+
+  /** Runs whenever the handler has done all that follows directly from its results. */
+  #decide(): void {
+    const { delivery } = this;
+    if (delivery.halt !== null) {
+      this.#order.rejectHeld(delivery.halt.reason);
+      return;
+    }
+    if (this.#parked.resumeEnded()) return;
+    const parked = this.#parked.calls;
+    if (parked.length === 0 && !this.#order.isHolding) return;
+
+    const blocked = new Set(parked.flatMap((call) => [call, ...call.dependents]));
+    const isBlocked = [...this.#calls.keys()].every((call) => blocked.has(call) || call.hasResult);
+    if (delivery.abortReason !== null) this.#halt(delivery.abortReason);
+    else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
+    else if (this.#order.isHolding) this.#awaitMissingResult();
+    else if (isBlocked) this.#afterQuiet(this.deps.sleepAfterMs, ({ isReporting }) => void this.#sleep(isReporting));
+  }
+
+  #awaitMissingResult(): void {
+    // A delivery that had lost its lease may have stored a step that this one is still running. That value counts, and it comes first.
+    for (const call of this.#calls.keys()) if (this.#records.find("value", call.name) !== undefined) call.abandon();
+    this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => this.#order.skip());
+  }
+
+  #afterQuiet(quietMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
+    this.#isWaiting = true;
+    this.#quiet.start(quietMs, (handler) => {
+      this.#noteEndOfWaiting();
+      run(handler);
+    });
+  }
+
+  #noteEndOfWaiting(): void {
+    if (this.#isWaiting) this.#waitedUntilMs = this.deps.clock.monotonicMs();
+    this.#isWaiting = false;
+  }
+
+  /** Also watches for signs that the handler was still working, which it cannot see beforehand. */
+  async #sleep(isReporting: boolean): Promise<void> {
+    const { delivery } = this;
+    if (delivery.abortReason !== null || this.#failures.size > 0) return this.#halt(delivery.abortReason ?? this.#explainFailure());
+    const parked = this.#parked.calls;
+    const snooze = new SnoozeError(this.#parked.leftMs);
+    delivery.haltWith(snooze);
+    for (const call of parked) call.cutAncestorsShort();
+
+    // The signal aborts before the waits throw. If that alone ends the handler, it has interrupted the handler's own work.
+    if ([...this.#calls.keys()].every((call) => !call.isRunning)) delivery.abort(snooze);
+    await letPromisesSettle();
+    const wasInterrupted = delivery.hasReached("draining");
+    this.#parked.resumeAll();
+    await letPromisesSettle();
+
+    this.#warningIfStillWorking = interruptedWorkWarning(parked, this.deps.sleepAfterMs);
+    if (isReporting || wasInterrupted) this.#warnIfAsleep();
+    else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#warnIfAsleep());
+  }
+
+  #warnIfAsleep(): void {
+    if (this.#warningIfStillWorking !== null) this.delivery.warn(this.#warningIfStillWorking);
+    this.#warningIfStillWorking = null;
+  }
+
+  #halt(reason: unknown): void {
+    this.#noteActivity();
+    this.delivery.haltWith(reason);
+    this.#parked.resumeAll();
+  }
+
+  /** Call it if the handler goes on after a step has failed. Returns that step's error, as an object, since only those can be excused. */
+  #explainFailure(): object {
+    const [name = ""] = this.#failures.keys();
+    const error = this.#failures.get(name);
+    this.delivery.warn(failedStepWarning(name));
+    return typeof error === "object" && error !== null ? error : errorWithoutStack(errorText(error));
+  }
+
+  #requireRunning(): void {
+    if (this.delivery.halt !== null) throw this.delivery.halt.reason;
+    this.#requireLease();
+  }
+
+  /** After a pause of the process, a handler goes on before any timer has noticed that its lease has run out. */
   #requireLease(): void {
-    this.deps.checkLease();
-    const reason = QueueMessage.abortReasonOf(this.message);
-    if (reason !== null) throw reason;
+    this.delivery.checkLease();
+    if (this.delivery.abortReason !== null) throw this.delivery.abortReason;
   }
 
   get #reasonToStop(): unknown {
-    return QueueMessage.abortReasonOf(this.message) ?? this.#halt?.reason ?? errorWithoutStack("the lease was lost");
+    return this.delivery.abortReason ?? this.delivery.halt?.reason ?? errorWithoutStack("the lease was lost");
   }
+}
 
-  /** The first reason counts, except that any other comes before a snooze. */
-  #noteHalt(reason: unknown): void {
-    const replacesSnooze = this.#halt?.reason instanceof SnoozeError && !(reason instanceof SnoozeError);
-    if (this.#halt === null || replacesSnooze) this.#halt = { reason };
-    this.#cancelTimer();
-    this.#resumeWaits(() => true);
-  }
+function handlerEndedBefore(call: "step" | "wait"): Error {
+  return errorWithoutStack(`the handler has ended before this ${call}; await each ${call}`);
 }

@@ -1,26 +1,17 @@
 /**
- * A worker's copy of one job's records, and the requests that read and extend them.
+ * Reads and extends one job's records on the server.
  *
  * One request is in flight at a time. Each names the records that the worker has, and the server stores nothing if there are more. So a
  * request is safe to repeat, and the worker learns of every record that comes before its own.
  */
 import type { JobStep } from "../../../wire/jobs.ts";
+import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import type { ClientClock } from "../../core/environment.ts";
-import { isStreamError, StreamError } from "../../core/stream-error.ts";
-import type { QueueMessage } from "../core/message.ts";
-import { isRejection, type Outages } from "../core/outages.ts";
-import type { QueueRoutes, StepExchange } from "../core/routes.ts";
-import type { StepBatches } from "./step-batches.ts";
-
-/** Each name has one of each at most: a step's value, the start of a wait, and the end of that wait. */
-export type StepKind = "value" | "start" | "end";
-
-const KINDS: Readonly<Record<JobStep["type"], StepKind>> = { step: "value", wait: "start", sleep: "start", signal: "end", elapsed: "end" };
-
-/** `index` is the record's place among those that count. */
-export type KnownStep = JobStep & { readonly index: number };
-
-const lacksOfSteps = new WeakSet<StreamError>();
+import { isStreamError } from "../../core/stream-error.ts";
+import type { Delivery } from "../core/delivery.ts";
+import type { StepExchange } from "../core/routes.ts";
+import { KINDS, type KnownStep, type StepRecords } from "./step-records.ts";
+import type { StepRequests } from "./step-requests.ts";
 
 export interface NewStep {
   readonly type: Exclude<JobStep["type"], "signal">;
@@ -28,15 +19,22 @@ export interface NewStep {
   /** JSON text. */
   readonly value?: string | undefined;
   readonly ms?: number;
+  /** The name of the step within whose function the call was made. */
+  readonly outer?: string | undefined;
 }
 
 export interface StepLogDeps {
   readonly clock: ClientClock;
-  readonly routes: Pick<QueueRoutes, "exchangeSteps" | "describe">;
-  readonly batches: StepBatches;
-  readonly outages: Outages;
-  /** Called if the server says that the lease is over. */
-  readonly onStale: () => void;
+  readonly stepRequests: StepRequests;
+}
+
+/** A poll is a read that is not retried. */
+type Task = NewStep | "read" | "poll";
+
+interface Pending {
+  readonly task: Task;
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
 }
 
 export class StepLog {
@@ -44,17 +42,18 @@ export class StepLog {
   count = 0;
   /** The monotonic time of the last response. */
   respondedAtMs = Number.NEGATIVE_INFINITY;
-  /** The first record of each kind and name, which is the one that counts. */
-  readonly #first = new Map<string, KnownStep>();
   /** The server's time less this machine's monotonic one. */
   #clockOffsetMs = 0;
-  /** Resolves once the last request has ended. It never rejects. */
-  #turn: Promise<unknown> = Promise.resolve();
-  #reading: Promise<void> | null = null;
+  #takesMarks = false;
+  /** Includes the task in flight. */
+  readonly #pending = new Set<Pending>();
 
+  /** `onResponse` is called when the worker has all the records that a response has announced. */
   constructor(
     private readonly deps: StepLogDeps,
-    private readonly message: QueueMessage,
+    private readonly delivery: Delivery,
+    private readonly records: StepRecords,
+    private readonly onResponse: () => void,
   ) {}
 
   /** Waits are measured by the server's clock, because the job may go on at a worker whose clock differs. */
@@ -62,94 +61,117 @@ export class StepLog {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
   }
 
-  find(kind: StepKind, name: string): KnownStep | undefined {
-    return this.#first.get(`${kind} ${name}`);
+  /** Reads the records that the worker lacks, and so also learns whether its lease is current. Any response serves for that. */
+  read(): Promise<void> {
+    return this.#enqueue("read");
   }
 
-  /** Reads the records that the worker lacks, and so also learns whether its lease is current. Concurrent calls share a request. */
-  read(): Promise<void> {
-    this.#reading ??= this.#inTurn(async () => {
-      await this.#exchange(null);
-    }).finally(() => {
-      this.#reading = null;
-    });
-    return this.#reading;
+  /** Looks for signals, unless a request is in flight. A failure loses nothing, because a signal also ends the job's next sleep. */
+  poll(): void {
+    if (this.#pending.size === 0) this.#enqueue("poll").catch(() => {});
   }
 
   /** Returns the record of this kind and name that counts, which may be another writer's. Returns null if the server takes no more. */
-  store(step: NewStep): Promise<KnownStep | null> {
-    const kind = KINDS[step.type];
-    return this.#inTurn(async () => {
-      let hasNews = true;
-      while (hasNews && this.find(kind, step.name) === undefined) hasNews = await this.#exchange(step);
-      return this.find(kind, step.name) ?? null;
-    });
+  async store(step: NewStep): Promise<KnownStep | null> {
+    if (this.#recordOf(step) === undefined) await this.#enqueue(step);
+    return this.#recordOf(step) ?? null;
   }
 
-  #inTurn<Result>(request: () => Promise<Result>): Promise<Result> {
-    const result = this.#turn.then(request);
-    this.#turn = result.catch(() => {});
-    return result;
+  #recordOf({ type, name }: NewStep): KnownStep | undefined {
+    return this.records.find(KINDS[type], name);
   }
 
-  /** Returns whether the worker has more records than before. */
-  async #exchange(step: NewStep | null): Promise<boolean> {
-    const { clock, batches, outages, onStale } = this.deps;
-    const { ref, receipt } = this.message;
-    if (ref === "") throw unsupported(null);
-    const from = this.count;
-    const json = step === null ? null : formatStep(step);
-    const body = `{"receipt":${JSON.stringify(receipt)},"from":${from}${json === null ? "" : `,"step":${json}`}}`;
-    const response = (await batches.exchange(ref, body)) ?? (await outages.repeat(() => this.#sendAlone(body)));
-    this.respondedAtMs = clock.monotonicMs();
-    if (response === null || response.status === "stale") onStale();
-    if (response === null || response.next <= from) return false;
-    this.#clockOffsetMs = response.nowMs - this.respondedAtMs;
-    const records = response.stored && json !== null ? [{ ...JSON.parse(json), atMs: response.nowMs }] : response.steps;
-    for (const record of records as readonly JobStep[]) {
-      const key = `${KINDS[record.type]} ${record.name}`;
-      if (!this.#first.has(key)) this.#first.set(key, { ...record, index: this.#first.size });
+  #enqueue(task: Task): Promise<void> {
+    if (this.#pending.size === 0) void this.#sendAll();
+    return new Promise((resolve, reject) => this.#pending.add({ task, resolve, reject }));
+  }
+
+  async #sendAll(): Promise<void> {
+    // The other branches of a race make their calls first, so that `#next` can choose among them.
+    await afterMicrotasks();
+    for (let sent = this.#next(); sent !== undefined; sent = this.#next()) {
+      const countBefore = this.count;
+      try {
+        await this.#exchange(sent.task);
+        const isRefused = this.count === countBefore;
+        const isDone = ({ task }: Pending): boolean => typeof task === "string" || this.#recordOf(task) !== undefined;
+        for (const { resolve } of this.#take((pending) => isDone(pending) || (pending === sent && isRefused))) resolve();
+      } catch (error) {
+        // All reads have the same task, so they fail together.
+        const { task } = sent;
+        for (const { reject } of this.#take((pending) => pending.task === task)) reject(error);
+      }
     }
-    this.count = response.next;
-    if (response.more) await this.#exchange(null);
-    return true;
   }
 
-  /** Returns null if the queue has been deleted. */
-  async #sendAlone(body: string): Promise<StepExchange | null> {
-    const send = (): Promise<StepExchange> => this.deps.routes.exchangeSteps(this.message.ref, body);
+  /** The waits whose signals have already come go first, in the order of those signals. So the earliest signal wins a race. */
+  #next(): Pending | undefined {
+    let [next] = this.#pending;
+    let earliestIndex = Number.POSITIVE_INFINITY;
+    for (const pending of this.#pending) {
+      const { task } = pending;
+      const signal = typeof task !== "string" && KINDS[task.type] === "start" ? this.records.find("end", task.name) : undefined;
+      if (signal === undefined || signal.index > earliestIndex) continue;
+      earliestIndex = signal.index;
+      next = pending;
+    }
+    return next;
+  }
+
+  #take(isWanted: (pending: Pending) => boolean): Pending[] {
+    const taken = [...this.#pending].filter(isWanted);
+    for (const pending of taken) this.#pending.delete(pending);
+    return taken;
+  }
+
+  async #exchange(task: Task): Promise<void> {
+    const response = await this.#send(task);
+    this.respondedAtMs = this.deps.clock.monotonicMs();
+    // The response to a poll may come after the delivery's own result has ended the lease.
+    if (task === "poll" && this.delivery.hasReached("writing")) return;
+    if (response === null || response.status === "stale") this.delivery.noteStale();
+    this.#takesMarks = response?.takesMarks === true;
+    if (response !== null && response.next > this.count) {
+      this.#addRecords(task, response);
+      if (response.more) return this.#exchange(task === "poll" ? "poll" : "read");
+    }
+    this.onResponse();
+  }
+
+  async #send(task: Task): Promise<StepExchange | null> {
+    const { stepRequests } = this.deps;
+    const { ref, receipt } = this.delivery.message;
+    const position = `"receipt":${JSON.stringify(receipt)},"from":${this.count}`;
+    if (task === "poll") return stepRequests.sendOnce(ref, `{${position}}`);
+    if (task === "read") return stepRequests.send(ref, `{${position}}`);
     try {
-      return await send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
+      return await stepRequests.send(ref, `{${position},"step":${this.#takesMarks ? formatMarked(task) : formatUnmarked(task)}}`);
     } catch (error) {
-      const mayPass = isStreamError(error) && !isRejection(error) && error.code !== "internal" && error.code !== "unsupported";
-      throw mayPass ? error.with({}, { isRetryable: true }) : error;
+      if (!this.#takesMarks || !isStreamError(error, "bad_request")) throw error;
+      // A node of 0.6.0 may have come back since the last response.
+      this.#takesMarks = false;
+      return this.#send(task);
     }
   }
 
-  /** A missing queue and a server without the route both respond with 404. The queue may also have been created again since. */
-  async #sendAgain(send: () => Promise<StepExchange>): Promise<StepExchange | null> {
-    try {
-      await this.deps.routes.describe(undefined);
-    } catch (error) {
-      if (isStreamError(error, "not_found")) return null;
-      throw error;
-    }
-    return send().catch((error: unknown) => Promise.reject(isStreamError(error, "not_found") ? unsupported(error) : error));
+  #addRecords(task: Task, { stored, steps, next, nowMs }: StepExchange): void {
+    this.#clockOffsetMs = nowMs - this.respondedAtMs;
+    this.count = next;
+    if (typeof task !== "string") this.delivery.noteProgress();
+    if (typeof task !== "string" && stored) this.records.add({ ...JSON.parse(formatMarked(task)), atMs: nowMs });
+    else for (const record of steps) this.records.add(record);
   }
 }
 
-function formatStep({ value, ...others }: NewStep): string {
-  const json = JSON.stringify(others);
-  return value === undefined ? json : `${json.slice(0, -1)},"value":${value}}`;
+function formatMarked({ value, ...members }: NewStep): string {
+  return withValue({ ...members, ordered: true }, value);
 }
 
-function unsupported(cause: unknown): StreamError {
-  const error = new StreamError("unsupported", "the server does not support the steps of jobs; upgrade it to 0.6.0 or later", { cause });
-  lacksOfSteps.add(error);
-  return error;
+function formatUnmarked({ type, name, ms, value }: NewStep): string {
+  return withValue({ type, name, ms }, value);
 }
 
-/** A handler may get `unsupported` from a call of its own too, which is an ordinary failure. */
-export function isLackOfSteps(error: unknown): boolean {
-  return isStreamError(error) && lacksOfSteps.has(error);
+function withValue(members: object, valueJson: string | undefined): string {
+  const json = JSON.stringify(members);
+  return valueJson === undefined ? json : `${json.slice(0, -1)},"value":${valueJson}}`;
 }

@@ -14,9 +14,9 @@ import { checkSignal } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { isStreamError, StreamError } from "../../core/stream-error.ts";
 import type { Transport } from "../../http/transport.ts";
+import type { Delivery } from "../core/delivery.ts";
 import { endsWithin } from "../core/ends-within.ts";
 import { errorText, withBigInts } from "../core/error-text.ts";
-import { JobWarning, type QueueMessage } from "../core/message.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, ReportStatus } from "../core/routes.ts";
 
@@ -50,9 +50,6 @@ export interface JobOutputDeps {
   readonly transport: Pick<Transport, "abortReason">;
   readonly routes: QueueRoutes;
   readonly outages: Outages;
-  readonly onWarning: (warning: JobWarning) => void;
-  /** Called if the server says that the lease is over. */
-  readonly onStale: () => void;
 }
 
 export class JobOutput {
@@ -74,7 +71,7 @@ export class JobOutput {
 
   constructor(
     private readonly deps: JobOutputDeps,
-    private readonly message: QueueMessage,
+    private readonly delivery: Delivery,
   ) {}
 
   get unwrittenBytes(): number {
@@ -177,7 +174,7 @@ export class JobOutput {
   }
 
   async #write(batch: Batch): Promise<Written> {
-    const { clock, outages, onStale } = this.deps;
+    const { clock, outages } = this.deps;
     const { signal } = this.#closing;
     if (this.#open === batch) this.#open = null;
     const stallTimer = clock.schedule(STALL_MS, () => this.#stall());
@@ -186,7 +183,7 @@ export class JobOutput {
       signal.throwIfAborted();
       const status = await outages.repeat(() => this.#send(body), signal);
       this.#isStartStored = true;
-      if (status === "stale") onStale();
+      if (status === "stale") this.delivery.noteStale();
       return { status };
     } catch (error) {
       if (!signal.aborted) this.#warn(batch.result === null ? "goes on" : "succeeded", error);
@@ -199,7 +196,7 @@ export class JobOutput {
   }
 
   #bodyOf({ progress, result }: Batch): string {
-    const members = [`"receipt":${JSON.stringify(this.message.receipt)}`, `"seq":${this.#nextSeq++}`];
+    const members = [`"receipt":${JSON.stringify(this.delivery.message.receipt)}`, `"seq":${this.#nextSeq++}`];
     if (progress.length > 0) members.push(`"progress":[${progress.join(",")}]`);
     if (result !== null) members.push(`"result":${result}`);
     return `{${members.join(",")}}`;
@@ -207,7 +204,7 @@ export class JobOutput {
 
   async #send(body: string): Promise<ReportStatus> {
     try {
-      return await this.deps.routes.writeOutput(this.message.ref, body, !this.#isStartStored, this.#closing.signal);
+      return await this.deps.routes.writeOutput(this.delivery.message.ref, body, !this.#isStartStored, this.#closing.signal);
     } catch (error) {
       throw isStreamError(error) && !isRejection(error) ? error.with({}, { isRetryable: true }) : error;
     }
@@ -224,6 +221,6 @@ export class JobOutput {
     const problem = errorText(cause);
     if (problem === this.#lastProblem) return;
     this.#lastProblem = problem;
-    this.deps.onWarning(new JobWarning(`the job ${job}, but its output cannot be written: ${problem}`, { cause }));
+    this.delivery.warn(`the job ${job}, but its output cannot be written: ${problem}`, { cause });
   }
 }

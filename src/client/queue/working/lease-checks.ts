@@ -7,6 +7,7 @@
  */
 import { QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { Delivery } from "../core/delivery.ts";
 import type { QueueMessage } from "../core/message.ts";
 import { isRejection } from "../core/outages.ts";
 import type { QueueRoutes } from "../core/routes.ts";
@@ -45,27 +46,27 @@ export class LeaseChecks {
   #checkAll(): void {
     const { clock, leases, routesOf } = this.deps;
     this.#timer = null;
-    const byQueue = new Map<QueueRoutes, QueueMessage[]>();
-    for (const message of leases.runningMessages()) {
-      if (!message.hasOutput) continue;
-      const routes = routesOf(message);
-      const messages = byQueue.get(routes) ?? [];
-      if (messages.length < QUEUE_SETTLE_MAX) messages.push(message);
-      byQueue.set(routes, messages);
+    const byQueue = new Map<QueueRoutes, Delivery[]>();
+    for (const delivery of leases.runningDeliveries()) {
+      if (!delivery.message.hasOutput) continue;
+      const routes = routesOf(delivery.message);
+      const deliveries = byQueue.get(routes) ?? [];
+      if (deliveries.length < QUEUE_SETTLE_MAX) deliveries.push(delivery);
+      byQueue.set(routes, deliveries);
     }
-    for (const [routes, messages] of byQueue) {
+    for (const [routes, deliveries] of byQueue) {
       const isPaused = clock.monotonicMs() < (this.#pausedUntilMs.get(routes) ?? Number.NEGATIVE_INFINITY);
-      if (!isPaused && !this.#inFlight.has(routes)) void this.#check(routes, messages);
+      if (!isPaused && !this.#inFlight.has(routes)) void this.#check(routes, deliveries);
     }
     if (byQueue.size > 0) this.start();
   }
 
-  async #check(routes: QueueRoutes, messages: readonly QueueMessage[]): Promise<void> {
-    const { clock, leases } = this.deps;
+  async #check(routes: QueueRoutes, deliveries: readonly Delivery[]): Promise<void> {
+    const { clock } = this.deps;
     this.#inFlight.add(routes);
     try {
-      const stale = new Set(await routes.settle({ check: messages.map(({ receipt }) => receipt) }, this.#closing.signal));
-      for (const message of messages) if (stale.has(message.receipt)) leases.noteStale(message);
+      const stale = new Set(await routes.settle({ check: deliveries.map(({ message }) => message.receipt) }, this.#closing.signal));
+      for (const delivery of deliveries) if (stale.has(delivery.message.receipt)) delivery.noteStale();
     } catch (error) {
       if (isRejection(error)) this.#pausedUntilMs.set(routes, clock.monotonicMs() + REJECTION_PAUSE_MS);
     } finally {

@@ -11,6 +11,8 @@ import { errorText } from "../core/error-text.ts";
 import { JobWarning, type QueueMessage } from "../core/message.ts";
 import type { QueueRoutes } from "../core/routes.ts";
 import type { Leases } from "./leases.ts";
+import type { Outcomes } from "./outcomes.ts";
+import type { WorkerLoop } from "./worker-loop.ts";
 
 const BATCH_SNOOZES = 1000;
 const RETRY_PAUSE_MS = 1000;
@@ -24,11 +26,8 @@ export interface SnoozesDeps {
   readonly clock: ClientClock;
   readonly routes: Pick<QueueRoutes, "settle">;
   readonly leases: Leases;
-  readonly isStopped: () => boolean;
-  readonly release: (message: QueueMessage) => void;
-  readonly onWarning: (warning: JobWarning, message: QueueMessage) => void;
-  /** Called after each request. */
-  readonly onChange: () => void;
+  readonly outcomes: Outcomes;
+  readonly worker: WorkerLoop;
 }
 
 export class Snoozes {
@@ -53,7 +52,7 @@ export class Snoozes {
     while (this.#waiting.length > 0) {
       const isSent = await this.#send(this.#waiting.slice(0, BATCH_SNOOZES));
       if (!isSent) this.#releaseDue();
-      this.deps.onChange();
+      this.deps.worker.schedulePump();
       if (!isSent && this.#waiting.length > 0) await pause(this.deps.clock, RETRY_PAUSE_MS);
     }
     this.#isRunning = false;
@@ -61,7 +60,7 @@ export class Snoozes {
 
   /** `batch` is the start of the waiting snoozes. */
   async #send(batch: readonly Snooze[]): Promise<boolean> {
-    const { clock, routes, leases, onWarning } = this.deps;
+    const { clock, routes, leases, worker } = this.deps;
     const nowMs = clock.monotonicMs();
     const snooze = batch.map(({ message, dueAtMs }) => ({ receipt: message.receipt, delayMs: Math.max(0, Math.round(dueAtMs - nowMs)) }));
     try {
@@ -69,7 +68,7 @@ export class Snoozes {
     } catch (cause) {
       const [first] = batch;
       const text = `the server did not take a snooze, so the worker keeps the job and tries again: ${errorText(cause)}`;
-      if (!this.#isFailing && first !== undefined) onWarning(new JobWarning(text, { cause }), first.message);
+      if (!this.#isFailing && first !== undefined) worker.report(new JobWarning(text, { cause }), first.message);
       this.#isFailing = true;
       return false;
     }
@@ -80,9 +79,9 @@ export class Snoozes {
   }
 
   #releaseDue(): void {
-    const { clock, isStopped, release } = this.deps;
-    const untilMs = isStopped() ? Number.POSITIVE_INFINITY : clock.monotonicMs();
-    for (const { message, dueAtMs } of this.#waiting) if (dueAtMs <= untilMs) release(message);
+    const { clock, worker, outcomes } = this.deps;
+    const untilMs = worker.isStopped ? Number.POSITIVE_INFINITY : clock.monotonicMs();
+    for (const { message, dueAtMs } of this.#waiting) if (dueAtMs <= untilMs) outcomes.release(message.receipt);
     this.#waiting = this.#waiting.filter(({ dueAtMs }) => dueAtMs > untilMs);
   }
 }

@@ -11,6 +11,7 @@ import { JobWarning, type QueueMessage } from "../core/message.ts";
 export const WORK_CONCURRENCY_MAX = 10_000;
 /** Short, so that work resumes soon after a failover. */
 const RETRY_PAUSE_MS_MAX = 1000;
+const SLEEP_AFTER_MS_DEFAULT = 250;
 
 /** Returning acknowledges the message, unless the handler has a `message.signal` that has aborted. Throwing fails the attempt. */
 export type QueueHandler<Value = unknown> = (message: QueueMessage<Value>) => unknown;
@@ -31,6 +32,11 @@ export interface WorkOptions<Value = unknown> {
   /** If this worker dies, its messages wait this many milliseconds at most. @default the queue's `leaseMs` */
   readonly leaseMs?: number;
   /**
+   * A job that has only sleeps and waits left goes to sleep after this many milliseconds without a call from its handler. That is the
+   * time for work outside steps, such as a request between `waitFor` and its `await`. The job keeps its slot meanwhile. @default 250
+   */
+  readonly sleepAfterMs?: number;
+  /**
    * Called when a handler fails or a lease runs out, with a `JobWarning` for what is not a failure, and with a null message when an outage
    * begins. If it throws, the worker stops and rejects.
    * @default prints one line with `console.warn`
@@ -40,18 +46,34 @@ export interface WorkOptions<Value = unknown> {
   readonly retry?: RetryOptions;
 }
 
-const OPTION_NAMES = ["concurrency", "signal", "untilEmpty", "timeoutMs", "leaseMs", "onError", "retry"] satisfies (keyof WorkOptions)[];
+const OPTION_NAMES = [
+  "concurrency",
+  "signal",
+  "untilEmpty",
+  "timeoutMs",
+  "leaseMs",
+  "sleepAfterMs",
+  "onError",
+  "retry",
+] satisfies (keyof WorkOptions)[];
 
-export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "onError" | "retry">>;
+export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "sleepAfterMs" | "onError" | "retry">>;
 
 /** Throws `bad_request`. */
 export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
   checkOptionNames("work", options, OPTION_NAMES);
   checkSignal(options);
-  const { concurrency = 1, untilEmpty = false, timeoutMs = 1, leaseMs = QUEUE_LEASE_MS_MIN } = options;
+  const {
+    concurrency = 1,
+    untilEmpty = false,
+    timeoutMs = 1,
+    leaseMs = QUEUE_LEASE_MS_MIN,
+    sleepAfterMs = SLEEP_AFTER_MS_DEFAULT,
+  } = options;
   checkInteger("concurrency", concurrency, 1, WORK_CONCURRENCY_MAX);
   checkInteger("timeoutMs", timeoutMs, 1);
   checkInteger("leaseMs", leaseMs, QUEUE_LEASE_MS_MIN, QUEUE_LEASE_MS_MAX);
+  checkInteger("sleepAfterMs", sleepAfterMs, 0);
   const unlimited = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: Number.POSITIVE_INFINITY, pauseMsMax: RETRY_PAUSE_MS_MAX };
   const warn = (error: unknown, message: QueueMessage | null): void => {
     printWarning(`queue ${queue}: ${message === null ? "retrying" : headingOf(error, message)}: ${errorText(error)}`);
@@ -60,6 +82,7 @@ export function toWorkSettings(queue: string, options: WorkOptions, clientRetry:
     ...options,
     concurrency,
     untilEmpty,
+    sleepAfterMs,
     onError: options.onError ?? warn,
     retry: { ...unlimited, ...clientRetry, ...options.retry },
   };

@@ -1,5 +1,5 @@
 /**
- * The loop behind `work`. It exchanges messages and outcomes with the queue, and `Attempts` runs the handlers.
+ * The loop behind `work`. It exchanges messages and outcomes with the queue, and an `Attempt` runs each delivery.
  *
  * - It never prefetches: it asks for as many messages as it has free slots, and starts each at once. So a message never waits behind a
  *   slow one while another worker is idle.
@@ -9,6 +9,7 @@
  * - Extensions have a request of their own, which receives nothing. So they never wait for a download or for a limit on reads.
  */
 
+import { MIB } from "../../../lib/limits.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
@@ -17,17 +18,18 @@ import type { QueueMessage } from "../core/message.ts";
 import { Outages } from "../core/outages.ts";
 import type { QueueRoutes, Received, SettleRequest } from "../core/routes.ts";
 import { AttemptTracer, type Tracing } from "../core/tracing.ts";
-import { JobSteps } from "../steps/job-steps.ts";
-import { StepBatches } from "../steps/step-batches.ts";
-import { Attempts } from "./attempts.ts";
+import { StepRequests } from "../steps/step-requests.ts";
+import { StepValues } from "../steps/step-values.ts";
+import { Attempt, type AttemptDeps } from "./attempt.ts";
 import { Isolation } from "./isolation.ts";
-import { JobOutput } from "./job-output.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
 import { Outcomes } from "./outcomes.ts";
 import type { PriorityRoutes } from "./priority-routes.ts";
 import { Snoozes } from "./snoozes.ts";
+import { WaitingResults } from "./waiting-results.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
+import type { WorkerLoop } from "./worker-loop.ts";
 
 /** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */
 const EXCHANGES_MAX = 3;
@@ -39,6 +41,9 @@ const EMPTY_POLL_MS_MAX = 1000;
 const INTERRUPT_MS_MAX = 2000;
 /** Output that fails for a shorter time delays no job, and is not reported. */
 const OUTPUT_QUIET_MS = 2000;
+/** The worker receives nothing while this many finished jobs wait for the server, or while they have this size with their results. */
+const WAITING_JOBS_MAX = 1000;
+const WAITING_BYTES_MAX = 64 * MIB;
 
 interface Poll {
   /** The `receiverId` by which an exchange ends it. */
@@ -49,7 +54,7 @@ interface Poll {
   timer: ClientTimer | null;
 }
 
-export class QueueWorker {
+export class QueueWorker implements WorkerLoop {
   readonly #transport: Transport;
   readonly #clock: ClientClock;
   readonly #routes: QueueRoutes | PriorityRoutes;
@@ -57,12 +62,15 @@ export class QueueWorker {
   readonly #leases: Leases;
   readonly #leaseChecks: LeaseChecks;
   readonly #isolation: Isolation;
-  readonly #attempts: Attempts;
+  readonly #handler: QueueHandler;
+  readonly #tracer: AttemptTracer;
+  readonly #snoozes: Snoozes;
   readonly #outages: Outages;
   /** Output and steps can fail while receives succeed, because creating their streams needs the database. */
   readonly #outputOutages: Outages;
   readonly #outcomes = new Outcomes();
-  readonly #stepBatches = new Map<QueueRoutes, StepBatches>();
+  readonly #waitingResults = new WaitingResults();
+  readonly #attemptDepsByQueue = new Map<QueueRoutes, AttemptDeps>();
   /** The slots that have no handler, and that no request in flight may fill. */
   #freeSlots: number;
   #exchangeCount = 0;
@@ -87,15 +95,22 @@ export class QueueWorker {
       clock,
       extend: (extension) => {
         this.#outcomes.extend(extension);
-        this.#schedulePump();
+        this.schedulePump();
       },
-      onLost: (error, message) => this.#report(error, message),
+      onError: (error, message) => this.report(error, message),
     });
     this.#leaseChecks = new LeaseChecks({ clock, leases: this.#leases, routesOf: (message) => this.#routesOf(message) });
-    this.#isolation = new Isolation(clock, () => this.#schedulePump());
+    this.#isolation = new Isolation(clock, () => this.schedulePump());
     this.#outages = this.#createOutages(0);
     this.#outputOutages = this.#createOutages(OUTPUT_QUIET_MS);
-    this.#attempts = this.#createAttempts(handler, tracing);
+    this.#handler = handler;
+    this.#tracer = new AttemptTracer({
+      clock,
+      tracing,
+      queueOf: (message) => this.#routesOf(message).queue,
+      onWarning: (warning, message) => this.report(warning, message),
+    });
+    this.#snoozes = new Snoozes({ clock, routes, worker: this, leases: this.#leases, outcomes: this.#outcomes });
   }
 
   #createOutages(quietMs: number): Outages {
@@ -104,43 +119,12 @@ export class QueueWorker {
       retry: this.#settings.retry,
       stoppedAtMs: () => this.#stoppedAtMs,
       quietMs,
-      onOutage: (error) => this.#report(error, null),
+      onOutage: (error) => this.report(error, null),
     });
   }
 
-  #createAttempts(handler: QueueHandler, tracing: Tracing): Attempts {
-    const shared = {
-      clock: this.#clock,
-      leases: this.#leases,
-      isStopped: () => this.#stoppedAtMs !== null,
-      onChange: () => this.#schedulePump(),
-    };
-    const snoozes = new Snoozes({
-      ...shared,
-      routes: this.#routes,
-      release: ({ receipt }) => this.#outcomes.release(receipt),
-      onWarning: (warning, message) => this.#report(warning, message),
-    });
-    const tracer = new AttemptTracer({
-      clock: this.#clock,
-      tracing,
-      queueOf: (message) => this.#routesOf(message).queue,
-      onWarning: (warning, message) => this.#report(warning, message),
-    });
-    return new Attempts({
-      ...shared,
-      handler,
-      timeoutMs: this.#settings.timeoutMs,
-      outcomes: this.#outcomes,
-      snoozes,
-      isolation: this.#isolation,
-      tracer,
-      openOutput: (message) => this.#openOutput(message),
-      openSteps: (message) => this.#openSteps(message),
-      onFatal: (error) => this.#fail(error),
-      freeSlot: () => this.#freeSlot(),
-      onError: (error, message) => this.#report(error, message),
-    });
+  get isStopped(): boolean {
+    return this.#stoppedAtMs !== null;
   }
 
   /** Resolves after a stop, once every handler has ended and its outcome is durable. */
@@ -163,16 +147,16 @@ export class QueueWorker {
     this.#stoppedAtMs ??= this.#clock.monotonicMs();
     const poll = this.#poll;
     if (poll !== null) poll.timer ??= this.#clock.schedule(INTERRUPT_MS_MAX, () => poll.abort.abort());
-    this.#schedulePump();
+    this.schedulePump();
   }
 
-  #fail(reason: unknown): void {
+  fail(reason: unknown): void {
     this.#failure ??= { reason };
     this.#stop();
   }
 
   /** Handlers that end together then share a request. */
-  #schedulePump(): void {
+  schedulePump(): void {
     if (this.#isPumpDue) return;
     this.#isPumpDue = true;
     void afterMicrotasks().then(() => {
@@ -182,7 +166,7 @@ export class QueueWorker {
   }
 
   #pump(): void {
-    const isStopped = this.#stoppedAtMs !== null;
+    const { isStopped } = this;
     const mustInterrupt = isStopped && this.#poll?.isInterrupted === false;
     if (mustInterrupt && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
     while (!this.#outcomes.isEmpty && this.#exchangeCount < EXCHANGES_MAX) void this.#exchange();
@@ -196,7 +180,9 @@ export class QueueWorker {
   }
 
   get #wantedSlots(): number {
-    const mayReceive = this.#stoppedAtMs === null && !this.#isolation.isPaused && !this.#attempts.isBacklogged;
+    const waitingCount = this.#waitingResults.count + this.#snoozes.count;
+    const isBacklogged = waitingCount >= WAITING_JOBS_MAX || this.#waitingResults.bytes >= WAITING_BYTES_MAX;
+    const mayReceive = !this.isStopped && !this.#isolation.isPaused && !isBacklogged;
     return mayReceive ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
   }
 
@@ -221,7 +207,7 @@ export class QueueWorker {
     this.#freeSlots += slots;
     this.#exchangeCount -= 1;
     if (interrupts) this.#isInterrupting = false;
-    this.#schedulePump();
+    this.schedulePump();
   }
 
   /** Also takes the outcomes that wait for an exchange. */
@@ -229,7 +215,7 @@ export class QueueWorker {
     this.#isExtending = true;
     await this.#send(this.#outcomes.take(true), 0);
     this.#isExtending = false;
-    this.#schedulePump();
+    this.schedulePump();
   }
 
   /** Reports the outcomes, and starts up to `slots` new messages. */
@@ -251,7 +237,7 @@ export class QueueWorker {
       const received = await (hasOutcomes ? this.#outages.repeat(attempt) : this.#outages.repeatUntilStop(attempt));
       if (received !== null) this.#start(received);
     } catch (error) {
-      this.#fail(error);
+      this.fail(error);
     }
     this.#leases.remove(outcomes);
   }
@@ -274,74 +260,63 @@ export class QueueWorker {
         if (status !== null && status.ready + status.leased + status.delayed === 0) this.#stoppedAtMs ??= this.#clock.monotonicMs();
       }
     } catch (error) {
-      if (!signal.aborted) this.#fail(error);
+      if (!signal.aborted) this.fail(error);
     }
     poll.timer?.cancel();
     this.#freeSlots += poll.slots;
     this.#poll = null;
-    this.#schedulePump();
+    this.schedulePump();
   }
 
   #start({ messages }: Received): void {
     // All leases run from now, even if the first handler blocks the others.
-    for (const message of messages) this.#leases.add(message);
-    for (const message of messages) {
-      if (this.#attempts.settleRepeat(message)) continue;
-      if (this.#stoppedAtMs === null && this.#isolation.enter(message)) {
-        this.#freeSlots -= 1;
-        if (message.hasOutput) this.#leaseChecks.start();
-        void this.#attempts.run(message);
-      } else {
-        this.#leases.finish(message, false);
-        this.#outcomes.release(message.receipt);
-      }
-    }
+    const deliveries = messages.map((message) => this.#leases.add(message));
+    for (const delivery of deliveries) new Attempt(this.#attemptDepsOf(this.#routesOf(delivery.message)), delivery).start();
   }
 
-  #openOutput(message: QueueMessage): JobOutput {
-    const deps = {
+  #attemptDepsOf(routes: QueueRoutes): AttemptDeps {
+    const deps = this.#attemptDepsByQueue.get(routes) ?? {
+      worker: this,
       clock: this.#clock,
       transport: this.#transport,
-      routes: this.#routesOf(message),
-      outages: this.#outputOutages,
-      onWarning: (warning: Error) => this.#report(warning, message),
-      onStale: () => this.#leases.noteStale(message),
-    };
-    return new JobOutput(deps, message);
-  }
-
-  #openSteps(message: QueueMessage): JobSteps {
-    const routes = this.#routesOf(message);
-    const batches = this.#stepBatches.get(routes) ?? new StepBatches(routes);
-    this.#stepBatches.set(routes, batches);
-    const deps = {
-      clock: this.#clock,
       routes,
-      batches,
+      handler: this.#handler,
+      timeoutMs: this.#settings.timeoutMs,
+      sleepAfterMs: this.#settings.sleepAfterMs,
+      leases: this.#leases,
+      leaseChecks: this.#leaseChecks,
+      outcomes: this.#outcomes,
+      snoozes: this.#snoozes,
+      waitingResults: this.#waitingResults,
+      isolation: this.#isolation,
+      tracer: this.#tracer,
       outages: this.#outputOutages,
-      onStale: () => this.#leases.noteStale(message),
-      checkLease: () => this.#leases.checkNow(message),
-      onWarning: (warning: Error) => this.#report(warning, message),
-      onProgress: () => this.#leases.noteProgress(message),
+      stepRequests: new StepRequests(routes, this.#outputOutages),
+      stepValues: new StepValues(),
     };
-    return new JobSteps(deps, message);
+    this.#attemptDepsByQueue.set(routes, deps);
+    return deps;
   }
 
   #routesOf(message: QueueMessage): QueueRoutes {
     return "routesOf" in this.#routes ? this.#routes.routesOf(message) : this.#routes;
   }
 
-  #freeSlot(): void {
-    this.#emptyPollMs = EMPTY_POLL_MS_MIN;
-    this.#freeSlots += 1;
-    this.#schedulePump();
+  takeSlot(): void {
+    this.#freeSlots -= 1;
   }
 
-  #report(error: unknown, message: QueueMessage | null): void {
+  freeSlot(): void {
+    this.#emptyPollMs = EMPTY_POLL_MS_MIN;
+    this.#freeSlots += 1;
+    this.schedulePump();
+  }
+
+  report(error: unknown, message: QueueMessage | null): void {
     try {
       this.#settings.onError(error, message);
     } catch (failure) {
-      this.#fail(failure);
+      this.fail(failure);
     }
   }
 }

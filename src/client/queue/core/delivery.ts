@@ -1,0 +1,163 @@
+/**
+ * One delivery of a job in a worker: its state and its lease. `working/attempt.ts` takes it through the states, and the job's steps, its
+ * output and the worker's timers read them here.
+ */
+import type { ClientClock } from "../../core/environment.ts";
+import { errorWithoutStack } from "./error-text.ts";
+import { excuseRejectionsWith } from "./excused-rejections.ts";
+import { JobWarning, QueueMessage, SnoozeError } from "./message.ts";
+
+/**
+ * A delivery may skip states, but never goes back.
+ *
+ * - `running`: the handler runs, and may start steps.
+ * - `halted`: the handler still runs, but no step starts. The halt's reason, such as a sleep, is the outcome whatever the handler does.
+ * - `draining`: the handler has ended, and the steps that it has left running are being stored.
+ * - `writing`: the outcome is known, and waits for the job's output to be stored.
+ * - `settling`: the outcome is on its way to the queue.
+ */
+const STATES = ["running", "halted", "draining", "writing", "settling"] as const;
+
+export type DeliveryState = (typeof STATES)[number];
+
+/** A lease is extended once this share of it has passed, which leaves the rest to outlast a failover. */
+const EXTEND_SHARE = 1 / 4;
+const EXPIRED = "the lease expired before it could be extended";
+const LOST = "the lease was lost";
+
+export interface DeliveryDeps {
+  readonly clock: ClientClock;
+  /** The worker's `onError`. */
+  readonly onError: (error: unknown, message: QueueMessage) => void;
+}
+
+export class Delivery {
+  #state: DeliveryState = "running";
+  #halt: { readonly reason: unknown } | null = null;
+  #hasProgressed = false;
+  /** A monotonic time. */
+  #leaseStartedAtMs: number;
+  /** True while an extension is on its way, and permanently once the server has refused one. */
+  #isExtending = false;
+  #isLeaseRefused = false;
+  /** A lease that the server ends before its time belongs to a job that was `removed`. */
+  #leaseLoss: "expired" | "removed" | null = null;
+
+  constructor(
+    private readonly deps: DeliveryDeps,
+    readonly message: QueueMessage,
+  ) {
+    this.#leaseStartedAtMs = deps.clock.monotonicMs();
+  }
+
+  get state(): DeliveryState {
+    return this.#state;
+  }
+
+  /** Why no more steps start, or null if they do. */
+  get halt(): { readonly reason: unknown } | null {
+    return this.#halt;
+  }
+
+  /** Why the message's signal has aborted, or null if it has not. */
+  get abortReason(): Error | null {
+    return QueueMessage.abortReasonOf(this.message);
+  }
+
+  /** The attempt as the queue counts it now. */
+  get attempt(): number {
+    return this.#hasProgressed ? 1 : this.message.attempt;
+  }
+
+  /** Whether the server has said that the lease is over. */
+  get isLeaseRefused(): boolean {
+    return this.#isLeaseRefused;
+  }
+
+  /** Whether the job seems to have been cancelled or purged. */
+  get isJobRemoved(): boolean {
+    return this.#leaseLoss === "removed";
+  }
+
+  hasReached(state: DeliveryState): boolean {
+    return STATES.indexOf(this.#state) >= STATES.indexOf(state);
+  }
+
+  /** Does nothing if the delivery is further already, as it is when a handler ends after its timeout. */
+  moveTo(state: DeliveryState): void {
+    if (this.hasReached(state)) return;
+    const wasWorking = !this.hasReached("writing");
+    this.#state = state;
+    // A handler that has blocked the event loop ends before a timer can notice that its lease has run out.
+    if (wasWorking && this.hasReached("writing") && this.#hasLeaseRunOut) this.#expire(EXPIRED);
+  }
+
+  /** The first reason counts, except that any other replaces a sleep. */
+  haltWith(reason: unknown): void {
+    const replacesSleep = this.#halt?.reason instanceof SnoozeError && !(reason instanceof SnoozeError);
+    if (this.#halt === null || replacesSleep) this.#halt = { reason };
+    excuseRejectionsWith(reason);
+    this.moveTo("halted");
+  }
+
+  /** Aborts the message's signal. */
+  abort(reason: Error): void {
+    excuseRejectionsWith(reason);
+    QueueMessage.abort(this.message, reason);
+  }
+
+  warn(text: string, options?: ErrorOptions): void {
+    this.deps.onError(new JobWarning(text, options), this.message);
+  }
+
+  /** Call it if the delivery has stored a step. The queue then counts it as the job's first attempt. */
+  noteProgress(): void {
+    this.#hasProgressed = true;
+  }
+
+  /** Aborts the message's signal if the lease has run out while the handler or its steps are running. */
+  checkLease(): void {
+    if (!this.hasReached("writing") && this.#hasLeaseRunOut) this.#expire(EXPIRED);
+  }
+
+  /** Returns true if the caller must now extend the lease, and then call `noteExtended` or `noteStale`. */
+  beginExtensionIfDue(nowMs: number): boolean {
+    if (this.#isExtending || nowMs < this.#leaseStartedAtMs + this.message.leaseMs * EXTEND_SHARE) return false;
+    this.#isExtending = true;
+    return true;
+  }
+
+  noteExtended(sentAtMs: number): void {
+    this.#leaseStartedAtMs = sentAtMs;
+    this.#isExtending = false;
+  }
+
+  /** Call it if the server has called the receipt stale. That means nothing while the delivery's own outcome may have ended the lease. */
+  noteStale(): void {
+    if (this.#state !== "settling") this.noteRefused();
+  }
+
+  /** Call it if the lease has certainly ended without the delivery's outcome. */
+  noteRefused(): void {
+    this.#isLeaseRefused = true;
+    if (this.#hasLeaseRunOut) this.#expire(LOST);
+    else this.#loseLease("removed", LOST, new JobWarning(`${LOST} before its end, probably because the job was cancelled or purged`));
+  }
+
+  get #hasLeaseRunOut(): boolean {
+    return this.deps.clock.monotonicMs() >= this.#leaseStartedAtMs + this.message.leaseMs;
+  }
+
+  #expire(reason: string): void {
+    if (this.#leaseLoss !== null) return;
+    const remedy = `if a handler blocks the event loop, raise leaseMs above ${this.message.leaseMs}`;
+    this.#loseLease("expired", reason, errorWithoutStack(`${reason}: the message may run again; ${remedy}`));
+  }
+
+  #loseLease(loss: "expired" | "removed", reason: string, report: Error): void {
+    if (this.#leaseLoss !== null) return;
+    this.#leaseLoss = loss;
+    if (!this.hasReached("writing")) this.abort(errorWithoutStack(reason));
+    this.deps.onError(report, this.message);
+  }
+}

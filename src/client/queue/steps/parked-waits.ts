@@ -1,0 +1,86 @@
+/** The sleeps and waits of a delivery that are not over. While the job is awake, it watches for their signals and their deadlines. */
+import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { StepCall } from "./step-call.ts";
+import type { StepLog } from "./step-log.ts";
+import type { StepRecords } from "./step-records.ts";
+
+/** The worker reads the job's records this long after the last response. */
+const POLL_MS = 1000;
+
+interface ParkedWait {
+  readonly call: StepCall;
+  /** By the server's clock. */
+  readonly untilMs: number;
+  readonly resume: () => void;
+}
+
+export class ParkedWaits {
+  #waits: ParkedWait[] = [];
+  #deadlineTimer: ClientTimer | null = null;
+  #pollTimer: ClientTimer | null = null;
+
+  constructor(
+    private readonly clock: ClientClock,
+    private readonly log: StepLog,
+    private readonly records: StepRecords,
+  ) {}
+
+  /** In the order in which they were parked. */
+  get calls(): StepCall[] {
+    return this.#waits.map(({ call }) => call);
+  }
+
+  /** The time until the first deadline. */
+  get leftMs(): number {
+    return Math.min(...this.#waits.map(({ untilMs }) => untilMs)) - this.log.serverNowMs;
+  }
+
+  /** Resolves when `resumeEnded` finds the wait over, or at `resumeAll`. */
+  park(call: StepCall, untilMs: number): Promise<void> {
+    return new Promise((resume) => this.#waits.push({ call, untilMs, resume }));
+  }
+
+  /** Resumes the waits that have a signal or are past their deadlines, and watches the others. Returns whether it has resumed any. */
+  resumeEnded(): boolean {
+    const nowMs = this.log.serverNowMs;
+    return this.#resume(({ call, untilMs }) => untilMs <= nowMs || this.records.find("end", call.name) !== undefined);
+  }
+
+  resumeAll(): void {
+    this.#resume(() => true);
+  }
+
+  /** Any response brings the signals so far, so it puts off the next poll. */
+  noteResponse(): void {
+    this.#cancelPoll();
+    this.resumeEnded();
+  }
+
+  #resume(isWanted: (wait: ParkedWait) => boolean): boolean {
+    // If the job wakes after several deadlines, the earliest must still win a race.
+    const resumed = this.#waits.filter(isWanted).sort((left, right) => left.untilMs - right.untilMs);
+    this.#waits = this.#waits.filter((wait) => !isWanted(wait));
+    for (const { resume } of resumed) resume();
+    this.#watch();
+    return resumed.length > 0;
+  }
+
+  #watch(): void {
+    this.#deadlineTimer?.cancel();
+    if (this.#waits.length === 0) {
+      this.#cancelPoll();
+      return;
+    }
+    this.#deadlineTimer = this.clock.schedule(Math.ceil(this.leftMs), () => this.resumeEnded());
+    this.#pollTimer ??= this.clock.schedule(POLL_MS, () => {
+      this.#pollTimer = null;
+      this.log.poll();
+      this.#watch();
+    });
+  }
+
+  #cancelPoll(): void {
+    this.#pollTimer?.cancel();
+    this.#pollTimer = null;
+  }
+}

@@ -1,0 +1,62 @@
+/** One call of a step, a sleep or a wait, and the steps within whose functions it was made. */
+import { type CallContext, nativeCallContext } from "../../core/environment.ts";
+import type { Delivery } from "../core/delivery.ts";
+
+/** Undefined until a step runs, because tracking calls slows down all promises in some runtimes. Null in a browser, which cannot. */
+let currentCall: CallContext<StepCall> | null | undefined;
+
+export class StepCall {
+  /** The steps within whose functions this call was made, outermost first, as far as the runtime can tell. */
+  readonly ancestors: readonly StepCall[];
+  /** The steps that may be unable to end before this call does. In a browser, that is every step whose function was running. */
+  readonly dependents: readonly StepCall[];
+  /** The names of the calls within its own function. */
+  readonly innerNames: string[] = [];
+  /** A call within its function has been halted. If the function catches that, what it returns is only a part of its value. */
+  isCutShort = false;
+  /** Its result is known, and waits for its turn. */
+  hasResult = false;
+  /** Set while its function runs. */
+  #abandon: (() => void) | null = null;
+
+  constructor(
+    readonly name: string,
+    private readonly delivery: Delivery,
+    openCalls: Iterable<StepCall>,
+  ) {
+    const outer = currentCall?.getStore();
+    this.ancestors = outer?.delivery === delivery ? [...outer.ancestors, outer] : [];
+    this.dependents = currentCall === null ? [...openCalls].filter((call) => call.isRunning) : this.ancestors;
+  }
+
+  get outerName(): string | undefined {
+    return this.ancestors.at(-1)?.name;
+  }
+
+  get isRunning(): boolean {
+    return this.#abandon !== null;
+  }
+
+  /** Calls the step's function. Returns null if `abandon` is called before that has ended. It never rejects. */
+  async runFunction(run: () => unknown): Promise<PromiseSettledResult<unknown> | null> {
+    currentCall ??= nativeCallContext();
+    const start = async (): Promise<unknown> => (currentCall ? currentCall.run(this, run) : run());
+    const outcome = await new Promise<PromiseSettledResult<unknown> | null>((resolve) => {
+      this.#abandon = () => resolve(null);
+      start().then(
+        (value) => resolve({ status: "fulfilled", value }),
+        (reason: unknown) => resolve({ status: "rejected", reason }),
+      );
+    });
+    this.#abandon = null;
+    return outcome;
+  }
+
+  abandon(): void {
+    this.#abandon?.();
+  }
+
+  cutAncestorsShort(): void {
+    for (const ancestor of this.ancestors) ancestor.isCutShort = true;
+  }
+}

@@ -1,0 +1,61 @@
+/** Sends the requests for the steps of one queue's jobs, and decides which of their failures may pass. */
+import { isStreamError, StreamError } from "../../core/stream-error.ts";
+import { isRejection, type Outages } from "../core/outages.ts";
+import type { QueueRoutes, StepExchange } from "../core/routes.ts";
+import { StepBatches } from "./step-batches.ts";
+
+const lacksOfSteps = new WeakSet<StreamError>();
+
+export class StepRequests {
+  readonly #batches: StepBatches;
+
+  constructor(
+    private readonly routes: QueueRoutes,
+    private readonly outages: Outages,
+  ) {
+    this.#batches = new StepBatches(routes);
+  }
+
+  /** Retries through outages. Returns null if the queue has been deleted. */
+  async send(ref: string, body: string): Promise<StepExchange | null> {
+    if (ref === "") throw unsupported(null);
+    return (await this.#batches.exchange(ref, body)) ?? this.outages.repeat(() => this.#sendAlone(ref, body));
+  }
+
+  /** Like `send`, without the retries. */
+  async sendOnce(ref: string, body: string): Promise<StepExchange | null> {
+    return (await this.#batches.exchange(ref, body)) ?? this.#sendAlone(ref, body);
+  }
+
+  async #sendAlone(ref: string, body: string): Promise<StepExchange | null> {
+    const send = (): Promise<StepExchange> => this.routes.exchangeSteps(ref, body);
+    try {
+      return await send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
+    } catch (error) {
+      const mayPass = isStreamError(error) && !isRejection(error) && error.code !== "internal" && error.code !== "unsupported";
+      throw mayPass ? error.with({}, { isRetryable: true }) : error;
+    }
+  }
+
+  /** A missing queue and a server without the route both respond with 404. The queue may also have been created again since. */
+  async #sendAgain(send: () => Promise<StepExchange>): Promise<StepExchange | null> {
+    try {
+      await this.routes.describe(undefined);
+    } catch (error) {
+      if (isStreamError(error, "not_found")) return null;
+      throw error;
+    }
+    return send().catch((error: unknown) => Promise.reject(isStreamError(error, "not_found") ? unsupported(error) : error));
+  }
+}
+
+function unsupported(cause: unknown): StreamError {
+  const error = new StreamError("unsupported", "the server does not support the steps of jobs; upgrade it to 0.6.0 or later", { cause });
+  lacksOfSteps.add(error);
+  return error;
+}
+
+/** A handler may get `unsupported` from a call of its own too, which is an ordinary failure. */
+export function isLackOfSteps(error: unknown): boolean {
+  return isStreamError(error) && lacksOfSteps.has(error);
+}

@@ -1,0 +1,58 @@
+/** Turns what a step's function has returned into JSON. The function has had its effect, so only a value that would be misread is refused. */
+import { utf8Decoder } from "../../../lib/bytes.ts";
+import { STEP_VALUE_BYTES_MAX } from "../../../wire/jobs.ts";
+import { isPlainObject } from "../../core/input.ts";
+import { encodeJson } from "../../core/json-input.ts";
+import { isStreamError } from "../../core/stream-error.ts";
+import type { Delivery } from "../core/delivery.ts";
+import { errorText } from "../core/error-text.ts";
+import { mistake } from "./step-checks.ts";
+import { lostGettersWarning } from "./step-warnings.ts";
+
+const PROBLEM = "has run, but its value cannot be stored";
+
+export class StepValues {
+  /** The prototypes that have been searched for getters, so that a worker warns of each class once. */
+  readonly #seenPrototypes = new WeakSet<object>();
+
+  /** Returns JSON text, or undefined if the function has returned nothing. Throws a `PermanentError`. */
+  encode(name: string, value: unknown, delivery: Delivery): string | undefined {
+    if (value === undefined) return undefined;
+    const lostGetters: string[] = [];
+    let json: Uint8Array;
+    try {
+      json = encodeJson(value, (holder, member) => {
+        if (isInstance(member)) lostGetters.push(...this.#gettersIfNewClass(member));
+        // This is what `Promise.all` gives for calls that return nothing.
+        return member === undefined && Array.isArray(holder) ? null : member;
+      });
+    } catch (error) {
+      throw mistake(name, `${PROBLEM}: ${isStreamError(error) ? error.message : errorText(error)}`);
+    }
+    if (json.length > STEP_VALUE_BYTES_MAX) {
+      throw mistake(name, `${PROBLEM}: it has ${json.length} bytes, and the limit is 1 MiB; store it elsewhere, and return a reference`);
+    }
+    if (lostGetters.length > 0) delivery.warn(lostGettersWarning(name, [...new Set(lostGetters)]));
+    return utf8Decoder.decode(json);
+  }
+
+  #gettersIfNewClass(instance: object): string[] {
+    const prototype = Object.getPrototypeOf(instance);
+    if (this.#seenPrototypes.has(prototype)) return [];
+    this.#seenPrototypes.add(prototype);
+    const stored = new Set(Object.keys(instance));
+    return gettersOf(instance).filter((getter) => !stored.has(getter));
+  }
+}
+
+function isInstance(value: unknown): value is object {
+  return typeof value === "object" && value !== null && !Array.isArray(value) && !isPlainObject(value);
+}
+
+/** Includes the inherited ones, apart from those of `Object` itself. */
+function gettersOf(value: object): string[] {
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === null) return [];
+  const own = Object.entries(Object.getOwnPropertyDescriptors(value)).flatMap(([name, { get }]) => (get === undefined ? [] : [name]));
+  return [...own, ...gettersOf(prototype)];
+}

@@ -1,0 +1,30 @@
+/** What the worker says about a handler that has not failed, but may not do what its author expects. */
+
+const NAMES_SHOWN_MAX = 5;
+
+export function failedStepWarning(name: string): string {
+  const problem = `the step ${JSON.stringify(name)} has failed, so the job cannot go on in this attempt, although its handler does`;
+  return `${problem}; to go on after a failure, catch the error inside the step's function, and return a value`;
+}
+
+export function interruptedWorkWarning(waits: readonly { readonly name: string }[], sleepAfterMs: number): string {
+  const problem = `the job went to sleep for ${listOf(waits.map(({ name }) => name))} while its handler was still working`;
+  const remedy = `put work that takes over ${sleepAfterMs} ms into a step, or raise the worker's sleepAfterMs`;
+  return `${problem}; while a wait is open, even one that has lost a race, ${remedy}`;
+}
+
+export function lateCallWarning(name: string): string {
+  const problem = `the handler reached ${JSON.stringify(name)} only after it had got later results, so a race may have another winner now`;
+  return `${problem}; unless the code has changed, put the slow work before that call into a step, or raise the worker's sleepAfterMs`;
+}
+
+export function lostGettersWarning(name: string, getters: readonly string[]): string {
+  const problem = `the value of the step ${JSON.stringify(name)} is stored without ${listOf(getters)}, because JSON leaves out getters`;
+  return `${problem}; return a plain object with the members that you need`;
+}
+
+function listOf(names: readonly string[]): string {
+  const shown = names.slice(0, NAMES_SHOWN_MAX).map((name) => JSON.stringify(name));
+  const otherCount = names.length - shown.length;
+  return otherCount > 0 ? `${shown.join(", ")} and ${otherCount} more` : shown.join(", ");
+}
