@@ -6,7 +6,7 @@
  * Invariants:
  * - `allow` returns true only on positive evidence: a marker that the store confirmed to this process, or that was read back,
  *   with the row id that this process has applied.
- * - A lower marker is deleted only when a higher one is certainly stored. No marker is ahead of the mirror.
+ * - A lower marker is deleted only when a higher one is certainly stored. No marker is ahead of the mirror, except in `unmirroredScope`.
  * - If a marker records commands that this log is missing, no delete is allowed and the marker stays. Some node has seen more
  *   of the cluster's history than this one, and an operator must decide how to continue.
  * - The guard sends no request to the store until a caller asks for a delete or a marker.
@@ -22,7 +22,7 @@ import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { LOST_HISTORY } from "../../metadata/log/tailer.ts";
 import { findLostMarkers } from "./lost-markers.ts";
-import { encodeMarker, listMarkers, markerKey, readMarker, type StoreMarker } from "./markers.ts";
+import { encodeMarker, listMarkers, markerKey, readMarker, type StoreMarker, unmirroredScope } from "./markers.ts";
 
 export interface DeleteGuardDeps {
   readonly store: ObjectStore;
@@ -33,9 +33,13 @@ export interface DeleteGuardDeps {
   readonly log: Logger;
   /** Resolves to true once the command log is mirrored up to `index`, where a restore can find it. Omit it if there is no mirror. */
   readonly cover?: (index: number) => Promise<boolean>;
+  /** Whether the database may lose commands that the mirror does not have yet. @default false */
+  readonly canDatabaseFailOver?: boolean | undefined;
 }
 
 export class DeleteGuard {
+  /** Stores markers without waiting for the mirror, which needs the database. Null without a mirror, or if the database cannot fail over. */
+  readonly unmirrored: Pick<DeleteGuard, "markedIndex" | "mark" | "markLostHistory" | "assertNoLostCommands"> | null;
   readonly #options: DeleteGuardDeps;
   /** The index of the highest marker that is certainly stored, or 0 until this process has stored one. */
   #markedIndex = 0;
@@ -49,6 +53,9 @@ export class DeleteGuard {
 
   constructor(options: DeleteGuardDeps) {
     this.#options = options;
+    const { cover, ...withoutMirror } = options;
+    const isNeeded = cover !== undefined && options.canDatabaseFailOver === true;
+    this.unmirrored = isNeeded ? new DeleteGuard({ ...withoutMirror, clusterId: unmirroredScope(options.clusterId) }) : null;
   }
 
   /** The index of the highest marker that this process knows to be stored, or 0 if there is none yet. */
@@ -116,6 +123,7 @@ export class DeleteGuard {
     const [found] = await findLostMarkers(this.#options, unknown);
     if (found !== undefined) throw lostHistory(markerKey(clusterId, found.index), store, found.lost);
     this.#reached = new Set(indexes);
+    await this.unmirrored?.assertNoLostCommands();
   }
 
   /** Denies all further deletes. Called when the node is shutting down. */

@@ -48,6 +48,14 @@ export function markerPrefix(clusterId: string): string {
   return `${clusterId}/marker/`;
 }
 
+/**
+ * Takes the place of the cluster id for markers that may be ahead of the mirror. They detect a rollback of Postgres, and justify no delete.
+ * They are kept apart because a database that is rebuilt from the mirror lacks their commands, and must still be usable.
+ */
+export function unmirroredScope(clusterId: string): string {
+  return `${clusterId}/mirror`;
+}
+
 export function markerKey(clusterId: string, index: number): string {
   return `${markerPrefix(clusterId)}${String(index).padStart(INDEX_DIGITS, "0")}`;
 }

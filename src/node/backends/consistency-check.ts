@@ -15,7 +15,7 @@
  * newest data objects. Startup then waits, because the copy or the replication may still deliver them. On a local disk a missing
  * file is corruption, which affects only the records in that file.
  */
-import { highestMarker, listMarkers, markerKey, markerPrefix, type StoreMarker } from "../../engine/gc/markers.ts";
+import { highestMarker, listMarkers, markerKey, markerPrefix, type StoreMarker, unmirroredScope } from "../../engine/gc/markers.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
@@ -28,7 +28,7 @@ import type { View } from "../../metadata/state/view.ts";
 import { CLUSTER_ARTIFACTS } from "./cluster-artifacts.ts";
 import { findStoreOfOriginal, findWalOfOriginal } from "./copy-marks.ts";
 import { FIRST_MARKER_INDEX, storeTakenError } from "./first-marker.ts";
-import { findLostCommands } from "./lost-commands.ts";
+import { findLostCommands, type LostCommands } from "./lost-commands.ts";
 import { findMissingObjects, missingObjectsObstacle, waitForObjectsError } from "./missing-objects.ts";
 import { describeRefusal, type Obstacle } from "./obstacles.ts";
 
@@ -49,6 +49,8 @@ export interface ConsistencyCheckDeps {
   readonly lastReportedSegment: (name: RegistrationName) => Promise<number>;
   /** Rejects with `locked` if the registration's process is still running: the problem is then a duplicate node id, not a missing WAL. */
   readonly assertDead: (entry: RegistrationEntry) => Promise<unknown>;
+  /** Whether the markers in `unmirroredScope` apply, as they do to Postgres with a mirror. @default false */
+  readonly hasUnmirroredMarkers?: boolean;
   /** A WAL that was written at this database address is now in `wal`. @default none */
   readonly databaseMovedFrom?: string | undefined;
 }
@@ -70,7 +72,7 @@ export async function findStoreObstacles(cluster: ConsistencyCheckDeps): Promise
   const object = await CLUSTER_ARTIFACTS.dataObject(cluster);
   await metadata.catchUp();
   const { view } = metadata;
-  const lost = await findLostCommands(cluster, { markerIndexes, writers });
+  const lost = (await findLostCommands(cluster, { markerIndexes, writers })) ?? (await findLostUnmirrored(cluster));
   if (view.appliedIndex === 0 && lost !== null) throw mismatch(lost.problem);
   if (view.appliedIndex === 0 && object !== null) throw mismatch(`it is empty, and ${object}`);
   // List again: the cluster's first object may have been created in the meantime.
@@ -87,6 +89,12 @@ export async function findStoreObstacles(cluster: ConsistencyCheckDeps): Promise
     ...(await findMissingWals(cluster, writers)),
     ...(await findLostObjects(cluster, isStoreEmpty)),
   ];
+}
+
+async function findLostUnmirrored(cluster: ConsistencyCheckDeps): Promise<LostCommands | null> {
+  if (cluster.hasUnmirroredMarkers !== true) return null;
+  const clusterId = unmirroredScope(cluster.clusterId);
+  return findLostCommands({ ...cluster, clusterId }, { markerIndexes: await listMarkers(cluster.store, clusterId), writers: [] });
 }
 
 /** There must be at least one obstacle. The error is `unavailable` if a copy or a replication may still remove them all. */

@@ -55,6 +55,7 @@ export function createComponents(
   const deleteGuard = new DeleteGuard({
     ...common,
     clusterIdentity: metadata.clusterIdentity,
+    canDatabaseFailOver: settings.canDatabaseFailOver,
     ...(mirror === null ? {} : { cover: (index: number) => mirror.cover(index) }),
   });
   const countedStore = new CountedStore(store);

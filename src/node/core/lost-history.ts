@@ -11,7 +11,7 @@
  * recovered or served before that.
  */
 import { findLostMarkers } from "../../engine/gc/lost-markers.ts";
-import { listMarkers, markerKey } from "../../engine/gc/markers.ts";
+import { listMarkers, markerKey, unmirroredScope } from "../../engine/gc/markers.ts";
 import { decodeWalEntries } from "../../engine/wal/entry.ts";
 import { decodeSegment, describeSegment } from "../../engine/wal/segment-format.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
@@ -73,6 +73,11 @@ export async function replaceLostMarkers({
   if (!(await deleteGuard.mark())) {
     throw new PicoError("unavailable", "the command log has not been mirrored yet", { retryAfterSeconds: 1 });
   }
+  await deleteLostMarkers({ metadata, store }, clusterId);
+  if (deleteGuard.unmirrored !== null) await deleteLostMarkers({ metadata, store }, unmirroredScope(clusterId));
+}
+
+async function deleteLostMarkers({ metadata, store }: Pick<NodeContext, "metadata" | "store">, clusterId: string): Promise<void> {
   const { clusterIdentity } = metadata;
   const found = await findLostMarkers({ store, clusterId, clusterIdentity, metadata }, await listMarkers(store, clusterId));
   const lost = found.map(({ index }) => markerKey(clusterId, index));

@@ -523,12 +523,13 @@ export class NodeCore {
   /**
    * Called when the database has lost commands that this node applied, or that a peer applied while this node continued without
    * them. The next startup would not remember them and would accept the database as complete, so a marker records the loss. A
-   * mirror already records it, and a marker beyond the end of the mirror would make a restored database unusable.
+   * mirrored SQLite file gets none, because the file that a restore builds from the mirror must stay usable.
    */
   async #markLostHistory(): Promise<void> {
     const { mirror, deleteGuard, clock, log } = this.#context;
-    if (mirror !== null) return;
-    const marked = deleteGuard.markLostHistory().catch((error) => {
+    const markers = mirror === null ? deleteGuard : deleteGuard.unmirrored;
+    if (markers === null) return;
+    const marked = markers.markLostHistory().catch((error) => {
       log.warn("failed to write the log marker; the next start may not detect lost commands", { error });
     });
     await settlesWithin(clock, marked, LOST_HISTORY_MARK_MS);

@@ -10,16 +10,12 @@ import type { NodeContext } from "./components.ts";
 
 const CHECK_INTERVAL_MS = 500;
 
-type OutageMarkerDeps = Pick<
-  NodeContext,
-  "clock" | "log" | "settings" | "metadata" | "mirror" | "engine" | "deleteGuard" | "stopping" | "onFatal"
->;
+type OutageMarkerDeps = Pick<NodeContext, "clock" | "log" | "settings" | "metadata" | "engine" | "deleteGuard" | "stopping" | "onFatal">;
 
 /** Runs until `stopping` aborts, and so also while a graceful stop waits for the database. Makes no requests while heartbeats succeed. */
 export function startOutageMarker(deps: OutageMarkerDeps): void {
-  const { clock, log, settings, mirror, stopping, onFatal } = deps;
-  // A mirror records the commands itself, and no marker may be ahead of it.
-  if (settings.canDatabaseFailOver !== true || mirror !== null) return;
+  const { clock, log, settings, stopping, onFatal } = deps;
+  if (settings.canDatabaseFailOver !== true) return;
   const loop = new BackgroundLoop({
     name: "outage_marker",
     task: "storing the marker that detects a rollback of the unreachable database",
@@ -35,10 +31,11 @@ export function startOutageMarker(deps: OutageMarkerDeps): void {
 
 async function markIfUnreachable({ clock, log, metadata, engine, deleteGuard }: OutageMarkerDeps): Promise<void> {
   const { lastHeartbeat, view } = metadata;
+  const markers = deleteGuard.unmirrored ?? deleteGuard;
   const silentMs = lastHeartbeat === null ? engine.uptimeMs : ageMs(lastHeartbeat, clock);
-  if (silentMs < OWNER_SILENCE_MS || deleteGuard.markedIndex >= view.appliedIndex) return;
+  if (silentMs < OWNER_SILENCE_MS || markers.markedIndex >= view.appliedIndex) return;
   // A backup copies the store after the database, and a newer marker in that copy would make nodes refuse the pair.
   if (isGcHeld(metadata)) return;
-  await deleteGuard.mark();
-  log.info("the database does not respond; stored a marker to detect a rollback", { index: deleteGuard.markedIndex });
+  await markers.mark();
+  log.info("the database does not respond; stored a marker to detect a rollback", { index: markers.markedIndex });
 }

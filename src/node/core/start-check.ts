@@ -25,6 +25,7 @@ export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
       // With the flag, the registration waits for the predecessor anyway.
       assertDead: async (entry) => acceptsMissing || awaitPredecessor(entry, deps, null),
       databaseMovedFrom,
+      hasUnmirroredMarkers: mirror !== null && settings.canDatabaseFailOver === true,
     })),
     ...(await findUnsharedStores(deps)),
   ];

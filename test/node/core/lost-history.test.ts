@@ -27,6 +27,8 @@ class Host {
   readonly store = new FaultyStore(this.clock);
   readonly database = new MemoryDatabase(this.clock);
   readonly noted = noted();
+  settings: Parameters<typeof coreSettings>[0] = {};
+  isDatabaseDown = false;
   #seed = 0;
 
   walOf(_nodeId: number): Promise<WalStore> {
@@ -35,15 +37,17 @@ class Host {
 
   async open(acceptsMissing = false, nodeId = 1): Promise<NodeCore> {
     const wal = await settled(this.walOf(nodeId));
+    const sql = new MemorySqlStore(this.database);
+    sql.faultOf = () => (this.isDatabaseDown ? "hang" : null);
     return settled(
       NodeCore.open({
         clock: this.clock,
         random: new SeededRandom(++this.#seed),
         log: this.noted.log,
-        sql: new MemorySqlStore(this.database),
+        sql,
         store: this.store,
         wal,
-        settings: coreSettings({ acceptsMissing, nodeId }),
+        settings: coreSettings({ ...this.settings, acceptsMissing, nodeId }),
         incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       }),
     );
@@ -134,6 +138,36 @@ test("after a rollback, the node writes a marker and startup fails until the new
   const core = await host.start();
   expect([await bodies(core, "/known"), await bodies(core, "/lost")]).toEqual([["1", "2"], ["x"]]);
   core.abandon();
+});
+
+/** Returns a running node on a database that can fail over, whose last command is not in the mirror. */
+async function aheadOfMirror() {
+  const host = new Host();
+  host.settings = { isMirrored: true, canDatabaseFailOver: true };
+  const core = await host.start();
+  await core.mirror?.stop();
+  const dump = dumpOf(host.database);
+  await settled(core.streams.create({ ...create, name: "/lost", records: [record("x")] }));
+  return { host, core, dump };
+}
+
+test("a rollback of commands that the mirror lacks fails every start, until the loss is accepted", async () => {
+  const { host, core, dump } = await aheadOfMirror();
+  await host.rollBack(dump, core);
+  expect(await host.tryStart()).toBe("corrupt");
+  expect([await host.tryStart(true), await host.tryStart()]).toEqual([null, null]);
+});
+
+test("with a mirror, a restart during an outage notices the rollback, and a SQLite file at the mirror's end still starts", async () => {
+  const { host, core, dump } = await aheadOfMirror();
+  host.isDatabaseDown = true;
+  await host.clock.advance(5000);
+  core.abandon();
+  host.isDatabaseDown = false;
+  dump();
+  expect(await host.tryStart()).toBe("corrupt");
+  host.settings = { isMirrored: true, canDatabaseFailOver: false };
+  expect(await host.tryStart()).toBeNull();
 });
 
 test("an unresponsive store delays the node's stop after a rollback only briefly", async () => {

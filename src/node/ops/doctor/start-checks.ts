@@ -81,6 +81,7 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
       lastReportedSegment: (name) => lastReportedDurableNumber(reader, name),
       assertDead,
       databaseMovedFrom,
+      hasUnmirroredMarkers: settings.isMirrored && settings.metadata.kind === "postgres",
     })),
     ...(await findUnsharedStores({ sql: watch.sql, clock, log, stopping: watch.signal, store, wal, metadata, settings: own })),
   ];
