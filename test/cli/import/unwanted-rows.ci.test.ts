@@ -86,6 +86,7 @@ test("on a terminal, Ctrl-C after the note about a changed file appends nothing"
 test.each([
   ["units", "site,depth\n,m\na,1.5\nb,NA\nc,2e3\n", true],
   ["format", "site;day\nname;dd.mm.yyyy\na;31.01.2030\nb;01.02.2030\n", true],
+  ["dash", "site,count\n,-\na,1\nb,2\n", true],
   ["missing", "site,depth\na,n/a\nb,1\nc,2\n", false],
   ["mixed", "site,code\na,x1\nb,1\nc,2\nd,y\n", false],
 ])("a first row of CSV gets a note only if it alone does not fit its column: %s", async (name, text, isNoted) => {
