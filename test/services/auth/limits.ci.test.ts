@@ -43,6 +43,16 @@ async function untilAdmitted(token: string, url: string): Promise<void> {
 }
 
 describe("limits", () => {
+  test("a listed token that is sent back with a new id keeps its limits", async () => {
+    const limits = { requestsPerSec: 7, connections: 3 };
+    await issue(node, { ...SCOPE, limits }, "original");
+    const url = `${node.admin}/admin/tokens`;
+    const listed = (await ok(ROOT, url)).tokens.find(({ id }: { id: string }) => id === "original");
+    expect((await ok(ROOT, url, post({ ...listed, id: "rotated" }))).limits).toEqual(limits);
+    const scope = { ...listed.scope, limits: { connections: 1 } };
+    expect((await ok(ROOT, url, post({ ...listed, id: "lowered", scope }))).limits).toEqual({ ...limits, connections: 1 });
+  });
+
   test.each(["pico", "durableStreams"] as const)("an append beyond the limit gets 429 before its body arrives, on %s", async (listener) => {
     const token = await limited({ appendBytesPerSec: 10 });
     const url = `${node[listener]}/log`;

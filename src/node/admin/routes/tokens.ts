@@ -81,7 +81,8 @@ export function tokenRoutes(source: AdminService) {
     .post(
       "/admin/tokens",
       async ({ request, body, status }) => {
-        const issued = await source.change(({ tokens }) => tokens.issue(grantOf(request), body.id, body.scope));
+        const scope = body.limits === undefined ? body.scope : { ...body.scope, limits: { ...body.limits, ...body.scope.limits } };
+        const issued = await source.change(({ tokens }) => tokens.issue(grantOf(request), body.id, scope));
         return status(201, { ...issued, ...shown(issued.scope) });
       },
       {

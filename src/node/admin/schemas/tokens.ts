@@ -65,7 +65,11 @@ const SHOWN_SCOPE = {
 
 const TokenId = t.String({ description: `The token's name, of 1 to ${TOKEN_ID_BYTES_MAX} bytes. It is not secret` });
 
-export const IssueTokenRequest = t.Object({ id: TokenId, scope: ScopeSchema });
+export const IssueTokenRequest = t.Object({
+  id: TokenId,
+  scope: ScopeSchema,
+  limits: t.Optional(limitsSchema("Limits beside the scope, as a listed token has them. A limit in the scope overrides the one here")),
+});
 
 export const IssuedTokenResponse = t.Object(
   {
