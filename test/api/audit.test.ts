@@ -104,6 +104,18 @@ describe("in a cluster with auth", () => {
     ]);
   });
 
+  test("a purge is logged with the jobs that it has discarded, which can be fewer than the source's records", async () => {
+    const { pico, admin } = cluster.forwarding;
+    await ok(ROOT, `${pico}/_sys/queues/kept`, { method: "PUT", body: { trim: false } });
+    for (let round = 0; round < 2; round++) {
+      await ok(ROOT, `${pico}/kept`, { method: "POST", body: "job" });
+      await ok(ROOT, `${pico}/_sys/queues/kept/purge`, { method: "POST" });
+    }
+    const expected = { act: "purge_queue", records: 2, jobs: 1 };
+    expect(takeLines().at(-1)).toMatchObject(expected);
+    expect((await ok(ROOT, `${admin}/admin/audit`)).acts).toContainEqual(expect.objectContaining(expected));
+  });
+
   test("tokens are logged, and the list shows a token only what it may see", async () => {
     const node = cluster.redirecting;
     const tenant = await issue(node, { streams: [{ prefix: "/tenant/" }], ops: ["cluster_read"], audiences: ["admin"] }, "a/tenant");
@@ -153,7 +165,7 @@ test("the acts of Kafka and SQS clients are logged", async () => {
   await queue.call("DeleteQueue", {});
   expect(takeLines()).toMatchObject([
     { act: "shorten_retention", name: "/emails", records: 1 },
-    { act: "purge_queue", name: "emails", records: 1 },
+    { act: "purge_queue", name: "emails", records: 1, jobs: 1 },
     { act: "delete_queue", name: "emails", address: LOOPBACK, protocol: "sqs" },
   ]);
 });

@@ -59,9 +59,10 @@ function oneOfEachKind(acts) {
   return acts.filter((act) => chosen.has(act));
 }
 
-function row([{ atMs, act, name, detail, records, token, subject, address, protocol, outcome, count }, moment]) {
+function row([{ atMs, act, name, detail, records, jobs, token, subject, address, protocol, outcome, count }, moment]) {
   const tags = [count > 1 && `${formatCount(count)} alike`, outcome === "unknown" && "outcome unknown"].filter(Boolean);
-  const details = [detail, records !== null && `had ${formatNumberOf(records, "record")}`].filter(Boolean);
+  const held = records !== null && `had ${formatNumberOf(records, "record")}`;
+  const details = [detail, jobs === undefined ? held : `discarded ${formatNumberOf(jobs, "job")}`].filter(Boolean);
   return element(
     "tr",
     {},

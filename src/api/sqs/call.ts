@@ -84,8 +84,8 @@ export class Call {
   }
 
   /** Runs `perform`, and logs the acts unless it fails without effect. */
-  audit<Result>(acts: readonly Act[], perform: () => Promise<Result>): Promise<Result> {
-    return this.context.auditor.audit(callerOf(this.exchange, "sqs"), acts, perform);
+  audit<Result>(acts: readonly Act[], perform: () => Promise<Result>, countJobs?: (result: Result) => number): Promise<Result> {
+    return this.context.auditor.audit(callerOf(this.exchange, "sqs"), acts, perform, countJobs);
   }
 
   storedName(name: string): string {

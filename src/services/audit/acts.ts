@@ -46,9 +46,14 @@ export interface Caller {
 export interface Auditor {
   /**
    * Runs `perform`, and logs the acts if it succeeds or its outcome is unknown. It starts `perform` in the same turn unless an act is on
-   * a stream or queue, whose records it counts first.
+   * a stream or queue, whose records it counts first. `countJobs` returns the number of jobs that a purge has discarded.
    */
-  audit<Result>(caller: Caller, acts: readonly Act[], perform: () => Promise<Result>): Promise<Result>;
+  audit<Result>(
+    caller: Caller,
+    acts: readonly Act[],
+    perform: () => Promise<Result>,
+    countJobs?: (result: Result) => number,
+  ): Promise<Result>;
 }
 
 /** For a listener that is built without a node. */

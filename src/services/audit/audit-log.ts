@@ -16,6 +16,7 @@ const SUMMARY_VALUES_MAX = 10;
 
 export interface TargetSize {
   readonly records: number | null;
+  readonly jobs?: number;
   readonly isTopic: boolean;
   /** The source of a queue, unless it has the queue's name. An operator who misses its records searches the log for that name. */
   readonly source?: string;
@@ -53,7 +54,12 @@ export class AuditLog implements Auditor {
     return this.#recent.list();
   }
 
-  async audit<Result>(caller: Caller, acts: readonly Act[], perform: () => Promise<Result>): Promise<Result> {
+  async audit<Result>(
+    caller: Caller,
+    acts: readonly Act[],
+    perform: () => Promise<Result>,
+    countJobs?: (result: Result) => number,
+  ): Promise<Result> {
     const [first] = acts;
     if (first === undefined) return perform();
     // The acts of one call have the same target.
@@ -61,7 +67,8 @@ export class AuditLog implements Auditor {
     const size = target === "stream" || target === "queue" ? await this.deps.measure(target, first.name) : UNMEASURED;
     try {
       const result = await perform();
-      for (const act of acts) this.record(caller, act, "done", size);
+      const counted = countJobs === undefined ? size : { ...size, jobs: countJobs(result) };
+      for (const act of acts) this.record(caller, act, "done", counted);
       return result;
     } catch (error) {
       if (mayHaveTakenEffect(error)) for (const act of acts) this.record(caller, act, "unknown", size);
@@ -73,9 +80,9 @@ export class AuditLog implements Auditor {
   record({ protocol, grant, address }: Caller, { act, name, detail }: Act, outcome: AuditEntry["outcome"], size = UNMEASURED): void {
     const { clock, log } = this.deps;
     const who = { protocol, token: grant?.token?.id ?? null, subject: grant?.subject ?? null, address };
-    const { records, isTopic, source } = size;
+    const { source, ...counts } = size;
     const ofSource = source === undefined ? null : `source ${source}`;
-    const entry: AuditEntry = { atMs: clock.nowMs(), act, name, detail: detail ?? ofSource, records, isTopic, ...who, outcome };
+    const entry: AuditEntry = { atMs: clock.nowMs(), act, name, detail: detail ?? ofSource, ...counts, ...who, outcome };
     const series = this.#series.add(traitsOf(entry), clock.monotonicMs());
     if (series.count <= OWN_LINES_MAX) {
       log.info("audit", fieldsOf(entry));
@@ -121,12 +128,13 @@ function addSample(samples: Set<string>, value: string | null): void {
 }
 
 /** Whatever a client has chosen is the value of a field, which the logger escapes. */
-function fieldsOf({ act, name, detail, records, token, subject, address, protocol, outcome }: AuditEntry): LogFields {
+function fieldsOf({ act, name, detail, records, jobs, token, subject, address, protocol, outcome }: AuditEntry): LogFields {
   return {
     act,
     name,
     ...(detail !== null && { detail }),
     ...(records !== null && { records }),
+    ...(jobs !== undefined && { jobs }),
     token,
     ...(subject !== null && { subject }),
     address,

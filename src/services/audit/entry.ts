@@ -8,6 +8,8 @@ export interface AuditEntry {
   readonly detail: string | null;
   /** The records that the stream, topic or queue held before the act. Null for another target, or if they could not be counted. */
   readonly records: number | null;
+  /** The jobs or dead letters that a purge has discarded. A source's records also include finished jobs. */
+  readonly jobs?: number;
   readonly isTopic: boolean;
   readonly protocol: Caller["protocol"];
   /** The id of the stored token, or of the one that signed the caller's. Null without one. */

@@ -14,9 +14,10 @@ export function auditRequest<Result>(
   exchange: Exchange,
   acts: readonly Act[],
   perform: () => Promise<Result>,
+  countJobs?: (result: Result) => number,
 ): Promise<Result> {
   // The dashboard uses the Pico protocol under a path of the admin listener.
   const isMounted = (exchange.forwarded ?? exchange).basePath !== "";
   const protocol = isMounted ? "admin" : listener === "pico" ? "pico" : "durable_streams";
-  return auditor.audit(callerOf(exchange, protocol), acts, perform);
+  return auditor.audit(callerOf(exchange, protocol), acts, perform, countJobs);
 }

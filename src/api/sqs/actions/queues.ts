@@ -136,7 +136,8 @@ export const setQueueAttributes: Action = async (call) => {
 
 export const purgeQueue: Action = async (call) => {
   const queue = await call.queue();
-  await call.queues.purge(queue.storedName, "messages");
+  const discard = () => call.queues.purge(queue.storedName, "messages");
+  await call.audit([{ act: "purge_queue", name: queue.storedName }], discard, (count) => count);
   forgetSends(call, queue);
   return null;
 };

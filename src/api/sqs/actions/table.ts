@@ -22,7 +22,7 @@ export function trafficOf(action: string): Traffic {
 /** The actions that remove data, with their acts on the request's queue. With `handler`, the action itself reports those that it has. */
 export const AUDIT_MARKS: Readonly<Record<string, ActName | "handler">> = {
   DeleteQueue: "delete_queue",
-  PurgeQueue: "purge_queue",
+  PurgeQueue: "handler",
   SetQueueAttributes: "handler",
 };
 

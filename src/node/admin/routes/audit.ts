@@ -16,6 +16,7 @@ const AuditedAct = t.Object({
   name: text("The stream, topic, queue, group, subscription, token or node"),
   detail: Nullable(text("Such as the trim point, or the old and the new retention"), "if there is none"),
   records: Nullable(t.Integer({ description: "The records that the stream, topic or queue held before" }), "if they were not counted"),
+  jobs: t.Optional(t.Integer({ description: "Only for a purge: the jobs or dead letters that it has discarded" })),
   isTopic: t.Boolean({ description: "Whether those records were a topic's" }),
   protocol: text("`pico`, `durable_streams`, `admin`, `kafka` or `sqs`"),
   token: Nullable(text("The id of the caller's token, or of the one that signed it"), "without one, or if you may not list it"),

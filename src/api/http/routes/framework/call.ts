@@ -74,8 +74,8 @@ export class Call<Params, Query extends QuerySpec = QuerySpec, Body extends TSch
     this.protocol.respond(this.exchange, 200, text, { "content-type": "application/json", "cache-control": NO_STORE });
 
   /** Runs `perform`, and logs the acts unless it fails without effect. */
-  readonly audit = <T>(acts: readonly Act[], perform: () => Promise<T>): Promise<T> =>
-    auditRequest(this.context, this.protocol.listener, this.exchange, acts, perform);
+  readonly audit = <T>(acts: readonly Act[], perform: () => Promise<T>, countJobs?: (result: T) => number): Promise<T> =>
+    auditRequest(this.context, this.protocol.listener, this.exchange, acts, perform, countJobs);
 
   /**
    * Holds the request open during `wait`. That counts as a live read, and ends like one when the client leaves or the node stops. By

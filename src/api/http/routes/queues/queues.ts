@@ -416,7 +416,7 @@ const redrive = route({
 const purge = route({
   method: "POST",
   path: "/_sys/queues/{queue}/purge",
-  audit: async ({ params, body }) => ({ act: (await body()).dead ? "purge_dead_letters" : "purge_queue", name: params.queue }),
+  audit: "handler",
   permission: requireConsume,
   isDestructive: true,
   summary: "Purge a queue",
@@ -431,7 +431,12 @@ const purge = route({
       "the queue is still taking the dead letters of a redrive",
     ),
   },
-  handle: async (call) => ({ purged: await queuesOf(call).purge(call.params.queue, (await call.body()).dead ? "dead" : "messages") }),
+  handle: async (call) => {
+    const { dead } = await call.body();
+    const name = call.params.queue;
+    const discard = () => queuesOf(call).purge(name, dead ? "dead" : "messages");
+    return { purged: await call.audit([{ act: dead ? "purge_dead_letters" : "purge_queue", name }], discard, (count) => count) };
+  },
 });
 
 export const QUEUE_ROUTES: RouteFamily = {
