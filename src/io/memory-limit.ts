@@ -2,9 +2,11 @@
  * Finds out how much memory this process may use: the lowest limit of its control group and that group's ancestors, or else the
  * machine's memory. The runtime's own figure ignores ancestors, such as a systemd slice or a Kubernetes pod.
  */
+
 import { readFileSync } from "node:fs";
 import { totalmem } from "node:os";
 import { posix } from "node:path";
+import { KIB } from "../lib/limits.ts";
 
 export interface MemoryLimit {
   readonly bytes: number;
@@ -43,9 +45,16 @@ const VERSIONS: readonly CgroupVersion[] = [
   },
 ];
 
-export function readMemoryLimit(read: ReadText = readText, machineBytes: number = totalmem()): MemoryLimit {
+export function readMemoryLimit(read: ReadText = readText, hostBytes: number = totalmem()): MemoryLimit {
+  const machineBytes = Math.min(hostBytes, reportedTotalBytes(read));
   const cgroupBytes = Math.min(...VERSIONS.flatMap((version) => limitsOf(version, read)));
   return cgroupBytes < machineBytes ? { bytes: cgroupBytes, source: "cgroup" } : { bytes: machineBytes, source: "machine" };
+}
+
+/** In an LXC container, as on Proxmox, this file shows the container's limit, while the system call gives the host's memory. */
+function reportedTotalBytes(read: ReadText): number {
+  const kibibytes = Number(/^MemTotal:\s*(\d+) kB$/m.exec(read("/proc/meminfo") ?? "")?.[1]);
+  return kibibytes > 0 ? kibibytes * KIB : Number.POSITIVE_INFINITY;
 }
 
 function limitsOf(version: CgroupVersion, read: ReadText): number[] {

@@ -54,6 +54,7 @@ import { type OpenBackends, type OpenedBackends, openBackends } from "./backends
 import { makeDatabasePrivate } from "./backends/private-database.ts";
 import { watchWalCost } from "./backends/wal-cost.ts";
 import { ClusterSecret } from "./cluster-secret.ts";
+import { memoryLimitFields } from "./config/memory.ts";
 import {
   adminUrlsOf,
   budgetsOf,
@@ -187,6 +188,7 @@ class Node implements RunningNode {
 
   async start(open: OpenBackends): Promise<void> {
     const settings = this.#settings;
+    if (settings.memoryLimit !== undefined) this.#log.info("memory limit", memoryLimitFields(settings.memoryLimit));
     for (const warning of startWarnings(settings)) this.#log.warn(warning);
     // It covers the recovery at the start, and the last upload at the end.
     const guard = new MemoryGuard(systemClock, systemMemory, budgetsOf(settings));

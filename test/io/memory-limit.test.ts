@@ -60,3 +60,8 @@ test("without a limit below it, the machine's memory counts", () => {
   expect(limitOf("4:memory:/\n", version1Mounts(), { "memory/memory.limit_in_bytes": UNLIMITED_IN_VERSION_1 })).toEqual([8192, "machine"]);
   expect(readMemoryLimit(() => null, MACHINE_BYTES)).toEqual({ bytes: MACHINE_BYTES, source: "machine" });
 });
+
+test("a container whose limit shows only in /proc/meminfo does not get the host's memory", () => {
+  const read = (path: string) => (path === "/proc/meminfo" ? "MemTotal:         524288 kB\nMemFree:          400000 kB\n" : null);
+  expect(readMemoryLimit(read, MACHINE_BYTES)).toEqual({ bytes: 512 * MIB, source: "machine" });
+});

@@ -2,8 +2,9 @@
  * `pico open`: serves a backup to readers until it receives a stop signal.
  *
  * It is meant to run in the environment of the original cluster. So of the flags of `pico serve` it declares only `--cluster-id`, which
- * selects the backup, and the variables of the others do not reach it.
+ * selects the backup, and `--memory-limit`. The variables of the others do not reach it.
  */
+
 import { PicoError } from "../../lib/errors.ts";
 import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { budgetsOf, type StorageSettings } from "../../node/config/settings.ts";
@@ -16,6 +17,7 @@ import type { ServeProcess } from "../framework/program-process.ts";
 import { logToStderr, printWarnings, readPlace } from "./copy-command.ts";
 import { readMoment } from "./restore.ts";
 import { announce, firstStopSignal } from "./serve.ts";
+import { chooseMemoryLimit, MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 
 export const OPEN_COMMAND: CommandDefinition = {
   name: "open",
@@ -23,7 +25,7 @@ export const OPEN_COMMAND: CommandDefinition = {
   description: [
     "Starts a node that reads from the backup and writes nothing outside its own memory. It listens on free loopback ports, and prints " +
       "them with a token that can only view. It delivers, exports, trims and deletes nothing, and ignores the variables of pico serve " +
-      "except PICO_CLUSTER_ID. SIGINT or SIGTERM stops it.",
+      "except PICO_CLUSTER_ID and PICO_MEMORY_LIMIT. SIGINT or SIGTERM stops it.",
     "Reads fail if a later backup deletes the generation, so pause the backups first.",
   ],
   operands: [],
@@ -31,6 +33,7 @@ export const OPEN_COMMAND: CommandDefinition = {
     defineCallFlag("--from", "DIR|URI", "an archive or a data directory: a path, or s3://BUCKET/PREFIX", null),
     defineCallFlag("--at", "TIME", "the last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
     defineFlag("--cluster-id", "NAME", "the cluster whose backup is opened", CLUSTER_ID_DEFAULT),
+    MEMORY_LIMIT_FLAG,
   ],
   isClient: false,
   examples: [
@@ -68,7 +71,7 @@ async function open(call: CommandCall): Promise<number> {
 async function openBackup(call: CommandCall, place: StorageSettings): Promise<OpenedGeneration> {
   const { values, self } = call;
   const { clock, random, startNode } = self;
-  const memoryLimit = self.readMemoryLimit?.();
+  const memoryLimit = chooseMemoryLimit(values, self.readMemoryLimit?.());
   const budgets = budgetsOf({ memoryLimit });
   using _guard = new MemoryGuard(clock, systemMemory, budgets);
   const deps = { clusterId: readClusterId(values), clock, random, log: logToStderr(self), onProgress: () => {}, budgets };

@@ -1,7 +1,9 @@
 /** What a node's start and `pico doctor` say about its memory. */
+
 import type { MemoryLimit } from "../../io/memory-limit.ts";
 import { formatBytes } from "../../lib/format-count.ts";
 import { AMPLE_MEMORY_BYTES, MEMORY_BYTES_MIN } from "../../lib/memory-budgets.ts";
+import type { LogFields } from "../../lib/telemetry/log.ts";
 import { backlogBytesOf, budgetsOf, type Settings } from "./settings.ts";
 
 type MemorySettings = Pick<Settings, "memoryLimit" | "wal" | "logCacheBytes" | "blockCacheBytes" | "requestBytesMax">;
@@ -24,6 +26,12 @@ export function describeMemory(settings: MemorySettings): string {
   const limit = memoryLimit === undefined ? "no known limit" : `${formatBytes(memoryLimit.bytes)} (${SOURCES[memoryLimit.source]})`;
   const caches = `${formatBytes(logCacheBytes + blockCacheBytes)} for caches of records`;
   return `${limit}: ${caches}, a backlog of ${formatBytes(backlogBytesOf(settings))}, and requests of up to ${formatBytes(requestBytesMax)}`;
+}
+
+/** Returns the fields of the log line that says which limit a starting node has found. */
+export function memoryLimitFields({ bytes, source }: MemoryLimit): LogFields {
+  const hint = "if the node has less, as under the limit of an ECS task or in gVisor, set --memory-limit";
+  return { limit: formatBytes(bytes), source: SOURCES[source], ...(source === "machine" && { hint }) };
 }
 
 /** Returns null unless the node risks being killed for its memory. */

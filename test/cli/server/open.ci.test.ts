@@ -77,7 +77,7 @@ test("it only reads the archive's bucket, ignores the variables of pico serve, a
     PICO_WAL: `file://${join(site.data, "wal")}`,
     PICO_FILES: join(site.data, "files"),
     PICO_MIRROR: "on",
-    ...Object.fromEntries([...invalid, "MEMORY_LIMIT", "AT"].map((name) => [`PICO_${name}`, "invalid"])),
+    ...Object.fromEntries([...invalid, "AT"].map((name) => [`PICO_${name}`, "invalid"])),
   });
   const [first, exported = "", ...listeners] = (await opened.whenServing()).trimEnd().split("\n");
   expect(first).toMatch(/^opened the backup of \d{4}-.*Z$/);
@@ -119,4 +119,8 @@ test("a missing or wrong --from names the remedy, and creates nothing", async ()
     "has no complete backup below shop.backup/; check --from and --cluster-id",
   );
   expect(fs.readdirSync(folder.path)).toEqual([]);
+});
+
+test("it reads --memory-limit", async () => {
+  expect(await pico("open", "--from", "backup", "--memory-limit", "512")).toContain("is not a size of 64MiB or more");
 });
