@@ -14,6 +14,8 @@ export class FakeCredentials {
   readonly faults: CredentialFault[] = [];
   /** Requests for credentials. The key ids are `KEY1`, `KEY2` and so on, by request. */
   requests = 0;
+  /** Imitates an instance that requires a token, whose response does not reach the container. */
+  isBeyondHopLimit = false;
   readonly #server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: (request) => this.#respond(request) });
 
   get origin(): string {
@@ -58,6 +60,7 @@ export class FakeCredentials {
   async #respond(request: Request): Promise<Response> {
     const { pathname } = new URL(request.url);
     const action = new URLSearchParams(await request.text()).get("Action");
+    if (this.isBeyondHopLimit) return request.method === "PUT" ? new Promise(() => {}) : new Response(null, { status: 401 });
     if (pathname === "/latest/api/token") return new Response("token");
     if (pathname.endsWith("/security-credentials/")) return new Response("pico");
     const id = `KEY${++this.requests}`;

@@ -4,6 +4,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
+import { ignoredParameterWarnings } from "../../node/config/s3-parameters.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
 import { budgetsOf } from "../../node/config/settings.ts";
 import { type CopyReport, formatMoment } from "../../node/ops/backup/report.ts";
@@ -36,7 +37,9 @@ export function readPlace({ values, self }: CommandCall, flag: "--to" | "--from"
   if (given !== null && /^s3(:(?!\/\/)|\/\/)/i.test(given.text)) {
     throw invalidFlagAddress(given, "looks like a mistyped bucket; write s3://BUCKET/PREFIX, or start a directory with ./");
   }
-  return readStoreRoot(values, flag, self.workingDirectory);
+  const place = readStoreRoot(values, flag, self.workingDirectory);
+  if (place?.kind === "s3") printWarnings(self, ignoredParameterWarnings(place.config));
+  return place;
 }
 
 export function logToStderr(self: ProgramProcess, level: "info" | "warn" = "warn"): Logger {

@@ -2,7 +2,7 @@
  * Bucket URIs of `--storage` and `--wal`: `<id>@<scheme>://<path>[?name=value&...]`.
  *
  * The id identifies the bucket and is a signed 16-bit integer. It is optional for the `s3` scheme. Parameters are not
- * percent-decoded, the first occurrence of a name wins, and unknown names are ignored.
+ * percent-decoded, and the first occurrence of a name wins. Only `s3` checks for unknown names.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { MIB, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENTS_IN_FLIGHT_LOCAL, SEGMENTS_IN_FLIGHT_OBJECT } from "../../lib/limits.ts";

@@ -1,7 +1,7 @@
 /**
  * Bucket URIs with the scheme `s3`: `s3://bucket[/prefix][?region=&endpoint=&pathStyle=&s3Express=&sse=&kmsKeyId=&profile=]`.
  *
- * Values are not percent-decoded, and unknown names are ignored. Omitted settings come from the environment (`AWS_*`) and the AWS
+ * Values are not percent-decoded. Omitted settings come from the environment (`AWS_*`) and the AWS
  * profile. So do the credentials, unless `profile` names the profile that has them.
  */
 
@@ -9,6 +9,7 @@ import { isObjectKey } from "../../io/storage/object-key.ts";
 import type { S3Config, S3Encryption } from "../../io/storage/s3/transport/config.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { type BucketUri, hideCredentials } from "./bucket-uri.ts";
+import { intendedParameter, unknownParameters } from "./s3-parameters.ts";
 
 /** S3 allows keys of 1,024 bytes, and our own keys take up to 512. */
 const PREFIX_BYTES_MAX = 256;
@@ -36,6 +37,12 @@ export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Config {
       `the prefix ${JSON.stringify(prefix)} is invalid; expected segments of A-Z a-z 0-9 . _ - separated by /, at most ${PREFIX_BYTES_MAX} bytes`,
     );
   }
+  const ignoredParameters = unknownParameters(uri.parameters);
+  for (const name of ignoredParameters) {
+    const intended = intendedParameter(name);
+    if (intended === null || uri.parameters.has(intended)) continue;
+    throw read.invalid(`parameter ${JSON.stringify(name)} is unknown and would have no effect; write ${intended}, or remove it`);
+  }
   const profile = read.text("profile");
   return {
     bucket,
@@ -46,6 +53,7 @@ export function s3ConfigFromUri(uri: BucketUri, flag: string): S3Config {
     isExpress: read.boolean("s3Express") ?? EXPRESS_BUCKET.test(bucket),
     encryption: readEncryption(read),
     ...(profile !== null && { profile }),
+    ...(ignoredParameters.length > 0 && { ignoredParameters }),
   };
 }
 

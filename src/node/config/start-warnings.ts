@@ -1,10 +1,20 @@
 /** What a starting node says about its settings. */
+
 import { memoryWarning } from "./memory.ts";
 import { automaticRangeWarning } from "./node-id.ts";
+import { ignoredParameterWarnings } from "./s3-parameters.ts";
 import { authWarning, type Settings, unreachableAddressWarning } from "./settings.ts";
 
 export function startWarnings(settings: Settings): string[] {
-  const checks = [unreachableAddressWarning, automaticRangeWarning, authWarning, memoryWarning, retentionWarning];
+  const checks = [
+    unreachableAddressWarning,
+    automaticRangeWarning,
+    authWarning,
+    memoryWarning,
+    retentionWarning,
+    acceptMissingWarning,
+    parameterWarnings,
+  ];
   return checks.flatMap((check) => check(settings) ?? []);
 }
 
@@ -12,4 +22,15 @@ export function startWarnings(settings: Settings): string[] {
 function retentionWarning({ isRetentionPaused, isOpenedBackup }: Settings): string | null {
   if (isRetentionPaused !== true || isOpenedBackup === true) return null;
   return "retention is paused by --pause-retention; this node trims, compacts and expires nothing";
+}
+
+function acceptMissingWarning({ acceptsMissing }: Settings): string | null {
+  if (!acceptsMissing) return null;
+  return "--accept-missing is set; remove it and PICO_ACCEPT_MISSING once the node is ready, or a later start accepts the next loss without asking";
+}
+
+/** The WAL usually has the URI of the storage. */
+export function parameterWarnings({ storage, wal, files }: Settings): string[] {
+  const warnings = [storage, wal, files].flatMap((place) => (place?.kind === "s3" ? ignoredParameterWarnings(place.config) : []));
+  return [...new Set(warnings)];
 }

@@ -87,3 +87,15 @@ test("rejects an endpoint with a password without revealing it", () => {
   expect(message).toContain("endpoint");
   expect(message).not.toContain("secret");
 });
+
+test.each([
+  ["kmsKeyID", "kmsKeyId"],
+  ["sse-kms-key-id", "kmsKeyId"],
+  ["SSE", "sse"],
+  ["ServerSideEncryption", "sse"],
+  ["path_style", "pathStyle"],
+  ["endpiont", "endpoint"],
+  ["amp;region", "region"],
+])("rejects the parameter %s, which resembles %s", (name, intended) => {
+  expect(errorOf(`s3://logs?${name}=value`)).toEndWith(`"${name}" is unknown and would have no effect; write ${intended}, or remove it`);
+});

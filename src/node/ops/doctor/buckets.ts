@@ -10,13 +10,16 @@ import { systemRandom } from "../../../lib/random.ts";
 import { silentLogger } from "../../../lib/telemetry/log.ts";
 import { bucketSettingWarnings, undeletedProbeWarning } from "../../backends/bucket-check.ts";
 import type { Settings } from "../../config/settings.ts";
+import { parameterWarnings } from "../../config/start-warnings.ts";
 import type { Finding } from "./finding.ts";
 
 /** S3 rejects requests whose timestamp is off by 15 minutes. Smaller skews still work. */
 const SKEW_MS_REJECTED = 15 * 60_000;
 const SKEW_MS_OK = 60_000;
 
-export async function* checkBuckets({ storage, wal, clusterId }: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+export async function* checkBuckets(settings: Settings, clock: Clock): AsyncGenerator<Finding, void, undefined> {
+  const { storage, wal, clusterId } = settings;
+  for (const detail of parameterWarnings(settings)) yield { level: "warn", what: "bucket URI", detail };
   const objects = storage.kind === "s3" ? storage.config : null;
   if (objects !== null) yield* checkBucketAccess("objects bucket", objects, clusterId, clock);
   const isOther = wal.kind === "s3" && (objects === null || !sameS3Location(objects, wal.config));

@@ -22,6 +22,8 @@ export interface S3Config {
   readonly profile?: string;
   /** Server-side encryption. Null uses the bucket's default. */
   readonly encryption: S3Encryption | null;
+  /** The unknown names among the parameters of its URI, for a warning. @default none */
+  readonly ignoredParameters?: readonly string[];
 }
 
 /** Private network suffixes: Kubernetes, mDNS (RFC 6762), home networks (RFC 8375) and office networks. */

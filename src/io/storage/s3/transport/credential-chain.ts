@@ -23,6 +23,10 @@ const ALL_SOURCES = "the environment, the profile, or a container or instance ro
 const INSTANCE = "the instance metadata service";
 /** How the container and instance providers, which drop the original error, describe a service that does not respond. */
 const NO_RESPONSE = /TimeoutError|ECONN|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EAI_AGAIN|socket hang up|aborted|Unable to connect/;
+/** With a hop limit of 1, the response with the session token is dropped on its way into a container. */
+const HOP_LIMIT_ADVICE =
+  "in a container on an EC2 instance that has a role, raise the hop limit of IMDSv2: " +
+  "aws ec2 modify-instance-metadata-options --instance-id ID --http-put-response-hop-limit 2";
 
 interface Source {
   readonly name: string;
@@ -37,20 +41,22 @@ interface Source {
 export async function loadCredentials(region: string, profile: string | undefined, signal: AbortSignal): Promise<Credentials> {
   const requests = new ServiceRequests(signal);
   const failures: CredentialError[] = [];
+  let advice = "";
   for (const { name, isConfigured, load } of sourcesOf(region, profile, requests)) {
     if (!isConfigured) continue;
     try {
       return await load();
     } catch (error) {
       const kind = requests.isOutage ? "outage" : kindOf(name, error);
-      if (kind !== null) failures.push(new CredentialError(kind, `cannot get credentials from ${name}: ${describe(error)}`));
+      if (name === INSTANCE && isUnanswered(error)) advice = ` (${INSTANCE} did not respond; ${HOP_LIMIT_ADVICE})`;
+      if (kind !== null) failures.push(new CredentialError(kind, `cannot get credentials from ${name}: ${describe(error)}${advice}`));
       if (signal.aborted || (error as { readonly tryNextLink?: boolean }).tryNextLink !== true) break;
     }
   }
   throw (
     failures.find(({ kind }) => kind !== "refusal") ??
     failures[0] ??
-    new CredentialError("refusal", `found no credentials in ${profile === undefined ? ALL_SOURCES : `the profile ${profile}`}`)
+    new CredentialError("refusal", `found no credentials in ${profile === undefined ? ALL_SOURCES : `the profile ${profile}`}${advice}`)
   );
 }
 
@@ -89,6 +95,11 @@ function sourcesOf(region: string, profile: string | undefined, requestHandler: 
       load: () => fromInstanceMetadata({ maxRetries: 1 })(),
     },
   ];
+}
+
+/** After a token request has timed out, the provider goes on without a token, and gets 401 if the instance requires one. */
+function isUnanswered(error: unknown): boolean {
+  return statusOf(error) === 401 || /TimeoutError|ETIMEDOUT/.test(messageOf(error));
 }
 
 function endChain(error: Error): never {

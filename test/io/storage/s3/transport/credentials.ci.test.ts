@@ -1,6 +1,8 @@
 /** Tests outages and refusals of every source of credentials, through a store. */
+
 import { afterEach, describe, expect, test } from "bun:test";
 import { S3ObjectStore } from "../../../../../src/io/storage/s3/s3-object-store.ts";
+import { loadCredentials } from "../../../../../src/io/storage/s3/transport/credential-chain.ts";
 import { systemRandom } from "../../../../../src/lib/random.ts";
 import { checkBucket } from "../../../../../src/node/backends/bucket-check.ts";
 import { CREDENTIAL_SOURCES, type CredentialSource, FakeCredentials } from "../../../../support/fake-credentials.ts";
@@ -154,6 +156,19 @@ test.each([
     service.faults.push(fault, fault);
     expect(await messageOfFailure(start())).toContain(message);
     expect(service.requests).toBe(source === "instance" ? 2 : 1);
+  },
+  TEST_MS,
+);
+
+test.each(["the token", "the credentials"])(
+  "the error names the hop limit if the instance's response with %s does not arrive",
+  async (lost) => {
+    const { service } = await setUp("instance");
+    if (lost === "the token") service.isBeyondHopLimit = true;
+    else service.faults.push("silence", "silence");
+    expect(await messageOfFailure(loadCredentials("us-east-1", undefined, new AbortController().signal))).toContain(
+      "--http-put-response-hop-limit 2",
+    );
   },
   TEST_MS,
 );
