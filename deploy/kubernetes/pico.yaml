@@ -10,6 +10,7 @@ metadata:
     ignore-check.kube-linter.io/unset-cpu-requirements: A node that a CPU limit throttles can miss heartbeats and be fenced.
 spec:
   replicas: 3
+  # Before Kubernetes 1.34, a rolling update ignores this with the policy Parallel. --shutdown-drain-sec still spaces the stops.
   minReadySeconds: 10
   serviceName: pico-nodes
   # The pod pico-1 is node 1.
