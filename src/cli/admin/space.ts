@@ -1,9 +1,11 @@
 /** `pico admin space`: the streams and topics that take the most space. */
+
 import { formatBytes } from "../../lib/format-count.ts";
 import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import { SPACE_ITEMS_DEFAULT, type Space, type SpaceItem } from "../../node/admin/schemas/space.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
 import { AdminClient } from "./client.ts";
 import { printReply } from "./output.ts";
 
@@ -39,6 +41,9 @@ export const ADMIN_SPACE_COMMAND: CommandDefinition = {
     const prefix = given === "" || given.startsWith("/") ? given : `/${given}`;
     const reply = await (await AdminClient.of(call)).space(prefix, limit);
     await printReply(call, reply, toLines);
+    for (const { name } of reply.body.items.filter(({ isQueueSource }) => isQueueSource)) {
+      printNote(call.self, `${name} holds a queue's jobs, which a delete, a trim or a retention would lose; see pico queue describe`);
+    }
     if (reply.body.complete) return 0;
     call.self.errors.write("pico: the store failed or took too long, so sizes may be too low; see the node's log\n");
     return 1;

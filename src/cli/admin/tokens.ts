@@ -74,6 +74,7 @@ const ISSUE_COMMAND: CommandDefinition = {
     const reply = await (await AdminClient.of(call)).issueToken(id, scope);
     await printReply(call, reply, ({ token }) => [token]);
     call.self.errors.write(`${toPlainLine(`issued id=${id} ${describeScope(reply.body)}`)}\n`);
+    if (call.self.isErrorsTerminal) noteOpenPrefixes(call, reply.body.scope);
     return 0;
   },
 };
@@ -93,6 +94,14 @@ const REVOKE_COMMAND: CommandDefinition = {
     return 0;
   },
 };
+
+function noteOpenPrefixes({ self }: CommandCall, { streams = [] }: ScopeInput): void {
+  for (const matcher of streams) {
+    if (!("prefix" in matcher) || !/[\p{L}\p{N}]$/u.test(matcher.prefix)) continue;
+    const { prefix } = matcher;
+    printNote(self, `the prefix ${prefix} also covers names such as ${prefix}2; for only the names below it, issue a token for ${prefix}/`);
+  }
+}
 
 function readId({ operands: [text = ""] }: CommandCall): string {
   return parseTokenId({ text, origin: ID_OPERAND.name });

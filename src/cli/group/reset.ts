@@ -1,4 +1,5 @@
 /** `pico group reset`: moves a consumer group to the start, the end, a time or an offset. */
+
 import type { GroupTarget } from "../../client/group/options.ts";
 import { parseUnit } from "../../client/group/unit-name.ts";
 import type { GroupResetOptions } from "../../client/pico/group.ts";
@@ -7,6 +8,7 @@ import { parseStreamOperand } from "../connection/open-stream.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
+import { printNote } from "../framework/print-note.ts";
 import { printLines } from "../output/stream-lines.ts";
 import { PART_FLAGS, readPart } from "../streams/part-flags.ts";
 import { parseTime } from "../streams/read-flags.ts";
@@ -41,9 +43,15 @@ export const GROUP_RESET_COMMAND: CommandDefinition = {
     const { operands, values, self } = call;
     const to = readTarget(values, self.clock.nowMs());
     const scope = readScope(operands[1], values);
-    const positions = await (await openGroupOperand(call)).reset({ to, ...scope });
+    const group = await openGroupOperand(call);
+    const previous = self.isErrorsTerminal ? await group.offsets() : {};
+    const positions = await group.reset({ to, ...scope });
     const lines = Object.entries(positions).map(([unit, position]) => `${unit} position=${position}`);
     await printLines(self, lines);
+    for (const [unit, { position }] of Object.entries(previous)) {
+      if (unit in positions && positions[unit] !== position)
+        printNote(self, `${unit} was at ${position}; --offset ${position} moves it back`);
+    }
     return 0;
   },
 };

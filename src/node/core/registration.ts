@@ -71,6 +71,7 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
       counter,
       [...keptSlots(), ...raised, ...bootstrapCommands(metadata.view, settings.bootstrapToken ?? null)],
     );
+  warnOfReturningToken(deps);
   let node = { nodeId, nodeEpoch: settings.nodeEpoch ?? Math.max(clock.nowMs(), (replaces ?? -1) + 1) };
   let outcome = await register(node);
   // A rejected command still uses up its epoch in the log, and a clock that is running behind would propose that epoch forever.
@@ -86,6 +87,15 @@ export async function registerNode(deps: RegistrationDeps, addresses: Addresses,
   const firstStreamId = metadata.view.registration(node)?.streamIdBlocks.at(-1);
   if (firstStreamId !== undefined) ids.add(firstStreamId);
   return node;
+}
+
+/** The view forgets a revoked token, so a node cannot tell one from a new token. */
+function warnOfReturningToken({ settings: { bootstrapToken = null }, metadata: { view }, log }: RegistrationDeps): void {
+  if (bootstrapToken === null || view.token(bootstrapToken.id) !== null || view.appliedIndex === 0) return;
+  log.warn(
+    "storing the bootstrap token, which this cluster does not have; if you had revoked it, remove it from the nodes' settings and revoke it again",
+    { id: bootstrapToken.id },
+  );
 }
 
 function isNameTaken(outcome: Outcome, { nodeEpoch }: RegistrationName): boolean {

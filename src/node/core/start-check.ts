@@ -35,6 +35,9 @@ export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
   if (!acceptsMissing) return [];
   await acceptUnsharedStores(deps);
   for (const obstacle of obstacles) log.warn(describeAccepted(obstacle, "--accept-missing"));
+  if (obstacles.some(({ kind }) => kind === "lost_wal")) {
+    log.warn("if the missing WAL turns up again, copy it elsewhere before a node starts on it, because that node deletes it");
+  }
   await acceptMissingObjects({ ...deps, clusterId }, log);
   return obstacles;
 }

@@ -99,7 +99,9 @@ export class Authenticator {
     const grant = (await verify()) ?? ((await this.#awaitView()) ? await verify() : null);
     if (grant !== null) return grant;
     const remedy =
-      this.deps.metadata.view.tokenCount === 0 ? "no token exists yet, so create the first with pico auth init" : "get a new one";
+      this.deps.metadata.view.tokenCount === 0
+        ? "no token exists yet, so create the first with pico auth init. If this cluster had tokens, it has started on an empty database; stop it, and check its settings or restore a backup"
+        : "get a new one";
     throw unauthenticated(`the token is unknown, revoked or expired; ${remedy}`);
   }
 

@@ -372,3 +372,18 @@ test("a node records the loss even if a peer has a marker of the new history at 
   expect(await host.tryStart()).toBe("corrupt");
   behind.abandon();
 });
+
+test("a start that accepts the loss of a WAL says how to keep that WAL if it turns up", async () => {
+  const host = new Host();
+  const core = await host.start();
+  await settled(core.streams.create({ ...create, name: "/known", records: [record("1")] }));
+  core.abandon();
+  host.walOf = (nodeId) => new LocalWalHost().walOf(nodeId);
+  await host.clock.advance(10);
+  const next = await host.open(true);
+  const starting = next.start(NO_ADDRESSES);
+  await host.clock.advance(20_000);
+  await settled(starting);
+  next.abandon();
+  expect(host.noted.lines.map(({ text }) => text)).toContainEqual(expect.stringContaining("copy it elsewhere"));
+});

@@ -1,4 +1,5 @@
 /** Issuing, listing and revoking tokens through the admin API, anonymous access, and the bootstrap token. */
+
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,6 +8,8 @@ import { ROOT_SCOPE, type ScopeInput } from "../../../src/lib/auth/scope.ts";
 import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
+import { noted } from "../../support/noted-log.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { ALL, AUTH, issue, ok, READ_WRITE, ROOT, revoke, send, settingsIn, statusOf } from "./secure-cluster.ts";
 
 let node: MemoryNode;
@@ -184,4 +187,19 @@ test("tokens can be issued before auth is on, and survive a restart, as does the
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
+});
+
+test("a start that brings back a revoked bootstrap token says so", async () => {
+  await using folder = await makeTemporaryFolder();
+  for (const isBack of [false, true]) {
+    const { log, lines } = noted();
+    await using started = await MemoryNode.start({ ...settingsIn(folder.path), auth: AUTH }, log);
+    expect(lines.some(({ text }) => text.includes("if you had revoked it"))).toBe(isBack);
+    await revoke(started, "root");
+  }
+}, 60_000);
+
+test("a node without any token tells the holder of one that its database may be the wrong one", async () => {
+  await using empty = await MemoryNode.start({ auth: { isRequired: true, bootstrapToken: null } });
+  expect(await (await send(ROOT, `${empty.pico}/orders`)).text()).toContain("check its settings or restore a backup");
 });

@@ -54,7 +54,10 @@ export function buildAck(exchange: Exchange, status: 200 | 204, exposed: string)
 export function buildRedirect(exchange: Exchange, location: string, exposed: string): Response {
   const head: ResponseHeaders = { location, "cache-control": NO_STORE };
   addCorsHeaders(exchange, head, exposed);
-  return new Response(null, { status: 307, headers: head });
+  // By default, curl follows no redirect and exits with 0, so an empty response would look like a successful append.
+  const isCurl = exchange.method !== "HEAD" && exchange.headers["user-agent"]?.startsWith("curl/") === true;
+  const notice = "nothing was read or changed, because another node serves this request; run curl with -L to follow the redirect\n";
+  return new Response(isCurl ? notice : null, { status: 307, headers: head });
 }
 
 /** A shared cache must not store what only some tokens may read. */

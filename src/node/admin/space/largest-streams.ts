@@ -1,4 +1,5 @@
 /** Ranks streams and topics by the space that they take. A survey picks the candidates, which are then measured more closely. */
+
 import { retainedRangeOf } from "../../../engine/objects/retained-range.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
@@ -7,6 +8,7 @@ import { OFFSET_MAX } from "../../../lib/limits.ts";
 import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { streamDirectory } from "../../../services/export/formats/paths.ts";
+import { queuesOf } from "../../../services/queues/directory.ts";
 import type { Space, SpaceItem } from "../schemas/space.ts";
 import { type Survey, type SurveyDeps, surveySpace } from "./survey.ts";
 
@@ -55,7 +57,8 @@ export class LargestStreams {
     // The errors of the estimates cancel out in their sum, so correcting only the largest ones would make it too low.
     const keptBytes = kept.reduce((sum, candidate) => sum + bytesOf(candidate), 0);
     totalBytes = count === kept.length ? keptBytes : Math.max(totalBytes, keptBytes);
-    return { items: largest(kept, limit).map(toItem), count, totalBytes, complete: survey.isComplete };
+    const items = largest(kept, limit).map((candidate) => toItem(deps.node.metadata.view, candidate));
+    return { items, count, totalBytes, complete: survey.isComplete };
   }
 }
 
@@ -114,7 +117,8 @@ function largest(candidates: readonly Candidate[], count: number): Candidate[] {
   return candidates.toSorted((left, right) => bytesOf(right) - bytesOf(left)).slice(0, count);
 }
 
-function toItem(candidate: Candidate): SpaceItem {
+function toItem(view: View, candidate: Candidate): SpaceItem {
   const { name, kind, recordBytes, payloadBytes, fileBytes } = candidate;
-  return { name, kind, bytes: bytesOf(candidate), recordBytes, payloadBytes, fileBytes };
+  const isQueueSource = (kind === "stream" || kind === "topic") && queuesOf(view, name).length > 0;
+  return { name, kind, ...(isQueueSource && { isQueueSource }), bytes: bytesOf(candidate), recordBytes, payloadBytes, fileBytes };
 }

@@ -1,0 +1,37 @@
+/** Commands that do as they are told, but say what their user may not expect. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { runProgram } from "../../src/cli/program.ts";
+import { MemoryNode } from "../support/memory-node.ts";
+import { FakeProcess } from "./fake-process.ts";
+
+let node: MemoryNode;
+beforeAll(async () => {
+  node = await MemoryNode.start();
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+/** Returns what a terminal shows of stderr. */
+async function pico(line: string, input = ""): Promise<string> {
+  const environment = { PICO_ENDPOINT: node.pico, PICO_ADMIN_ENDPOINT: node.admin };
+  const self = new FakeProcess({ environment, input, isErrorsTerminal: true });
+  expect(await runProgram(line.split(" "), self)).toBe(0);
+  return self.errorText;
+}
+
+test("admin tokens issue says what a prefix without a slash also covers", async () => {
+  expect(await pico("admin tokens issue wide --prefix /logs --read")).toContain("also covers names such as /logs2");
+  expect(await pico("admin tokens issue narrow --prefix /logs/ --read")).not.toContain("also covers");
+});
+
+test("group reset prints the position that it replaces", async () => {
+  await pico("create /clicks");
+  await pico("append /clicks", "a\nb\n");
+  expect(await pico("group reset billing /clicks --offset 1")).toBe("");
+  expect(await pico("group reset billing /clicks --to end")).toContain("/clicks was at 1; --offset 1 moves it back");
+});
+
+test("admin space names the sources of queues", async () => {
+  await pico("create /debug");
+  await pico("queue create emails");
+  expect((await pico("admin space")).match(/\S+(?= holds a queue's jobs)/g)).toEqual(["/emails"]);
+});
