@@ -25,7 +25,7 @@ import { IMPORT_FORMATS, QUOTINGS, type ReadOptions } from "./input/reader.ts";
 import { RecordScanner } from "./record-scanner.ts";
 import { ImportRun } from "./run.ts";
 import { findSources } from "./sources.ts";
-import { checkTableFiles } from "./tables/table-files.ts";
+import { checkTableFiles } from "./table-files.ts";
 
 /** Time to read that a file will be appended again, and to stop that. A prompt would hang the scripts that run in a terminal. */
 const REPEAT_PAUSE_SECONDS = 10;

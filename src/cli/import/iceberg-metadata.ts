@@ -1,11 +1,11 @@
 /** Reads what an import needs to know from the metadata of an Iceberg table. */
 import fs from "node:fs/promises";
 import { join } from "node:path";
-import { utf8Decoder } from "../../../lib/bytes.ts";
-import { messageOf } from "../../../lib/errors.ts";
-import { isObject } from "../../../lib/json-value.ts";
-import { InvalidFile } from "../input/invalid-file.ts";
-import { compareNames } from "../sources.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { messageOf } from "../../lib/errors.ts";
+import { isObject } from "../../lib/json-value.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import { compareNames } from "./sources.ts";
 
 export const ICEBERG_METADATA = "metadata";
 

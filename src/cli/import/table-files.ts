@@ -3,13 +3,13 @@
  * rewritten ones, unfinished writes and metadata. A file that the user has named may be wanted as it is, so it only gets a note.
  */
 import { dirname, join, relative, sep } from "node:path";
-import { listDirectory } from "../../../io/storage/file/path-info.ts";
-import { isPicoError } from "../../../lib/errors.ts";
-import { InvalidFile } from "../input/invalid-file.ts";
-import type { RecordScannerDeps } from "../record-scanner.ts";
-import { HIDDEN_NAME, type Source } from "../sources.ts";
+import { listDirectory } from "../../io/storage/file/path-info.ts";
+import { isPicoError } from "../../lib/errors.ts";
 import { DELTA_LOG, readDeltaLog } from "./delta-log.ts";
 import { ICEBERG_METADATA, isAppendOnly, newestMetadata } from "./iceberg-metadata.ts";
+import { InvalidFile } from "./input/invalid-file.ts";
+import type { RecordScannerDeps } from "./record-scanner.ts";
+import { HIDDEN_NAME, type Source } from "./sources.ts";
 
 export interface TableCheckDeps extends RecordScannerDeps {
   readonly note: (text: string) => void;

@@ -1,11 +1,11 @@
 /** Replays the log of a Delta table, to learn which of the files in its directory hold its current rows. */
 import { join, resolve } from "node:path";
-import { listDirectory } from "../../../io/storage/file/path-info.ts";
-import { utf8Decoder } from "../../../lib/bytes.ts";
-import { isObject } from "../../../lib/json-value.ts";
-import type { ReadOptions } from "../input/reader.ts";
-import { RecordScanner, type RecordScannerDeps } from "../record-scanner.ts";
-import { percentDecoded, type Source } from "../sources.ts";
+import { listDirectory } from "../../io/storage/file/path-info.ts";
+import { utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/json-value.ts";
+import type { ReadOptions } from "./input/reader.ts";
+import { RecordScanner, type RecordScannerDeps } from "./record-scanner.ts";
+import { percentDecoded, type Source } from "./sources.ts";
 
 export const DELTA_LOG = "_delta_log";
 
