@@ -1,70 +1,7 @@
 /** A handler's steps, sleeps and waits, against a node in memory. Each worker runs one delivery. */
 import { describe, expect, test } from "bun:test";
-import { PermanentError, PicoClient, SnoozeError } from "../../../src/client/index.ts";
-import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
-
-const DAY_MS = 86_400_000;
-
-class Scene {
-  readonly cluster = new PayloadCluster();
-  /** What the workers have passed to `onError`. */
-  readonly errors = [];
-  /** The names of the functions that have run. */
-  readonly ran = [];
-  /** Added to the workers' monotonic clock, as by a pause of their process. */
-  pausedMs = 0;
-  intercept = (_url, _body, send) => send();
-
-  static async withJob(settings = {}) {
-    const scene = new Scene();
-    scene.node = await scene.cluster.start();
-    const { url } = scene.node;
-    const clock = {
-      nowMs: () => Date.now(),
-      monotonicMs: () => scene.pausedMs,
-      schedule(delayMs, run) {
-        // Only the pauses for retries and branches are this short. No lease or request of these tests may time out.
-        const handle = delayMs <= 1000 ? setTimeout(run, delayMs) : undefined;
-        return { cancel: () => clearTimeout(handle) };
-      },
-    };
-    const intercepted = (target, init) => scene.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
-    scene.queue = new PicoClient({ url, seams: { clock, fetch: intercepted } }).queue("jobs");
-    await scene.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
-    scene.job = scene.queue.job(await scene.queue.send("order"));
-    return scene;
-  }
-
-  /** Returns a step's function. */
-  does(name, value = name) {
-    return () => {
-      this.ran.push(name);
-      return value;
-    };
-  }
-
-  /** Runs one delivery, and returns the job's outcome or state after it. */
-  async deliver(handler) {
-    const stop = new AbortController();
-    const once = (message) => {
-      stop.abort();
-      return handler(message);
-    };
-    await this.queue.work(once, { concurrency: 1, signal: stop.signal, onError: (error) => this.errors.push(error.message) });
-    const { state, outcome } = await this.job.describe();
-    return outcome ?? state;
-  }
-
-  async records() {
-    return (await this.job.steps()).map(({ type, name }) => `${type} ${name}`);
-  }
-
-  [Symbol.asyncDispose]() {
-    return this.cluster[Symbol.asyncDispose]();
-  }
-}
-
-const fail = () => Promise.reject(new Error("no luck"));
+import { PermanentError, SnoozeError } from "../../../src/client/index.ts";
+import { DAY_MS, fail, Scene } from "./step-scene.ts";
 
 describe("a step", () => {
   test("runs once, and gives parsed JSON even in the run that has made it", async () => {
@@ -180,6 +117,30 @@ describe("a step", () => {
     };
     await scene.deliver((message) => run(message).then(fail));
     expect([(await scene.records()).length, await scene.deliver(run), scene.ran.length]).toEqual([7, "succeeded", 7]);
+  });
+
+  test("stores the undefined elements of an array as null", async () => {
+    await using scene = await Scene.withJob();
+    const values = [];
+    const handler = async (message) => values.push(await message.step("notify", () => Promise.all([Bun.sleep(0), [undefined]])));
+    expect([await scene.deliver(handler), values, scene.errors]).toStrictEqual(["succeeded", [[null, [null]]], []]);
+  });
+
+  test("warns once of the getters that a class loses, also inherited and nested ones", async () => {
+    await using scene = await Scene.withJob();
+    class Answer {
+      parts = ["hello"];
+      get text() {
+        return this.parts.join("");
+      }
+    }
+    class LongAnswer extends Answer {}
+    const values = [];
+    const handler = async (message) => {
+      for (const name of ["a", "b"]) values.push(await message.step(name, () => ({ answer: new LongAnswer(), url: new URL("a:b") })));
+    };
+    expect([await scene.deliver(handler), values[1]]).toEqual(["succeeded", { answer: { parts: ["hello"] }, url: "a:b" }]);
+    expect(scene.errors).toEqual([expect.stringContaining('the value of the step "a" is stored without "text",')]);
   });
 
   test.each([

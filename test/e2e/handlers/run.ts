@@ -75,15 +75,16 @@ async function findFailures(runtime: string, stage: Stage, cases: Case[], repeat
       const mayBeSlowness = violations.every(
         ({ law }) => law === LAW_WITH_DEADLINE || (LAWS_OF_PAUSES.includes(law) && history.wasStalled),
       );
-      if (mayBeSlowness && repeatsLeft > 0) doubtful.push(history.case);
-      else failures.push(history);
+      if (mayBeSlowness && repeatsLeft > 0) {
+        console.log(`${runtime}: seed ${history.case.seed} runs again, since the machine may have been busy: ${violations[0].text}`);
+        doubtful.push(history.case);
+      } else failures.push(history);
     }
     console.log(
       `${runtime}: ${Math.min(from + batchSize, cases.length)} of ${cases.length} programs have run, and ${failures.length} failed`,
     );
   }
   if (doubtful.length === 0) return failures;
-  console.log(`${runtime}: repeating the seeds that a busy machine may have disturbed: ${doubtful.map(({ seed }) => seed).join(" ")}`);
   return [...failures, ...(await findFailures(runtime, stage, doubtful, repeatsLeft - 1))];
 }
 
