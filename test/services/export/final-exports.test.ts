@@ -156,6 +156,7 @@ test("an append that is not durable yet when its stream is deleted is exported t
   await stage.wait(appended);
   await stage.finish();
   expect(await stage.exported()).toBe("abcd");
+  expect(stage.warnings).toEqual([]);
 });
 
 test("an open transaction does not hold up the final export, and what it hides is logged", async () => {
