@@ -73,6 +73,7 @@ const processes: Stage = [
   secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
+  program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "120", "--batch", "60"], 240, 10),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
   // Five clients, and the script and six seeds of the differential test.
   tuned(program("SQS clients and ElasticMQ", "test/e2e/sqs/run.ts", [], 13, 8)),
@@ -130,6 +131,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
   long: [
     [program("broken variants", "test/simulation/variants.ts", [], 40, 20)],
     [program("model of queues, 20,000 seeds", "test/services/queues/model/run.ts", ["--seeds", "20000", "--every-set-up"], 21_000, 120)],
+    [program("generated handlers, 5,000 seeds", "test/e2e/handlers/run.ts", ["--seeds", "5000"], 10_000, 60)],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
     [
       program(

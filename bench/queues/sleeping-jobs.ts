@@ -62,7 +62,7 @@ async function handle(message: QueueMessage): Promise<void> {
 /** Runs a worker until `during` has ended. */
 async function withWorker(during: () => Promise<void>): Promise<void> {
   const stopping = new AbortController();
-  const working = queue.work(handle, { concurrency: CONCURRENCY, signal: stopping.signal });
+  const working = queue.work(handle, { concurrency: CONCURRENCY, sleepAfterMs: 0, signal: stopping.signal });
   await during();
   stopping.abort();
   await working;

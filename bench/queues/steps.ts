@@ -19,7 +19,7 @@ import { CONCURRENCY } from "./systems.ts";
 const WARM_UP_MS = 3000;
 const SIGNAL_SAMPLES = 100;
 /** Long enough for a job to have gone to sleep. */
-const SETTLE_MS = 30;
+const SETTLE_MS = 350;
 
 type Measurement = Readonly<Record<"jobsPerSecond" | "serverCpuMs" | "clientCpuMs" | "signalMs" | "signalP99Ms", number>>;
 
