@@ -27,7 +27,7 @@ from .outcomes import Outcome, describe_failure
 from .output import Output
 from .routes import Routes
 from .signals import is_request_to_exit
-from .steps import Steps
+from .steps.delivery import Steps
 
 #: A handler that has written nothing for this long gets a request that only reports its start.
 START_DELAY_SECONDS = 0.1

@@ -13,7 +13,7 @@ from .._paths import REF
 from .._records import Record
 from .cancellation import Cancellation
 from .output import Output
-from .steps import Steps
+from .steps.delivery import Steps
 
 P = ParamSpec("P")
 

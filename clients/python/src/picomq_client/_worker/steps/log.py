@@ -12,11 +12,11 @@ import threading
 import time
 from typing import Literal
 
-from .._concurrency.scope import entered
-from .._errors import PicoError
-from .._json import Document, encode_json, json_object
-from .leases import Lease, Leases
-from .routes import Routes
+from ..._concurrency.scope import entered
+from ..._errors import PicoError
+from ..._json import Document, encode_json, json_object
+from ..leases import Lease, Leases
+from ..routes import Routes
 
 #: Each name has one of each at most: a step's value, the start of a wait, and the end of that wait.
 Kind = Literal["value", "start", "end"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import inspect
 from collections.abc import Collection
 
-from .._durations import DAY, Seconds, clamped_seconds, to_milliseconds
-from .._errors import PermanentError
-from .._json import encode_json
+from ..._durations import DAY, Seconds, clamped_seconds, to_milliseconds
+from ..._errors import PermanentError
+from ..._json import encode_json
 
 RECORDS_MAX = 1000
 VALUE_BYTES_MAX = 1024 * 1024

@@ -24,17 +24,17 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from .._concurrency.loops import call_back
-from .._concurrency.scope import Aborted, current_scope
-from .._durations import Seconds
-from .._errors import LeaseLost, PermanentError, PicoError, Snooze
-from .._json import Document, encode_json
-from .._log import log
-from . import step_checks
-from .cancellation import Cancellation
-from .leases import Lease, Leases
-from .routes import Routes
-from .step_log import StepLog
+from ..._concurrency.loops import call_back
+from ..._concurrency.scope import Aborted, current_scope
+from ..._durations import Seconds
+from ..._errors import LeaseLost, PermanentError, PicoError, Snooze
+from ..._json import Document, encode_json
+from ..._log import log
+from ..cancellation import Cancellation
+from ..leases import Lease, Leases
+from ..routes import Routes
+from . import checks
+from .log import StepLog
 
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
 CONFIRMED_SECONDS = 0.1
@@ -120,7 +120,7 @@ class Steps:
             raise self._halt
         if self._has_handler_ended and not call.ancestors:
             raise RuntimeError(f"the handler has ended before the step {call.name!r}; wait for each step in the handler")
-        step_checks.check_name(call.name, self._used_names)
+        checks.check_name(call.name, self._used_names)
         self._failures.pop(call.name, None)
         if self._failures:
             raise self._explain_failure()
@@ -133,9 +133,9 @@ class Steps:
                     self._log.refresh()
                     return work()
                 except PicoError as error:
-                    if self._failures.get(call.name) is error or error.code not in step_checks.REJECTION_CODES:
+                    if self._failures.get(call.name) is error or error.code not in checks.REJECTION_CODES:
                         raise
-                    raise step_checks.mistake(call.name, f"cannot be stored: {error.args[0]}") from None
+                    raise checks.mistake(call.name, f"cannot be stored: {error.args[0]}") from None
         finally:
             with self._changed:
                 self._calls.remove(call)
@@ -159,15 +159,15 @@ class Steps:
             raise
 
     def _step(self, call: _Call, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
-        step_checks.check_function(call.name, function)
+        checks.check_function(call.name, function)
         if self._log.find("value", call.name) is None:
             self._log.refresh(CONFIRMED_SECONDS)
         record = self._log.find("value", call.name)
         if record is None:
             self._require_lease()
-            step_checks.check_capacity(call.name, self._log.count)
+            checks.check_capacity(call.name, self._log.count)
             value = self._run_function(call, functools.partial(function, *args, **kwargs))
-            record = self._store("step", call.name, value=step_checks.encode_value(call.name, value))
+            record = self._store("step", call.name, value=checks.encode_value(call.name, value))
         return record.get("value")
 
     def _run_function(self, call: _Call, function: Callable[[], object]) -> object:
@@ -175,7 +175,7 @@ class Steps:
         value = None
         token = _current_call.set(call)
         try:
-            value = call_back(function, lambda: step_checks.mistake(call.name, "has an async function; use await job.step_async"))
+            value = call_back(function, lambda: checks.mistake(call.name, "has an async function; use await job.step_async"))
         except BaseException as error:
             failure = error
         finally:
@@ -195,7 +195,7 @@ class Steps:
         raise failure
 
     def _wait(self, call: _Call, record_type: str, duration: Seconds | None, default: object) -> Any:
-        milliseconds = step_checks.wait_milliseconds(call.name, duration)
+        milliseconds = checks.wait_milliseconds(call.name, duration)
         if self._log.find("end", call.name) is None:
             start = self._store(record_type, call.name, ms=encode_json(milliseconds))
             self._park(call, (start["atMs"] + start["ms"]) / 1000)

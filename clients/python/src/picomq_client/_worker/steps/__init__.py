@@ -1,0 +1,1 @@
+"""The steps, sleeps and waits of jobs. Start with `delivery.py`."""
