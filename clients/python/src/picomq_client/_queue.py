@@ -197,6 +197,7 @@ class Queue:
         concurrency: int = 1,
         until_empty: bool = False,
         lease: Seconds | None = None,
+        sleep_after: Seconds | None = None,
         stop: threading.Event | None = None,
         handle_signals: bool = True,
     ) -> None:
@@ -212,6 +213,8 @@ class Queue:
             concurrency: The most jobs that run at a time, each on a thread. With 1, the handler runs on the calling thread.
             until_empty: Stops once the queue has no ready, leased or delayed job.
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.
+            sleep_after: A job that has only sleeps and waits left goes to sleep after this long without a call from its handler, and
+                keeps its slot meanwhile. The default is 0.25, or 0 if only the thread of a handler without asyncio has used the job.
             stop: Stops the worker when it is set.
             handle_signals: Stops at SIGTERM or Ctrl-C, and leaves a second one to end the process. That needs a call from the main
                 thread, and does not replace a signal handler of the program's own.
@@ -220,7 +223,9 @@ class Queue:
             PicoError: The queue does not exist, the token is not accepted, or an outcome could not be reported during a stop. A
                 stop retries a job's result for 10 s, and its outcome for another 10 s.
         """
-        worker = Worker(self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, stop), loop=None)
+        worker = Worker(
+            self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop), loop=None
+        )
         with stopping_on_signals(worker.request_stop, handle_signals):
             worker.run()
 
@@ -231,6 +236,7 @@ class Queue:
         concurrency: int = 1,
         until_empty: bool = False,
         lease: Seconds | None = None,
+        sleep_after: Seconds | None = None,
         stop: threading.Event | asyncio.Event | None = None,
         handle_signals: bool = True,
     ) -> None:
@@ -239,7 +245,7 @@ class Queue:
         Cancelling it stops the worker: the running handlers finish first. If it is cancelled again, it no longer waits for them.
         """
         loop = asyncio.get_running_loop()
-        worker = Worker(self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, stop), loop)
+        worker = Worker(self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop), loop)
         has_ended = asyncio.Event()
 
         def run() -> None:

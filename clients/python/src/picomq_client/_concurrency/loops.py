@@ -49,7 +49,7 @@ async def in_thread(function: Callable[[], T]) -> T:
                 outcome.value = context.run(function)
         except BaseException as error:
             outcome.error = error
-        _schedule_unless_closed(loop, has_ended.set)
+        schedule_unless_closed(loop, has_ended.set)
 
     start_in_thread(run)
     try:
@@ -99,7 +99,7 @@ def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]
     scope = current_scope() or Scope()
 
     def cancel_task() -> None:
-        _schedule_unless_closed(loop, lambda: tasks[0].cancel())
+        schedule_unless_closed(loop, lambda: tasks[0].cancel())
 
     try:
         with scope.on_cancel(cancel_task):
@@ -152,9 +152,9 @@ class BackgroundLoop:
         with self._lock:
             if self._running is not None:
                 loop, closing = self._running
-                _schedule_unless_closed(loop, closing.set)
+                schedule_unless_closed(loop, closing.set)
 
 
-def _schedule_unless_closed(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+def schedule_unless_closed(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
     with contextlib.suppress(RuntimeError):
         loop.call_soon_threadsafe(callback)

@@ -4,12 +4,13 @@ Invariants:
 - A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - A coroutine is run to its end before its job succeeds.
 - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
-- An attempt with steps lasts until those that are running are stored, and they may overrule the handler's outcome (`Steps.finish`).
+- An attempt with steps lasts until those that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import functools
 import inspect
 import threading
 import time
@@ -27,7 +28,7 @@ from .outcomes import Outcome, describe_failure
 from .output import Output
 from .routes import Routes
 from .signals import is_request_to_exit
-from .steps.delivery import Steps
+from .steps.delivery import Delivery, DeliveryDeps
 
 #: A handler that has written nothing for this long gets a request that only reports its start.
 START_DELAY_SECONDS = 0.1
@@ -43,6 +44,7 @@ class AttemptDeps:
     routes: Routes
     leases: Leases
     handler: Callable[[Job], object]
+    sleep_after: float | None
     #: Returns the event loop for coroutines.
     get_loop: Callable[[], asyncio.AbstractEventLoop]
     #: Stops the worker, which then raises this.
@@ -58,7 +60,7 @@ class Attempt:
         self._created_at = time.monotonic()
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
         self._steps_lock = threading.Lock()
-        self._steps: Steps | None = None
+        self._steps: Delivery | None = None
 
     def report_start_if_due(self) -> None:
         if self.output is not None and time.monotonic() - self._created_at >= START_DELAY_SECONDS:
@@ -105,22 +107,26 @@ class Attempt:
                 self._deps.on_exit(error)
             raise
         finally:
-            halt = None if self._steps is None else self._steps.finish()
+            halt = None if self._steps is None else self._steps.drain()
             if halt is not None:
                 raise halt
 
     def _call_handler(self) -> object:
-        job = Job(self._deps.routes.transport, self._message, self._cancellation, self.output, self._open_steps)
+        open_steps = functools.partial(self._open_steps, threading.current_thread())
+        job = Job(self._deps.routes.transport, self._message, self._cancellation, self.output, open_steps)
         returned = self._deps.handler(job)
         result = call_on_loop(self._deps.get_loop(), lambda: returned) if inspect.isawaitable(returned) else returned
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
             raise TypeError("the handler has returned a generator, which nothing runs; iterate over it in the handler")
         return result
 
-    def _open_steps(self) -> Steps:
+    def _open_steps(self, handler_thread: threading.Thread) -> Delivery:
+        deps = self._deps
         with self._steps_lock:
             if self._steps is None:
-                self._steps = Steps(self._deps.routes, self._deps.leases, self.lease, self._cancellation)
+                self._steps = Delivery(
+                    DeliveryDeps(deps.routes, deps.leases, self.lease, self._cancellation, handler_thread, deps.sleep_after)
+                )
             return self._steps
 
     def _fail(self, error: BaseException) -> Outcome:

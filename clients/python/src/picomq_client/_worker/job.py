@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Any, ParamSpec
 
-from .._concurrency.loops import awaitable, in_thread
+from .._concurrency.loops import in_thread
 from .._durations import Seconds
 from .._http.transport import Transport
 from .._json import Document
@@ -13,7 +15,8 @@ from .._paths import REF
 from .._records import Record
 from .cancellation import Cancellation
 from .output import Output
-from .steps.delivery import Steps
+from .steps import calling
+from .steps.delivery import Delivery
 
 P = ParamSpec("P")
 
@@ -34,7 +37,7 @@ class Job(Record):
         message: Document,
         cancellation: Cancellation,
         output: Output | None,
-        open_steps: Callable[[], Steps],
+        open_steps: Callable[[], Delivery],
     ) -> None:
         super().__init__(transport, message)
         self.ref: str = message["ref"]
@@ -61,10 +64,21 @@ class Job(Record):
         The value is written in the background, in order, and before the job's result. The call waits only if 8 MiB are still unwritten.
         A value that cannot be stored is logged, and does not fail the job.
         """
-        if self._output is not None:
-            self._output.report(value)
+        with self._reporting():
+            if self._output is not None:
+                self._output.report(value)
 
-    report_async = awaitable(report)
+    async def report_async(self, value: object) -> None:
+        """Like `report`, but does not block the event loop, and can be cancelled."""
+        output = self._output
+        with self._reporting():
+            await (asyncio.sleep(0) if output is None else in_thread(lambda: output.report(value)))
+
+    def _reporting(self) -> contextlib.AbstractContextManager[None]:
+        """A report shows that the handler is working. That is no news within a plain step, whose reports must not delay a held result."""
+        step = calling.current_step.get()
+        is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
+        return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
     def step(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
         """Calls the function with these arguments and stores its value as JSON, unless an earlier delivery of the job has.
@@ -80,30 +94,30 @@ class Job(Record):
         Returns:
             The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text.
         """
-        return self._open_steps().begin_step(name, function, args, kwargs)()
+        return calling.step(self._open_steps(), name, function, args, kwargs)
 
     async def step_async(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
         """Like `step`, for an `async def` handler. The function runs on the event loop, and may be an `async def` too."""
-        return await in_thread(self._open_steps().begin_step(name, function, args, kwargs))
+        return await calling.step_async(self._open_steps(), name, function, args, kwargs)
 
     def sleep(self, name: str, seconds: Seconds) -> None:
         """Gives the job back to the queue for this long, by raising `Snooze`. That uses no attempt and no worker.
 
         The handler then starts again from the top, gets the values of its steps, and passes this call.
         """
-        self._open_steps().begin_wait("sleep", name, seconds, None)()
+        calling.wait(self._open_steps(), "sleep", name, seconds, None)
 
     async def sleep_async(self, name: str, seconds: Seconds) -> None:
         """Like `sleep`, for an `async def` handler."""
-        await in_thread(self._open_steps().begin_wait("sleep", name, seconds, None))
+        await calling.wait_async(self._open_steps(), "sleep", name, seconds, None)
 
     def wait_for(self, name: str, timeout: Seconds | None = None, *, default: object = None) -> Any:
         """Like `sleep`, but returns the value of `JobHandle.signal(name, value)` as soon as there is one, even if that came first.
 
         Returns `default` if no signal comes within `timeout`. With None, it waits without a limit.
         """
-        return self._open_steps().begin_wait("wait", name, timeout, default)()
+        return calling.wait(self._open_steps(), "wait", name, timeout, default)
 
     async def wait_for_async(self, name: str, timeout: Seconds | None = None, *, default: object = None) -> Any:
         """Like `wait_for`, for an `async def` handler."""
-        return await in_thread(self._open_steps().begin_wait("wait", name, timeout, default))
+        return await calling.wait_async(self._open_steps(), "wait", name, timeout, default)

@@ -36,7 +36,7 @@ class Lease:
         self.is_refused = False
         #: A lease that the server ends before its time belongs to a job that was `removed`.
         self.loss: Literal["expired", "removed"] | None = None
-        #: Tells the handler to stop. It is set if the lease is lost while the handler runs, and by `Steps` after a halt.
+        #: Tells the handler to stop. It is set if the lease is lost while the handler runs, and by `Delivery` after a halt.
         self.stop_handler = threading.Event()
 
     def has_passed(self, share: float) -> bool:

@@ -22,6 +22,7 @@ class WorkOptions:
     concurrency: int
     until_empty: bool
     lease_ms: int | None
+    sleep_after: float | None
     stop: threading.Event | asyncio.Event | None
 
     @staticmethod
@@ -30,6 +31,7 @@ class WorkOptions:
         concurrency: int,
         until_empty: bool,
         lease: Seconds | None,
+        sleep_after: Seconds | None,
         stop: threading.Event | asyncio.Event | None,
     ) -> WorkOptions:
         _check_handler(handler)
@@ -38,7 +40,8 @@ class WorkOptions:
         if stop is not None and not hasattr(stop, "is_set"):
             raise TypeError(f"stop is {stop!r}; pass a threading.Event")
         lease_ms = None if lease is None else to_milliseconds(checked_seconds("lease", lease, LEASE_SECONDS_MIN, LEASE_SECONDS_MAX))
-        return WorkOptions(handler, concurrency, until_empty, lease_ms, stop)
+        sleep_after_seconds = None if sleep_after is None else checked_seconds("sleep_after", sleep_after)
+        return WorkOptions(handler, concurrency, until_empty, lease_ms, sleep_after_seconds, stop)
 
 
 def _check_handler(handler: Callable[[Job], object]) -> None:

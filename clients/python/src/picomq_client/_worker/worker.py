@@ -66,7 +66,7 @@ class Worker:
         self._slots = Slots(options.concurrency)
         self._own_loop = BackgroundLoop()
         get_loop = self._own_loop.get if loop is None else lambda: loop
-        self._attempt_deps = AttemptDeps(self._routes, self._leases, options.handler, get_loop, self._fail)
+        self._attempt_deps = AttemptDeps(self._routes, self._leases, options.handler, options.sleep_after, get_loop, self._fail)
         self._is_stop_requested = False
         self._has_ended = threading.Event()
 

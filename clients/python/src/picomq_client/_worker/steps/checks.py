@@ -1,4 +1,4 @@
-"""The mistakes in a handler's use of steps. Each is a `PermanentError`, because a retry would repeat the effects and fail likewise."""
+"""The errors in a handler's use of steps. A mistake is a `PermanentError`, because a retry would repeat the effects and fail likewise."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Collection
 
 from ..._durations import DAY, Seconds, clamped_seconds, to_milliseconds
-from ..._errors import PermanentError
+from ..._errors import PermanentError, PicoError
 from ..._json import encode_json
 
 RECORDS_MAX = 1000
@@ -38,11 +38,32 @@ def check_function(name: str, function: object) -> None:
         raise mistake(name, f"has a value of type {type(function).__name__} in place of a function; {remedy}")
 
 
-def check_capacity(name: str, record_count: int) -> None:
-    """Call it before the function runs, so that it has no effect which cannot be stored."""
-    if record_count >= RECORDS_MAX:
-        problem = f"the job has {RECORDS_MAX} records of steps, waits and signals, which is the limit"
-        raise mistake(name, f"cannot start: {problem}; go on in a new job")
+def check_not_awaitable(name: str, value: object) -> None:
+    """Nothing can await it in a blocking step."""
+    if inspect.iscoroutine(value):
+        value.close()
+    if inspect.isawaitable(value):
+        raise mistake(name, "has an async function; use await job.step_async")
+
+
+def no_room(name: str) -> PermanentError:
+    problem = f"the job has {RECORDS_MAX} records of steps, waits and signals, which is the limit"
+    return mistake(name, f"cannot start: {problem}; go on in a new job")
+
+
+def permanent_if_rejected(name: str, error: BaseException) -> BaseException:
+    """Returns the error of a request for this step, or a mistake in its place if no retry can change it."""
+    is_rejected = isinstance(error, PicoError) and error.code in REJECTION_CODES
+    return mistake(name, f"cannot be stored: {error.args[0]}") if is_rejected else error
+
+
+def cancelled(name: str) -> RuntimeError:
+    remedy = "put a timeout inside the step's function, and cancel the losers of a race before you await anything else"
+    return RuntimeError(f"the step {name!r} was cancelled; {remedy}")
+
+
+def handler_ended() -> RuntimeError:
+    return RuntimeError("the handler has ended before this step or wait; wait for each of them in the handler")
 
 
 def wait_milliseconds(name: str, duration: Seconds | None) -> int:

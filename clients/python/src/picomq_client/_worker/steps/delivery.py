@@ -1,11 +1,14 @@
 """Runs the steps, sleeps and waits of one delivery of a job. A handler may call them from several threads or tasks.
 
-A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts* once nothing is left but parked
-waits, which then raise `Snooze`. It also halts if its lease is lost, if a step cannot be stored, or if the handler goes on after a step has
-failed.
+A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job goes to sleep, once
+nothing is left but parked waits and the handler has been quiet for a moment. It also halts if its lease is lost, if a step cannot be
+stored, or if the handler goes on after a step has failed.
+
+One lock guards the state, and is never held during a request or a step's function. Every event ends with `_advance`, which has the rules.
 
 Invariants:
-- A handler gets only values that are stored, and gets them as parsed JSON even in the run that has made them.
+- A handler gets only values that are stored, in the order of their records, and as parsed JSON even in the run that has made them.
+- A step's function runs only if the job has room for its value.
 - After a halt, no step starts. Those that are running are still stored.
 - The halt is the delivery's outcome, whatever the handler catches or returns.
 - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
@@ -14,263 +17,396 @@ Invariants:
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import contextvars
-import functools
+import math
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from typing import Any, Literal
+from dataclasses import dataclass
+from typing import Literal
 
-from ..._concurrency.loops import call_back
-from ..._concurrency.scope import Aborted, current_scope
-from ..._durations import Seconds
-from ..._errors import LeaseLost, PermanentError, PicoError, Snooze
+from ..._concurrency.alarm import Alarm
+from ..._errors import LeaseLost, PermanentError, Snooze
 from ..._json import Document, encode_json
-from ..._log import log
 from ..cancellation import Cancellation
 from ..leases import Lease, Leases
 from ..routes import Routes
 from . import checks
+from .calls import Call, OpenCalls, Result, current_caller
 from .log import StepLog
+from .order import Order
+from .quiet import TICK_SECONDS, Quiet
+from .turns import Turns
+from .warnings import Warnings
 
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
 CONFIRMED_SECONDS = 0.1
-#: A branch may do something else between two steps, which cannot be seen from here. So a handler with branches gets this long.
-BRANCH_PAUSE_SECONDS = 0.25
-PARKED_CHECK_SECONDS = 0.05
+SLEEP_AFTER_SECONDS_DEFAULT = 0.25
+
+#: The handler is `running`, or runs on although the delivery has `halted`. After its end, the steps that it has left are `draining`.
+State = Literal["running", "halted", "draining"]
 
 
-@dataclass(eq=False)
-class _Call:
-    """One call of a step or a wait."""
-
-    name: str
-    #: The steps within whose functions this call was made.
-    ancestors: tuple[_Call, ...]
-    #: The names of the calls within its own function.
-    inner_names: list[str] = field(default_factory=list)
-    #: A call within its function has been halted. If the function catches that, what it returns is only a part of its value.
-    is_cut_short: bool = False
-    #: While it is parked, when its wait is over by the server's clock.
-    parked_until: float | None = None
+@dataclass(frozen=True)
+class DeliveryDeps:
+    routes: Routes
+    leases: Leases
+    lease: Lease
+    cancellation: Cancellation
+    #: The thread that has called the handler.
+    handler_thread: threading.Thread
+    sleep_after: float | None
 
 
-_current_call: contextvars.ContextVar[_Call | None] = contextvars.ContextVar("picomq_step", default=None)
-
-
-class Steps:
-    """The `begin_` methods admit a call without blocking, and return the function that carries it out, which must then be called."""
-
-    def __init__(self, routes: Routes, leases: Leases, lease: Lease, cancellation: Cancellation) -> None:
-        self._queue = routes.queue
-        self._leases = leases
-        self._lease = lease
-        self._cancellation = cancellation
-        self._log = StepLog(routes, leases, lease)
+class Delivery:
+    def __init__(self, deps: DeliveryDeps) -> None:
+        #: Why no further step may start.
+        self.halt: BaseException | None = None
+        self._state: State = "running"
+        self._deps = deps
+        self._lease = deps.lease
         self._changed = threading.Condition()
-        self._calls: set[_Call] = set()
+        self._log = StepLog(deps.routes, deps.leases, deps.lease, self._changed, self._end_request)
+        self._records = self._log.records
+        self._order = Order(self._records)
+        self._calls = OpenCalls()
+        self._turns = Turns(self._tick)
+        self._quiet = Quiet()
+        self._alarm = Alarm(self._tick)
+        self._warnings = Warnings(deps.routes.queue, deps.lease.ref)
         self._used_names: set[str] = set()
         #: What the functions of steps have raised, by their names.
         self._failures: dict[str, BaseException] = {}
-        self._halt: BaseException | None = None
+        #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
-        self._last_call_at = 0.0
-        self._has_handler_ended = False
 
-    def begin_step(
-        self, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
-    ) -> Callable[[], Any]:
-        call = self._admit(name)
-        return lambda: self._carry_out(call, lambda: self._step(call, function, args, kwargs))
+    # What the handler does.
 
-    def begin_wait(self, record_type: Literal["wait", "sleep"], name: str, duration: Seconds | None, default: object) -> Callable[[], Any]:
-        call = self._admit(name)
-        return lambda: self._carry_out(call, lambda: self._wait(call, record_type, duration, default))
+    def admit(self, call: Call, outer: Call | None, check_arguments: Callable[[], None]) -> None:
+        """The call gets a reply, even if it is refused."""
+        with self._event():
+            self._note_caller()
+            self._quiet.note_activity()
+            follows_own_work = outer is None and self._has_branches and not self._turns.is_under_way()
+            self._turns.note_call(call)
+            if outer is not None and outer in self._calls:
+                call.ancestors = (*outer.ancestors, outer)
+            try:
+                self._check_admission(call)
+                check_arguments()
+            except BaseException as error:
+                self._refuse(call, error)
+                return
+            self._used_names.add(call.name)
+            self._order.cancelled_names.discard(call.name)
+            for ancestor in call.ancestors:
+                ancestor.inner_names.append(call.name)
+            self._look_up(call)
+            if follows_own_work and call.phase == "held" and self._order.was_skipped(call.place):
+                self._warnings.late_call(call.name)
 
-    def finish(self) -> BaseException | None:
+    def store_value(self, call: Call, value: object) -> None:
+        """Call it if a step's function has returned."""
+        encoded: bytes | PermanentError
+        try:
+            encoded = checks.encode_value(call.name, value)
+        except PermanentError as error:
+            encoded = error
+        with self._event():
+            self._forget_inner_failures(call)
+            if self._records.find("value", call.name) is not None:
+                self._look_up(call)
+            # A function that has seen the job cancelled may have returned early, and half a value would be replayed in every delivery.
+            elif call.is_cut_short or self._deps.cancellation.was_seen:
+                self._refuse(call, self.halt or self._lease_lost())
+            elif isinstance(encoded, PermanentError):
+                self._refuse(call, encoded)
+            else:
+                self._store(call, "step", value=encoded)
+
+    def fail(self, call: Call, error: BaseException) -> None:
+        """Call it if a step's function has raised."""
+        with self._event():
+            if call.is_cut_short:
+                self._refuse(call, self.halt or error)
+                return
+            self._give_up(call)
+            self._failures[call.name] = error
+            call.reply(error)
+
+    def cancel(self, call: Call) -> None:
+        """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
+        with self._event():
+            self._give_up(call)
+            self._order.cancelled_names.add(call.name)
+            self._turns.note_awake(call)
+            # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
+            if call.type == "step" and not self._turns.explains_cancel_of(call):
+                self._failures.setdefault(call.name, checks.cancelled(call.name))
+
+    def note_awake(self, call: Call) -> None:
+        """Call it when a thread has taken its result."""
+        with self._event():
+            self._turns.note_awake(call)
+
+    @contextlib.contextmanager
+    def reporting(self) -> Iterator[None]:
+        with self._changed:
+            self._note_caller()
+            self._quiet.begin_report()
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._quiet.end_report()
+
+    def drain(self) -> BaseException | None:
         """Call it when the handler has ended. It waits for the steps that still run, and returns the halt that overrules the handler."""
         with self._changed:
-            halt = self._halt
-            self._has_handler_ended = True
+            was_halted = self._state == "halted"
+            self._state = "draining"
+            self._warnings.note_handler_end()
+            self._advance()
             # A handler that has given up on a step, for example after a timeout of its own, must not keep its job while that hangs.
-            has_abandoned = halt is None and not self._failures
-            self._changed.wait_for(lambda: not self._calls, self._lease.milliseconds / 1000 if has_abandoned else None)
+            timeout = None if was_halted or self._failures else self._lease.milliseconds / 1000
+            if not self._changed.wait_for(lambda: not self._calls and not self._log.writes, timeout):
+                self._halt_with(checks.handler_ended())
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
-            return self._halt if halt is not None or isinstance(self._halt, PermanentError) else None
+            return self.halt if was_halted or isinstance(self.halt, PermanentError) else None
 
-    def _admit(self, name: str) -> _Call:
-        outer = _current_call.get()
-        with self._changed:
-            call = _Call(name, (*outer.ancestors, outer) if outer in self._calls and outer is not None else ())
-            with self._halting_on_error(call):
-                self._check_admission(call)
-            self._used_names.add(name)
-            for ancestor in call.ancestors:
-                ancestor.inner_names.append(name)
-            self._has_branches = self._has_branches or len(self._calls) > len(call.ancestors)
-            self._last_call_at = time.monotonic()
-            self._calls.add(call)
-            return call
+    # The life of one call.
 
-    def _check_admission(self, call: _Call) -> None:
-        if self._halt is not None:
-            raise self._halt
-        if self._has_handler_ended and not call.ancestors:
-            raise RuntimeError(f"the handler has ended before the step {call.name!r}; wait for each step in the handler")
+    def _note_caller(self) -> None:
+        self._has_branches = self._has_branches or current_caller() is not self._deps.handler_thread
+        self._warnings.note_call()
+
+    def _check_admission(self, call: Call) -> None:
+        if self.halt is not None:
+            raise self.halt
+        if self._state == "draining" and not call.ancestors:
+            raise checks.handler_ended()
         checks.check_name(call.name, self._used_names)
         self._failures.pop(call.name, None)
         if self._failures:
             raise self._explain_failure()
-        self._require_lease()
 
-    def _carry_out(self, call: _Call, work: Callable[[], Any]) -> Any:
-        try:
-            with self._halting_on_error(call):
-                try:
-                    self._log.refresh()
-                    return work()
-                except PicoError as error:
-                    if self._failures.get(call.name) is error or error.code not in checks.REJECTION_CODES:
-                        raise
-                    raise checks.mistake(call.name, f"cannot be stored: {error.args[0]}") from None
-        finally:
-            with self._changed:
-                self._calls.remove(call)
-                self._last_call_at = time.monotonic()
-                self._stop_handler_if_halted()
-                self._changed.notify_all()
+    def _look_up(self, call: Call, is_confirmed: bool = False) -> None:
+        """Moves the call to the phase that its records ask for."""
+        responded_at = self._log.responded_at
+        start = self._records.find("value" if call.type == "step" else "start", call.name)
+        end = start if call.type == "step" else self._records.find("end", call.name)
+        if start is not None and end is not None:
+            self._hold(call, start, end)
+        # A cancelled call of the same name may have left a write.
+        elif responded_at is None or call.name in self._log.writes:
+            self._read_for(call)
+        elif start is not None:
+            call.parked_until = (start["atMs"] + start["ms"]) / 1000
+            self._calls.move(call, "parked")
+        # A worker of 0.6.0 stored no start after an early signal, and gave the signal in its own place. The job must keep that path.
+        elif end is not None and self._records.has_unmarked_after(end) and self._order.is_replaying():
+            self._hold(call, end, end)
+        elif call.type == "step" and not is_confirmed and time.monotonic() - responded_at > CONFIRMED_SECONDS:
+            self._read_for(call)
+        else:
+            self._calls.move(call, "ready")
+
+    def _read_for(self, call: Call) -> None:
+        self._calls.move(call, "reading")
+        if self._log.responded_at is None:
+            # The response must not overtake the other branches of a race that begins the handler.
+            self._turns.begin_first(call)
+        self._log.read()
+
+    def _begin(self, call: Call) -> None:
+        """A wait's start is stored even after its signal, because it shows when the handler could first have had that."""
+        has_room = self._log.count + len(self._log.writes) + self._calls.count("running") < checks.RECORDS_MAX
+        if has_room and call.type == "step":
+            self._calls.move(call, "running")
+            call.reply("run")
+        elif has_room:
+            self._store(call, call.type, ms=encode_json(call.milliseconds))
+        elif call.type != "step" and (signal := self._records.find("end", call.name)) is not None:
+            self._hold(call, signal, signal)
+        else:
+            self._refuse(call, checks.no_room(call.name))
+
+    def _store(self, call: Call, record_type: str, **members: bytes) -> None:
+        self._calls.move(call, "storing")
+        self._log.store(call, record_type, **members)
+
+    def _hold(self, call: Call, start: Document, end: Document) -> None:
+        call.place = max(start["index"], end["index"])
+        call.result = Result(call.default if end["type"] == "elapsed" else end.get("value"))
+        self._calls.move(call, "held")
+
+    def _give(self, call: Call) -> None:
+        self._order.note_given(call.place)
+        self._calls.move(call, None)
+        self._quiet.note_activity()
+        call.reply(call.result)
+        self._turns.begin(call, len(self._calls))
+
+    def _give_up(self, call: Call) -> None:
+        """The handler may make the call again."""
+        self._forget_inner_failures(call)
+        self._used_names.difference_update([call.name, *call.inner_names])
+        self._calls.move(call, None)
+        self._quiet.note_activity()
+
+    def _forget_inner_failures(self, call: Call) -> None:
+        for name in call.inner_names:
+            self._failures.pop(name, None)
+
+    def _refuse(self, call: Call, reason: BaseException) -> None:
+        """Ends the call with an error that halts the delivery."""
+        self._halt_with(reason)
+        for ancestor in call.ancestors:
+            ancestor.is_cut_short = True
+        self._calls.move(call, None)
+        # Code that catches every error stops only for `job.cancelled`, which it may check as soon as it has this reply.
+        self._stop_handler_if_halted()
+        call.reply(reason)
+
+    # What happens between calls.
 
     @contextlib.contextmanager
-    def _halting_on_error(self, call: _Call) -> Iterator[None]:
-        """Any error halts the delivery, except that of the step's own function, and the cancel of the task that awaits the call."""
-        try:
+    def _event(self) -> Iterator[None]:
+        with self._changed:
             yield
-        except (Aborted, asyncio.CancelledError):
-            raise
-        except BaseException as error:
-            with self._changed:
-                if call not in self._calls or self._failures.get(call.name) is not error:
-                    for ancestor in call.ancestors:
-                        ancestor.is_cut_short = True
-                    self._note_halt(error)
-            raise
+            self._advance()
 
-    def _step(self, call: _Call, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
-        checks.check_function(call.name, function)
-        if self._log.find("value", call.name) is None:
-            self._log.refresh(CONFIRMED_SECONDS)
-        record = self._log.find("value", call.name)
-        if record is None:
-            self._require_lease()
-            checks.check_capacity(call.name, self._log.count)
-            value = self._run_function(call, functools.partial(function, *args, **kwargs))
-            record = self._store("step", call.name, value=checks.encode_value(call.name, value))
-        return record.get("value")
+    def _tick(self) -> None:
+        with self._event():
+            self._quiet.tick()
 
-    def _run_function(self, call: _Call, function: Callable[[], object]) -> object:
-        failure: BaseException | None = None
-        value = None
-        token = _current_call.set(call)
-        try:
-            value = call_back(function, lambda: checks.mistake(call.name, "has an async function; use await job.step_async"))
-        except BaseException as error:
-            failure = error
-        finally:
-            _current_call.reset(token)
-        with self._changed:
-            for name in call.inner_names:
-                self._failures.pop(name, None)
-            # A function that has seen the job cancelled may have returned early, and half a value would be replayed in every delivery.
-            if call.is_cut_short or (failure is None and self._cancellation.was_seen):
-                raise self._reason_to_stop()
-            if failure is None:
-                return value
-            # The handler may try the step again.
-            self._used_names.difference_update([call.name, *call.inner_names])
-            is_cancel = isinstance(failure, asyncio.CancelledError)
-            self._failures[call.name] = RuntimeError(f"the step {call.name!r} was cancelled") if is_cancel else failure
-        raise failure
-
-    def _wait(self, call: _Call, record_type: str, duration: Seconds | None, default: object) -> Any:
-        milliseconds = checks.wait_milliseconds(call.name, duration)
-        if self._log.find("end", call.name) is None:
-            start = self._store(record_type, call.name, ms=encode_json(milliseconds))
-            self._park(call, (start["atMs"] + start["ms"]) / 1000)
-        end = self._log.find("end", call.name) or self._store("elapsed", call.name)
-        return end.get("value") if end["type"] == "signal" else default
-
-    def _park(self, call: _Call, until: float) -> None:
-        """Returns once the wait is over, and raises if the delivery halts first."""
-        scope = current_scope()
-        with self._changed:
-            call.parked_until = until
-            try:
-                while not self._is_over(call):
-                    if scope is not None:
-                        scope.raise_if_cancelled()
-                    self._halt_if_blocked()
-                    if self._halt is not None:
-                        raise self._halt
-                    self._changed.wait(PARKED_CHECK_SECONDS)
-            finally:
-                call.parked_until = None
-
-    def _is_over(self, call: _Call) -> bool:
-        return self._log.find("end", call.name) is not None or (call.parked_until or 0) <= self._log.server_time()
-
-    def _halt_if_blocked(self) -> None:
-        """Puts the job to sleep if nothing is left that could go on."""
-        if self._halt is not None or (self._has_branches and time.monotonic() - self._last_call_at < BRANCH_PAUSE_SECONDS):
-            return
-        parked = [call for call in self._calls if call.parked_until is not None and not self._is_over(call)]
-        blocked = {*parked, *(ancestor for call in parked for ancestor in call.ancestors)}
-        if blocked != self._calls:
-            return
-        if self._has_handler_ended:
-            self._note_halt(RuntimeError("the handler has ended before this wait; await each wait"))
-        elif self._failures:
-            self._note_halt(self._explain_failure())
+    def _end_request(self, written: list[Call], error: BaseException | None) -> None:
+        """The failure of a poll ends no call, and loses nothing, because a signal also ends the job's next sleep."""
+        if error is not None:
+            for call in [*written, *self._calls.that_are("reading")]:
+                self._refuse(call, checks.permanent_if_rejected(call.name, error))
         else:
-            self._note_halt(Snooze(min(call.parked_until or 0 for call in parked) - self._log.server_time()))
+            signalled = [call for call in self._calls.that_are("parked") if self._records.find("end", call.name) is not None]
+            for call in [*written, *signalled, *self._calls.that_are("ready", "reading")]:
+                if call in self._calls:
+                    self._quiet.note_activity()
+                    self._look_up(call, is_confirmed=True)
+        self._advance()
 
-    def _store(self, record_type: str, name: str, **members: bytes) -> Document:
-        """Returns the record that counts. A value is stored even after the lease is lost, but the handler does not get it then."""
-        record = self._log.store(record_type, name, **members)
-        self._require_lease()
-        if record is None:
-            raise self._reason_to_stop()
-        return record
+    def _advance(self) -> None:
+        """Does all that is possible now. Each part returns the seconds after which it needs another look."""
+        self._deps.leases.check(self._lease)
+        if self._lease.loss is not None and (waiting := self._calls.that_are("reading", "ready", "parked", "held")):
+            # A value is stored even after the lease is lost, but the handler does not get it then.
+            for call in waiting:
+                self._refuse(call, self._lease_lost())
+        seconds = self._give_next_result()
+        if self.halt is None:
+            seconds = min(seconds, self._begin_ready_calls(), self._watch_parked_waits(), self._sleep_if_blocked())
+        if self.halt is not None:
+            for call in self._calls.that_are("reading", "ready", "parked"):
+                self._refuse(call, self.halt)
+            self._stop_handler_if_halted()
+        if seconds < math.inf:
+            self._alarm.ring_within(seconds, self._calls.shared_loop())
+        self._changed.notify_all()
 
-    def _require_lease(self) -> None:
-        self._leases.check(self._lease)
-        if self._lease.loss is not None:
-            raise self._reason_to_stop()
+    def _give_next_result(self) -> float:
+        while held := self._calls.that_are("held"):
+            call = min(held, key=lambda each: each.place)
+            if (seconds := self._turns.seconds_before(call)) > 0:
+                return seconds
+            if not self._order.must_hold(call.place) or self._may_skip_to(call):
+                self._give(call)
+            elif self.halt is not None or (self._state == "draining" and self._calls.count("running") == 0):
+                # Out of its order, the result could let the wrong branch win a race.
+                self._refuse(call, self.halt or checks.handler_ended())
+            else:
+                return TICK_SECONDS
+        return math.inf
 
-    def _reason_to_stop(self) -> BaseException:
-        if self._halt is None or self._lease.loss is not None:
-            return LeaseLost(f"job {self._lease.ref} was cancelled, or its lease has run out")
-        return self._halt
+    def _may_skip_to(self, call: Call) -> bool:
+        if not self._quiet.has_lasted(max(self._order.skip_quiet_seconds(), self._deps.sleep_after or 0)):
+            return False
+        # A delivery that had lost its lease may have stored a step that this one is still running. That result comes first, unless the
+        # step's function is itself waiting.
+        waiting_steps = {ancestor for each in self._calls.that_are("held", "parked") for ancestor in each.ancestors}
+        values = (self._records.find("value", step.name) for step in self._calls.that_are("running") if step not in waiting_steps)
+        return not any(value is not None and value["index"] < call.place for value in values)
+
+    def _begin_ready_calls(self) -> float:
+        """After the last result's turn, all waits of a race have been called, and a task that has lost it has been cancelled."""
+        seconds = math.inf
+        for call in sorted(self._calls.that_are("ready"), key=self._signal_index):
+            is_step_of_thread = call.type == "step" and call.loop is None
+            if not is_step_of_thread and (seconds_left := self._turns.seconds_before(call)) > 0:
+                seconds = min(seconds, seconds_left)
+            elif self.halt is None:
+                self._begin(call)
+                if call.phase == "held":
+                    seconds = 0
+        return seconds
+
+    def _signal_index(self, call: Call) -> float:
+        """Of the signals that have come before their waits, the earliest wins a race."""
+        signal = self._records.find("end", call.name)
+        return math.inf if signal is None else float(signal["index"])
+
+    def _watch_parked_waits(self) -> float:
+        # If the job wakes after several deadlines, the earliest must still win a race.
+        for call in sorted(self._calls.that_are("parked"), key=lambda each: each.parked_until):
+            seconds = max(call.parked_until - self._log.server_time(), self._turns.seconds_before(call))
+            if seconds > 0:
+                return min(seconds, self._log.poll())
+            self._store(call, "elapsed")
+        return math.inf
+
+    def _sleep_if_blocked(self) -> float:
+        if self.halt is not None or not self._calls.are_all_blocked():
+            return math.inf
+        parked = self._calls.that_are("parked")
+        if self._state == "draining":
+            self._halt_with(checks.handler_ended())
+        elif self._turns.seconds_before(parked[0]) > 0 or not self._quiet.has_lasted(self._sleep_after()):
+            return TICK_SECONDS
+        elif self._failures:
+            self._halt_with(self._explain_failure())
+        else:
+            self._warnings.note_sleep(parked, self._has_branches)
+            self._halt_with(Snooze(min(call.parked_until for call in parked) - self._log.server_time()))
+        return math.inf
+
+    def _sleep_after(self) -> float:
+        """A handler whose only thread waits is known to be blocked, and needs no pause."""
+        if self._deps.sleep_after is not None:
+            return self._deps.sleep_after
+        return SLEEP_AFTER_SECONDS_DEFAULT if self._has_branches else 0
+
+    def _halt_with(self, reason: BaseException) -> None:
+        """The first reason counts, except that any other comes before a snooze, and a mistake before any other."""
+        if self.halt is None or _rank_of(reason) > _rank_of(self.halt):
+            self.halt = reason
+        if self._state == "running":
+            self._state = "halted"
+
+    def _stop_handler_if_halted(self) -> None:
+        """The functions whose values can still be stored end first."""
+        if self._state == "halted" and all(call.is_cut_short for call in self._calls.that_are("running")):
+            self._lease.stop_handler.set()
+
+    def _lease_lost(self) -> BaseException:
+        return (
+            self.halt if isinstance(self.halt, LeaseLost) else LeaseLost(f"job {self._lease.ref} was cancelled, or its lease has run out")
+        )
 
     def _explain_failure(self) -> BaseException:
         """Call it if the handler goes on after a step has failed. Returns that step's error."""
         name, failure = next(iter(self._failures.items()))
-        remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
-        log.warning(
-            "queue %s: job %s cannot go on in this attempt after its step %r has failed; %s", self._queue, self._lease.ref, name, remedy
-        )
+        self._warnings.failed_step(name)
         return failure
 
-    def _note_halt(self, reason: BaseException) -> None:
-        """The first reason counts, except that any other comes before a snooze."""
-        if self._halt is None or (isinstance(self._halt, Snooze) and not isinstance(reason, Snooze)):
-            self._halt = reason
-        self._stop_handler_if_halted()
-        self._changed.notify_all()
 
-    def _stop_handler_if_halted(self) -> None:
-        """Code that catches every error stops only for `job.cancelled`. The steps that can still be stored end first."""
-        if self._halt is not None and not self._has_handler_ended and all(call.is_cut_short for call in self._calls):
-            self._lease.stop_handler.set()
+def _rank_of(halt: BaseException) -> int:
+    if isinstance(halt, Snooze):
+        return 0
+    return 2 if isinstance(halt, PermanentError) else 1

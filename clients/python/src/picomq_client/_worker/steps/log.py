@@ -1,4 +1,4 @@
-"""A worker's copy of one job's records, and the requests that read and extend them. `docs/reference/steps.md` describes those.
+"""Reads and extends one job's records on the server, on a thread of its own.
 
 One request is in flight at a time. Each names the records that the worker has, and the server stores nothing if there are more. So a
 request is safe to repeat, and the worker learns of every record that comes before its own.
@@ -10,34 +10,55 @@ import json
 import math
 import threading
 import time
-from typing import Literal
+from collections.abc import Callable
+from dataclasses import dataclass
 
-from ..._concurrency.scope import entered
+from ..._concurrency.threads import start_in_thread
 from ..._errors import PicoError
 from ..._json import Document, encode_json, json_object
 from ..leases import Lease, Leases
 from ..routes import Routes
-
-#: Each name has one of each at most: a step's value, the start of a wait, and the end of that wait.
-Kind = Literal["value", "start", "end"]
-
-KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "signal": "end", "elapsed": "end"}
+from .calls import Call
+from .records import KINDS, Records
 
 #: A request gives up after this many responses with 500. The job's records may be damaged, and it must not hold its slot forever.
 INTERNAL_ERRORS_MAX = 5
+#: While a wait is parked and the job is awake, the worker reads the records this long after its last request.
+POLL_SECONDS = 1.0
+
+
+@dataclass(frozen=True)
+class _Write:
+    call: Call
+    record_type: str
+    #: The record's other members, as JSON.
+    members: dict[str, bytes]
+
+
+#: Gets the calls whose writes have ended, and the error if the request has failed.
+RequestListener = Callable[[list[Call], BaseException | None], None]
 
 
 class StepLog:
-    def __init__(self, routes: Routes, leases: Leases, lease: Lease) -> None:
+    """Callers hold `lock`, and so does the log while it calls `on_request_end`. It is not held during a request."""
+
+    def __init__(self, routes: Routes, leases: Leases, lease: Lease, lock: threading.Condition, on_request_end: RequestListener) -> None:
+        self.records = Records()
+        #: The number of the job's records that the worker has seen.
+        self.count = 0
+        #: The monotonic time of the last response, which has also confirmed the lease.
+        self.responded_at: float | None = None
+        #: By the names of their calls, in order. It includes the one in flight.
+        self.writes: dict[str, _Write] = {}
         self._routes = routes
         self._leases = leases
         self._lease = lease
-        self._request_lock = threading.Lock()
-        #: The number of the job's records that the worker has seen.
-        self.count = 0
-        #: The first record of each kind and name, which is the one that counts.
-        self._first: dict[tuple[Kind, str], Document] = {}
-        self._responded_at = -math.inf
+        self._lock = lock
+        self._on_request_end = on_request_end
+        self._is_read_wanted = False
+        self._is_sending = False
+        self._request_ended_at = -math.inf
+        self._takes_marks = False
         #: The server's time less this machine's monotonic one.
         self._clock_offset = 0.0
 
@@ -45,49 +66,90 @@ class StepLog:
         """Waits are measured by the server's clock, because the job may go on at a worker whose clock differs."""
         return time.monotonic() + self._clock_offset
 
-    def find(self, kind: Kind, name: str) -> Document | None:
-        return self._first.get((kind, name))
+    def read(self) -> None:
+        """Reads the records that the worker lacks. Any response serves for that."""
+        self._is_read_wanted = True
+        self._start_sending()
 
-    def refresh(self, age_max: float = math.inf) -> None:
-        """Reads the records that the worker lacks, unless it has had a response this recently. That also checks the lease."""
-        with self._request_lock:
-            if math.isinf(self._responded_at) or time.monotonic() - self._responded_at > age_max:
-                self._exchange(None)
+    def poll(self) -> float:
+        """Looks for signals if that is due. Returns the seconds until it should be called again."""
+        seconds_left = self._request_ended_at + POLL_SECONDS - time.monotonic()
+        if seconds_left > 0:
+            return seconds_left
+        self._start_sending()
+        return POLL_SECONDS
 
-    def store(self, record_type: str, name: str, **members: bytes) -> Document | None:
-        """Returns the record of this kind and name that counts, which may be another writer's, or None if the server takes no more.
+    def store(self, call: Call, record_type: str, **members: bytes) -> None:
+        """The write ends once there is a record of this kind and name, which may be another writer's, or the lease is over."""
+        self.writes[call.name] = _Write(call, record_type, members)
+        self._start_sending()
 
-        `members` are the record's others, as JSON.
-        """
-        kind = KINDS[record_type]
-        record = json_object({"type": encode_json(record_type), "name": encode_json(name), **members})
-        with self._request_lock:
-            has_news = True
-            while has_news and self.find(kind, name) is None:
-                has_news = self._exchange(record)
-            return self.find(kind, name)
+    def _start_sending(self) -> None:
+        if not self._is_sending:
+            start_in_thread(self._send_all)
+            self._is_sending = True
 
-    def _exchange(self, record: bytes | None) -> bool:
-        """Returns whether the worker has more records than before."""
-        count_before = self.count
-        response = self._request(record)
+    def _send_all(self) -> None:
+        while True:
+            with self._lock:
+                write = next(iter(self.writes.values()), None)
+            outcome: Document | BaseException
+            try:
+                outcome = self._exchange(write)
+            except BaseException as error:
+                outcome = error
+            with self._lock:
+                self._end_request(write, outcome)
+                if not self.writes and not self._is_read_wanted:
+                    self._is_sending = False
+                    return
+
+    def _end_request(self, write: _Write | None, outcome: Document | BaseException) -> None:
+        self._request_ended_at = time.monotonic()
+        self._is_read_wanted = False
+        if isinstance(outcome, BaseException):
+            self._on_request_end([] if write is None else [self.writes.pop(write.call.name).call], outcome)
+            return
+        self.responded_at = self._request_ended_at
+        ended: list[Call] = []
+        for record in outcome["steps"]:
+            self.records.add(record)
+            pending = self.writes.get(record["name"])
+            if pending is not None and KINDS[pending.record_type] == KINDS.get(record["type"]):
+                ended.append(self.writes.pop(record["name"]).call)
+        is_refused = write is not None and not outcome["steps"]
+        # A refusal without news means that the job has ended, or that a restore has taken records away.
+        if outcome["status"] == "stale" or is_refused:
+            self._leases.note_stale(self._lease)
+        if write is not None and is_refused:
+            ended.append(self.writes.pop(write.call.name).call)
+        self.count = max(self.count, outcome["next"])
+        self._on_request_end(ended, None)
+
+    def _exchange(self, write: _Write | None) -> Document:
+        """Returns the last response, with all new records as its `steps`, including the one that was stored."""
+        record = None if write is None else self._encode(write)
+        response = self._request(self.count, record)
+        records = response["steps"]
         if response["stored"] and record is not None:
             self._leases.note_progress(self._lease)
-            self._add([{**json.loads(record), "atMs": response["nowMs"]}], response["next"])
-        else:
-            self._add(response["steps"], response["next"])
+            records = [{**json.loads(record), "atMs": response["nowMs"]}]
         while response["more"]:
-            response = self._request(None)
-            self._add(response["steps"], response["next"])
-        return self.count > count_before
+            response = self._request(response["next"], None)
+            records += response["steps"]
+        return {"status": response["status"], "next": response["next"], "steps": records}
 
-    def _add(self, records: list[Document], count: int) -> None:
-        for record in records:
-            self._first.setdefault((KINDS[record["type"]], record["name"]), record)
-        self.count = max(self.count, count)
+    def _encode(self, write: _Write) -> bytes:
+        members = {"type": encode_json(write.record_type), "name": encode_json(write.call.name), **write.members}
+        # A node of 0.6.0 rejects the marks.
+        if self._takes_marks:
+            members["ordered"] = b"true"
+            if write.call.ancestors:
+                members["outer"] = encode_json(write.call.ancestors[-1].name)
+        return json_object(members)
 
-    def _request(self, record: bytes | None) -> Document:
-        members = {"receipt": encode_json(self._lease.receipt), "from": encode_json(self.count)}
+    def _request(self, known_count: int, record: bytes | None) -> Document:
+        members = {"receipt": encode_json(self._lease.receipt), "from": encode_json(known_count)}
         if record is not None:
             members["step"] = record
         body = json_object(members)
@@ -97,13 +159,10 @@ class StepLog:
             nonlocal internal_errors
             if error.code == "internal" and not error.is_temporary:
                 internal_errors += 1
-            return internal_errors < INTERNAL_ERRORS_MAX
+            is_pointless = record is None and self._lease.phase != "running"
+            return internal_errors < INTERNAL_ERRORS_MAX and not is_pointless
 
-        # A function that has had its effect must be stored, even if the task that awaits its step is cancelled.
-        with entered(None):
-            response = self._routes.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
-        self._responded_at = time.monotonic()
-        self._clock_offset = response["nowMs"] / 1000 - self._responded_at
-        if response["status"] == "stale":
-            self._leases.note_stale(self._lease)
+        response = self._routes.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
+        self._clock_offset = response["nowMs"] / 1000 - time.monotonic()
+        self._takes_marks = response.get("takesMarks", False)
         return response

@@ -1,0 +1,113 @@
+"""The handler's side of a step or a wait, for a thread and for a task. It runs the step's function when the delivery says so."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ..._durations import Seconds
+from . import checks
+from .calls import Call, CallType, Reply, Result
+from .delivery import Delivery
+
+#: The step whose function is running.
+current_step: contextvars.ContextVar[Call | None] = contextvars.ContextVar("picomq_step", default=None)
+
+
+def step(delivery: Delivery, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]) -> Any:
+    call = Call("step", name, None)
+    delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
+    reply = _next_reply(delivery, call)
+    if reply == "run":
+        with _running_function(delivery, call):
+            value = function(*args, **kwargs)
+            checks.check_not_awaitable(name, value)
+            delivery.store_value(call, value)
+        reply = _next_reply(delivery, call)
+    return _unwrap(reply)
+
+
+async def step_async(
+    delivery: Delivery, name: str, function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
+) -> Any:
+    call = Call("step", name, asyncio.get_running_loop())
+    delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
+    reply = await _next_reply_async(delivery, call)
+    if reply == "run":
+        with _running_function(delivery, call):
+            value = function(*args, **kwargs)
+            while inspect.isawaitable(value):
+                value = await value
+            delivery.store_value(call, value)
+        reply = await _next_reply_async(delivery, call)
+    return _unwrap(reply)
+
+
+def wait(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object) -> Any:
+    call = Call(call_type, name, None, default)
+    _admit_wait(delivery, call, duration)
+    return _unwrap(_next_reply(delivery, call))
+
+
+async def wait_async(delivery: Delivery, call_type: CallType, name: str, duration: Seconds | None, default: object) -> Any:
+    call = Call(call_type, name, asyncio.get_running_loop(), default)
+    _admit_wait(delivery, call, duration)
+    return _unwrap(await _next_reply_async(delivery, call))
+
+
+def _admit_wait(delivery: Delivery, call: Call, duration: Seconds | None) -> None:
+    def read_duration() -> None:
+        call.milliseconds = checks.wait_milliseconds(call.name, duration)
+
+    delivery.admit(call, current_step.get(), read_duration)
+
+
+@contextlib.contextmanager
+def _running_function(delivery: Delivery, call: Call) -> Iterator[None]:
+    """If the block raises, the call's next reply says what its caller gets."""
+    outer = current_step.get()
+    current_step.set(call)
+    try:
+        yield
+    except (asyncio.CancelledError, GeneratorExit):
+        delivery.cancel(call)
+        raise
+    except BaseException as error:
+        delivery.fail(call, error)
+    finally:
+        current_step.set(outer)
+
+
+def _next_reply(delivery: Delivery, call: Call) -> Reply:
+    try:
+        reply = call.next_reply()
+    except BaseException:
+        # A signal handler has raised this.
+        delivery.cancel(call)
+        raise
+    if isinstance(reply, Result):
+        delivery.note_awake(call)
+    return reply
+
+
+async def _next_reply_async(delivery: Delivery, call: Call) -> Reply:
+    try:
+        reply = await call.next_reply_async()
+    except asyncio.CancelledError:
+        delivery.cancel(call)
+        raise
+    if reply is delivery.halt and isinstance(call.caller, asyncio.Task):
+        # A halt ends all waiting tasks, and the handler may await only the first. asyncio would log the others as never retrieved.
+        call.caller.add_done_callback(lambda task: task.cancelled() or task.exception())
+    return reply
+
+
+def _unwrap(reply: Reply) -> Any:
+    if isinstance(reply, BaseException):
+        raise reply
+    assert isinstance(reply, Result)
+    return reply.value

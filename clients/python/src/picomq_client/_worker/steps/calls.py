@@ -1,0 +1,120 @@
+"""A handler's calls of steps and waits, and how their callers wait. A task waits on its event loop, and needs no thread."""
+
+from __future__ import annotations
+
+import asyncio
+import queue
+import threading
+from dataclasses import dataclass
+from typing import Literal, get_args
+
+from ..._concurrency.loops import schedule_unless_closed
+
+#: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end.
+#: A call whose result an earlier delivery has stored goes straight to `held`, where it waits for its turn.
+Phase = Literal["reading", "ready", "running", "storing", "parked", "held"]
+CallType = Literal["step", "wait", "sleep"]
+
+#: Python runs signal handlers only while the main thread is awake, and a signal does not always wake it.
+MAIN_THREAD_WAKE_SECONDS = 0.2
+
+
+@dataclass(frozen=True)
+class Result:
+    value: object
+
+
+#: `run` tells the caller of a step to call its function.
+Reply = Literal["run"] | Result | BaseException
+
+
+def current_caller() -> object:
+    """Returns the task that is running, or else the thread."""
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:
+        return threading.current_thread()
+
+
+class Call:
+    """`loop` is the event loop on which the caller awaits it, or None if the caller blocks."""
+
+    def __init__(self, call_type: CallType, name: str, loop: asyncio.AbstractEventLoop | None, default: object = None) -> None:
+        self.type = call_type
+        self.name = name
+        self.loop = loop
+        #: The result of a wait that ends without a signal.
+        self.default = default
+        self.caller = current_caller()
+        #: None before it is admitted, and after it has ended.
+        self.phase: Phase | None = None
+        #: The steps within whose functions this call was made.
+        self.ancestors: tuple[Call, ...] = ()
+        #: The names of the calls within its own function.
+        self.inner_names: list[str] = []
+        #: A call within its function has been halted. If the function catches that, what it returns is only a part of its value.
+        self.is_cut_short = False
+        #: How long a wait lasts.
+        self.milliseconds = 0
+        #: While it is parked, when its wait is over by the server's clock.
+        self.parked_until = 0.0
+        #: While it is held, its result and the place of that in the records.
+        self.result = Result(None)
+        self.place = 0
+        self._replies: queue.SimpleQueue[Reply] = queue.SimpleQueue()
+        self._async_replies: asyncio.Queue[Reply] = asyncio.Queue()
+
+    def reply(self, reply: Reply) -> None:
+        if self.loop is None:
+            self._replies.put(reply)
+        else:
+            schedule_unless_closed(self.loop, lambda: self._async_replies.put_nowait(reply))
+
+    def next_reply(self) -> Reply:
+        timeout = MAIN_THREAD_WAKE_SECONDS if self.caller is threading.main_thread() else None
+        while True:
+            try:
+                return self._replies.get(timeout=timeout)
+            except queue.Empty:
+                continue
+
+    async def next_reply_async(self) -> Reply:
+        return await self._async_replies.get()
+
+
+class OpenCalls:
+    """The calls that have not ended, by phase. Each phase keeps the order in which its calls have entered it."""
+
+    def __init__(self) -> None:
+        self._by_phase: dict[Phase, dict[Call, None]] = {phase: {} for phase in get_args(Phase)}
+
+    def __len__(self) -> int:
+        return self.count(*self._by_phase)
+
+    def __contains__(self, call: Call) -> bool:
+        return call.phase is not None and call in self._by_phase[call.phase]
+
+    def count(self, *phases: Phase) -> int:
+        return sum(len(self._by_phase[phase]) for phase in phases)
+
+    def that_are(self, *phases: Phase) -> list[Call]:
+        return [call for phase in phases for call in self._by_phase[phase]]
+
+    def move(self, call: Call, phase: Phase | None) -> None:
+        if call.phase is not None:
+            del self._by_phase[call.phase][call]
+        call.phase = phase
+        if phase is not None:
+            self._by_phase[phase][call] = None
+
+    def are_all_blocked(self) -> bool:
+        """Whether nothing is left but parked waits, and the steps that contain them."""
+        if self.count("parked") == 0 or self.count("reading", "ready", "storing", "held") > 0:
+            return False
+        containers = {ancestor for call in self._by_phase["parked"] for ancestor in call.ancestors}
+        return containers.issuperset(self._by_phase["running"])
+
+    def shared_loop(self) -> asyncio.AbstractEventLoop | None:
+        """Returns the event loop of the calls that wait for a time, if all have the same."""
+        loops = {call.loop for call in self.that_are("ready", "parked", "held")}
+        return loops.pop() if len(loops) == 1 else None

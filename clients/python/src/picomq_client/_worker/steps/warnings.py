@@ -1,0 +1,62 @@
+"""What the worker says about a handler that may not do what its author expects."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+from ..._log import log
+from .calls import Call, current_caller
+
+NAMES_SHOWN_MAX = 5
+#: After its job has gone to sleep, a handler has this long to notice before it counts as still working.
+CLEANUP_SECONDS = 0.1
+
+
+class Warnings:
+    def __init__(self, queue: str, ref: str) -> None:
+        self._queue = queue
+        self._ref = ref
+        #: The waits for which the job has gone to sleep, until the handler shows that it was still working.
+        self._sleeping_for: list[Call] = []
+        self._slept_at = 0.0
+        self._had_branches = False
+
+    def failed_step(self, name: str) -> None:
+        remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
+        self._warn(f"cannot go on in this attempt after its step {name!r} has failed; {remedy}")
+
+    def late_call(self, name: str) -> None:
+        remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
+        self._warn(f"reached {name!r} only after it had got later results, so a race may have another winner now; {remedy}")
+
+    def note_sleep(self, waits: list[Call], has_branches: bool) -> None:
+        self._had_branches = has_branches
+        self._sleeping_for = waits
+        self._slept_at = time.monotonic()
+
+    def note_call(self) -> None:
+        """Call it at each step, wait and report. After a sleep, one from a branch that has not heard of it shows unfinished work."""
+        is_cleanup = sys.exc_info()[1] is not None or any(wait.caller is current_caller() for wait in self._sleeping_for)
+        if not is_cleanup and (self._is_late() or not self._had_branches):
+            self._interrupted_work()
+
+    def note_handler_end(self) -> None:
+        if self._had_branches and self._is_late():
+            self._interrupted_work()
+
+    def _is_late(self) -> bool:
+        return time.monotonic() - self._slept_at >= CLEANUP_SECONDS
+
+    def _interrupted_work(self) -> None:
+        if not self._sleeping_for:
+            return
+        names = ", ".join(repr(wait.name) for wait in self._sleeping_for[:NAMES_SHOWN_MAX])
+        if len(self._sleeping_for) > NAMES_SHOWN_MAX:
+            names += f" and {len(self._sleeping_for) - NAMES_SHOWN_MAX} more"
+        self._sleeping_for = []
+        remedy = "while a wait is open, even one that has lost a race, put slow work into a step, or raise the worker's sleep_after"
+        self._warn(f"went to sleep for {names} while its handler was still working; {remedy}")
+
+    def _warn(self, text: str) -> None:
+        log.warning("queue %s: job %s %s", self._queue, self._ref, text)
