@@ -70,6 +70,15 @@ const processes: Stage = [
     program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 65, 10),
   ),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 220, 10)),
+  tuned(
+    program(
+      "generated handlers in Python",
+      "test/e2e/handlers/run.ts",
+      ["--runtime", "threads", "--runtime", "asyncio", "--seeds", "30"],
+      60,
+      10,
+    ),
+  ),
   secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),

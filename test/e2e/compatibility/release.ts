@@ -101,7 +101,9 @@ export function isReleaseThere(): boolean {
 export async function extractRelease(commit: string = FIRST_RELEASE): Promise<ReleasedSources> {
   if (!isReleaseThere()) throw new Error(RELEASE_MISSING);
   const directory = mkdtempSync(join(tmpdir(), "pico-release-"));
-  await Bun.$`git -C ${THIS_CHECKOUT} archive ${commit} src public package.json tsconfig.json | tar -x -C ${directory}`;
+  // The first releases have no `clients`.
+  const listed = await Bun.$`git -C ${THIS_CHECKOUT} ls-tree --name-only ${commit} src public clients package.json tsconfig.json`.text();
+  await Bun.$`git -C ${THIS_CHECKOUT} archive ${commit} ${listed.trim().split("\n")} | tar -x -C ${directory}`;
   symlinkSync(join(THIS_CHECKOUT, "node_modules"), join(directory, "node_modules"));
   return {
     checkout: directory,

@@ -26,6 +26,11 @@ export interface HandlerEvent {
   readonly value?: unknown;
   readonly isSleep?: boolean;
   readonly text?: string;
+  /**
+   * On `begin`, if the worker cannot promise law 4. With `head start`, the winner's thread gets its result some milliseconds before the
+   * loser's, which a busy machine can use up. With `none`, as in the Python client of 0.6.0, the records do not show who won.
+   */
+  readonly ordering?: "head start" | "none";
   /** Added by the reader of the events, if the worker has the client of 0.6.0. */
   readonly isReleased?: boolean;
 }

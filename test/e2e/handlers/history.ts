@@ -54,6 +54,7 @@ export class History {
 
   /** True if a busy machine has stretched the handler's own work beyond the time for which the laws hold. */
   get wasStalled(): boolean {
+    if (this.#mayHaveLostHeadStart) return true;
     return this.deliveries.some((events) => {
       const namesOnPath = new Set(beforeFirstError(events).map(({ name }) => name));
       let recordedAtMs = events[0].atMs;
@@ -68,6 +69,12 @@ export class History {
       }
       return false;
     });
+  }
+
+  get #mayHaveLostHeadStart(): boolean {
+    const races = Map.groupBy(ofType(this.events, "winner"), ({ name }) => name);
+    const hasTwoWinners = [...races.values()].some((winners) => winners.some(({ value }) => value !== winners[0].value));
+    return hasTwoWinners && this.events.some(({ ordering }) => ordering === "head start");
   }
 
   toString(): string {

@@ -67,6 +67,7 @@ function changedWinners({ instructions }: History, deliveries: HandlerEvent[][])
 function isPathUnrecorded(history: History): boolean {
   const released = history.deliveries.filter(([begin]) => begin.isReleased);
   if (changedWinners(history, released).length > 0) return true;
+  if (released.some((events) => events[0].ordering === "none" && ofType(events, "winner").length > 0)) return true;
   const calls = ofType(released.flat(), "call");
   const hasOwnWork = calls.some(({ name }) => !isRecorded(history.instructions.get(name)));
   return hasOwnWork && calls.some(({ name }) => history.signals.get(name)?.sentAtMs <= calls.find((call) => call.name === name).atMs);

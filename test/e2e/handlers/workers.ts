@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { pythonWithSources } from "../python/environments.ts";
 import type { HandlerEvent } from "./events.ts";
 
 /** Returns the command of a worker with the client of this checkout. The URL and the queue's name are added to it. */
@@ -12,7 +13,14 @@ type Runtime = (checkout: string, scratch: string) => Promise<string[]>;
 export const RUNTIMES: Record<string, Runtime> = {
   node: (checkout, scratch) => javaScriptCommand("node", checkout, scratch),
   bun: (checkout, scratch) => javaScriptCommand(process.execPath, checkout, scratch),
+  threads: (checkout) => pythonCommand("threads", checkout),
+  asyncio: (checkout) => pythonCommand("asyncio", checkout),
 };
+
+async function pythonCommand(mode: string, checkout: string): Promise<string[]> {
+  const python = await pythonWithSources(`handlers-${mode}`, join(checkout, "clients/python/src"));
+  return [...python, join(import.meta.dir, "interpreter.py"), mode];
+}
 
 async function javaScriptCommand(executable: string, checkout: string, scratch: string): Promise<string[]> {
   const outdir = mkdtempSync(join(scratch, "bundle-"));

@@ -188,6 +188,12 @@ const LIMITS: readonly Scenario[] = [
   { name: "a value of 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB } }], expected: STORED },
   { name: "a value of more than 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB + 1 } }], expected: NOT_STORED },
   { name: "a value with a cycle", handler: [{ ...CHARGE, value: { kind: "cycle" } }], expected: NOT_STORED },
+  { name: "a list of nothings as a value", handler: [{ ...CHARGE, value: { kind: "nothings" } }], expected: STORED },
+  {
+    name: "of 1,200 concurrent steps, only the 1,000 that can be stored run",
+    handler: [{ do: "concurrent steps", count: 1200 }],
+    expected: { ...DEAD_AT_ONCE, effects: 1000, error: "which is the limit" },
+  },
   { name: "a sleep until a past date", handler: [{ do: "sleep", name: "late", ms: -5000 }, CHARGE], expected: STORED },
   {
     name: "a sleep of more than 100 years",

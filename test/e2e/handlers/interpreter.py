@@ -1,0 +1,274 @@
+"""A worker that runs generated handlers (`program.ts`) with threads or with asyncio, and prints what they see (`events.ts`).
+
+Usage: interpreter.py threads|asyncio URL QUEUE
+"""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import inspect
+import json
+import logging
+import os
+import re
+import sys
+import threading
+import time
+import traceback
+import zlib
+
+from picomq_client import Client, Job, Queue, Snooze
+
+SLOW_REPORT = "a slow report"
+REPORT_INTERVAL_SECONDS = 0.1
+IS_RELEASED = "sleep_after" not in inspect.signature(Queue.work).parameters
+
+output_lock = threading.Lock()
+failed_steps = set()
+
+
+def print_event(event_type, **members):
+    with output_lock:
+        print(json.dumps({"type": event_type, "atMs": round(time.time() * 1000), **members}), flush=True)
+
+
+class Delivery:
+    """What both kinds of handler share."""
+
+    def __init__(self, job):
+        self.job = job
+        self.receipt = job.receipt
+
+    def print(self, event_type, **members):
+        print_event(event_type, job=self.job.ref, delivery=self.receipt, **members)
+
+    @contextlib.contextmanager
+    def handling(self, ordering=None):
+        self.print("begin", ordering="none" if IS_RELEASED else ordering)
+        try:
+            yield
+        finally:
+            self.print("end")
+
+    @contextlib.contextmanager
+    def calling(self, name):
+        self.print("call", name=name)
+        try:
+            yield
+        except asyncio.CancelledError:
+            raise
+        except BaseException as error:
+            self.print("error", name=name, isSleep=isinstance(error, Snooze), text=str(error))
+            raise
+
+    def end_function(self, step):
+        key = (self.job.ref, step["name"])
+        if step.get("failsOnce") and key not in failed_steps:
+            failed_steps.add(key)
+            raise ValueError(f"{step['name']} fails once")
+        return f"{step['name']} of {self.receipt}"
+
+
+class ThreadDelivery(Delivery):
+    def handle(self):
+        with self.handling(ordering="head start"):
+            self.run_block(self.job.json())
+        return self.receipt
+
+    def run_block(self, block):
+        for instruction in block:
+            self.run_instruction(instruction)
+
+    def run_instruction(self, instruction):
+        match instruction["op"]:
+            case "all":
+                with concurrent.futures.ThreadPoolExecutor() as pool:
+                    list(pool.map(self.run_block, instruction["branches"]))
+            case "race":
+                self.run_race(instruction)
+            case "start":
+                with concurrent.futures.ThreadPoolExecutor() as pool:
+                    started = pool.submit(self.run_block, instruction["started"])
+                    self.run_block(instruction["meanwhile"])
+                    started.result()
+            case "try":
+                try:
+                    self.run_block(instruction["body"])
+                except BaseException:
+                    if not instruction["swallows"]:
+                        raise
+                finally:
+                    self.run_block(instruction["cleanup"])
+            case _:
+                with self.calling(instruction["name"]):
+                    self.print("result", name=instruction["name"], value=self.call_leaf(instruction))
+
+    def run_race(self, race):
+        # A `with` block would wait for the loser, because a thread cannot be cancelled.
+        pool = concurrent.futures.ThreadPoolExecutor()
+        futures = [pool.submit(self.run_block, branch) for branch in race["branches"]]
+        pool.shutdown(wait=False)
+        done, _ = concurrent.futures.wait(futures, return_when=concurrent.futures.FIRST_COMPLETED)
+        first = done.pop()
+        first.result()
+        self.print("winner", name=race["name"], value=futures.index(first))
+        self.run_block(race["sequels"][futures.index(first)])
+
+    def call_leaf(self, leaf):
+        match leaf["op"]:
+            case "step":
+                return self.job.step(leaf["name"], self.run_function, leaf)
+            case "sleep":
+                return self.job.sleep(leaf["name"], leaf["ms"] / 1000)
+            case "wait":
+                return self.job.wait_for(leaf["name"], leaf["ms"] / 1000)
+            case "report":
+                return self.job.report(SLOW_REPORT if leaf["isSlow"] else leaf["name"])
+            case "pause":
+                return time.sleep(leaf["ms"] / 1000)
+        raise ValueError(f"unknown instruction {leaf!r}")
+
+    def run_function(self, step):
+        self.print("run", name=step["name"])
+        self.run_block(step.get("inner", []))
+        for seconds in pauses_of(step):
+            time.sleep(seconds)
+            if step.get("reports"):
+                self.job.report(step["name"])
+        return self.end_function(step)
+
+
+class AsyncDelivery(Delivery):
+    def __init__(self, job):
+        super().__init__(job)
+        # The program chooses its idioms, so that a seed always has the same.
+        checksum = zlib.crc32(job.body)
+        self.cancels_losers = checksum % 2 == 0
+        self.uses_task_groups = checksum % 3 == 0 and sys.version_info >= (3, 11)
+
+    async def handle(self):
+        with self.handling():
+            await self.run_block(self.job.json())
+        return self.receipt
+
+    async def run_block(self, block):
+        for instruction in block:
+            await self.run_instruction(instruction)
+
+    async def run_instruction(self, instruction):
+        match instruction["op"]:
+            case "all" if self.uses_task_groups:
+                async with asyncio.TaskGroup() as group:
+                    for branch in instruction["branches"]:
+                        group.create_task(self.run_block(branch))
+            case "all":
+                await asyncio.gather(*map(self.run_block, instruction["branches"]))
+            case "race":
+                await self.run_race(instruction)
+            case "start":
+                started = asyncio.create_task(self.run_block(instruction["started"]))
+                await self.run_block(instruction["meanwhile"])
+                await started
+            case "try":
+                try:
+                    await self.run_block(instruction["body"])
+                except BaseException as error:
+                    if not instruction["swallows"] or isinstance(error, asyncio.CancelledError):
+                        raise
+                finally:
+                    await self.run_block(instruction["cleanup"])
+            case _:
+                with self.calling(instruction["name"]):
+                    self.print("result", name=instruction["name"], value=await self.call_leaf(instruction))
+
+    async def run_race(self, race):
+        tasks = [asyncio.create_task(self.run_block(branch)) for branch in race["branches"]]
+        done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        if self.cancels_losers:
+            for task in pending:
+                task.cancel()
+        # If both are done, the race has two winners.
+        for task in done:
+            task.result()
+            self.print("winner", name=race["name"], value=tasks.index(task))
+        await self.run_block(race["sequels"][tasks.index(done.pop())])
+
+    def call_leaf(self, leaf):
+        match leaf["op"]:
+            case "step":
+                return self.job.step_async(leaf["name"], self.run_function, leaf)
+            case "sleep":
+                return self.job.sleep_async(leaf["name"], leaf["ms"] / 1000)
+            case "wait":
+                return self.job.wait_for_async(leaf["name"], leaf["ms"] / 1000)
+            case "report":
+                return self.job.report_async(SLOW_REPORT if leaf["isSlow"] else leaf["name"])
+            case "pause":
+                return asyncio.sleep(leaf["ms"] / 1000)
+        raise ValueError(f"unknown instruction {leaf!r}")
+
+    async def run_function(self, step):
+        self.print("run", name=step["name"])
+        await self.run_block(step.get("inner", []))
+        for seconds in pauses_of(step):
+            await asyncio.sleep(seconds)
+            if step.get("reports"):
+                await self.job.report_async(step["name"])
+        return self.end_function(step)
+
+
+def pauses_of(step):
+    """Yields the pauses that make up the step's duration."""
+    deadline = time.monotonic() + step["ms"] / 1000
+    while (left := deadline - time.monotonic()) > 0:
+        yield min(left, REPORT_INTERVAL_SECONDS) if step.get("reports") else left
+
+
+class WarningPrinter(logging.Handler):
+    def emit(self, record):
+        text = record.getMessage()
+        if ref := re.search(r"job (\w+-[\d-]+)", text):
+            print_event("warning", job=ref[1], text=f"{text} {record.exc_info[1]!r}" if record.exc_info else text)
+
+
+def expose_receipts():
+    """A `Job` does not show its receipt, which the test needs to take a lease away."""
+    initialize = Job.__init__
+
+    def initialize_with_receipt(job, transport, message, *others):
+        initialize(job, transport, message, *others)
+        job.receipt = message["receipt"]
+
+    Job.__init__ = initialize_with_receipt
+
+
+def exit_with_test():
+    sys.stdin.read()
+    os._exit(0)
+
+
+def main(mode, url, queue_name):
+    expose_receipts()
+    logging.getLogger().addHandler(WarningPrinter())
+    threading.excepthook = lambda failure: print_event("exit", text=repr(failure.exc_value))
+    threading.Thread(target=exit_with_test, daemon=True).start()
+
+    own = threading.local()
+
+    def get_token():
+        """Each thread begins with the token that expires, and has another for its next request. A 401 would end a worker of 0.6.0."""
+        own.count = getattr(own, "count", 1 if IS_RELEASED else 0) + 1
+        return f"{os.getpid()}-{own.count}"
+
+    delivery_class = {"threads": ThreadDelivery, "asyncio": AsyncDelivery}[mode]
+    # By default a job sleeps at once if its handler's own thread waits. That breaks law 7 for a thread which has not yet used the job.
+    options = {"sleep_after": 0.25} if mode == "threads" and not IS_RELEASED else {}
+    print_event("ready")
+    try:
+        Client(url, token=get_token).queue(queue_name).work(lambda job: delivery_class(job).handle(), concurrency=1000, **options)
+    except BaseException:
+        traceback.print_exc()
+    os._exit(1)
+
+
+main(*sys.argv[1:])
