@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../src/services/queues/state/duplicate-links.ts";
 import { ORIGINALS_MAX } from "../../../src/services/queues/state/originals.ts";
 import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
@@ -36,4 +37,29 @@ test("a snapshot keeps the original of a duplicate after its id has expired", ()
 test("the oldest duplicates are forgotten at the limit", () => {
   const { originals } = withDuplicates(ORIGINALS_MAX);
   expect([originals.of(at(1)), originals.of(at(ORIGINALS_MAX))]).toEqual([null, at(0)]);
+});
+
+test("the stored link of a duplicate is pinned, shares no output, and leaves the snapshot once its original has ended", () => {
+  const state = new QueueState(lookupsOfSegment());
+  state.apply({ config: { settings: {} } });
+  state.canStoreVersion2 = true;
+  state.duplicateLinks.add(at(1), at(0));
+  const { originals } = state.takeChange();
+  expect(originals).toEqual([["--2-1-1001", 2, 0, 1000]]);
+
+  const loaded = new QueueState(lookupsOfSegment());
+  loaded.apply({ config: { settings: {} }, totals: { dead: 1, lost: 0, lastBatch: 1 }, originals });
+  expect([loaded.originalOf(at(1)), loaded.originals.of(at(1))]).toEqual([at(0), null]);
+  const rowsOf = (each) => [...each.snapshot()].flatMap((record) => record.originals ?? []);
+  expect([rowsOf(state), rowsOf(loaded)]).toEqual([[], originals]);
+});
+
+test.each([
+  ["unknown", at(0)],
+  ["source", null],
+])("at the limit of links, the oldest to a waiting job stays only if others can go (%s)", (whereOthersAre, expected) => {
+  const links = new DuplicateLinks(({ offset }) => (offset === 0 ? "source" : whereOthersAre));
+  links.add(at(2), at(0));
+  for (let count = 0; count < DUPLICATE_LINKS_MAX; count++) links.add(at(3 + count), at(1));
+  expect([links.find(at(2)), links.find(at(3)), links.find(at(DUPLICATE_LINKS_MAX))]).toEqual([expected, null, at(1)]);
 });

@@ -208,6 +208,7 @@ class Exit {
     if (outcome === "purged") this.#notePurged(origin, 1);
     else if (outcome !== null && this.state.canStoreVersion3 && isComplete(origin)) {
       this.state.history.add({ origin, outcome, endedAtMs: this.nowMs, attempts, duplicateOf, owesEvent });
+      if (duplicateOf !== null) this.state.duplicateLinks.add(origin, duplicateOf);
     }
   }
 

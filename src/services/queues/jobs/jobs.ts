@@ -40,7 +40,14 @@ export class Jobs {
   async find(origin: JobOrigin): Promise<FoundJob> {
     const found = await this.findLatest(origin);
     if (found !== null && (await this.#statusOf(found)) === "listed") return found.job;
-    return { state: "done", ended: this.context.state.history.find(origin) };
+    const { state } = this.context;
+    const duplicateOf = state.originalOf(origin);
+    return { state: "done", ended: state.history.find(origin), ...(duplicateOf !== null && { duplicateOf }) };
+  }
+
+  /** Call it before giving a job something that would be lost if the queue later dropped that job as a duplicate. */
+  dropIfDuplicate(origin: JobOrigin): Promise<void> {
+    return this.intake.duplicates.dropIfDuplicate(origin);
   }
 
   /** Tells for each job whether it can never run again. A dead letter can, unless a dead-letter queue has finished it. */

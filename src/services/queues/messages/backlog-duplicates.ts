@@ -1,6 +1,7 @@
 /**
  * Drops the duplicates of a job that lie deeper in the backlog than the queue reads ahead. Call it before a request frees that job's id or
  * unique name. Otherwise a duplicate would run in the job's place, and the corrected job that its sender sends next would be dropped.
+ * It also decides early whether one such job is a duplicate, for a request that must reach its original.
  *
  * It drops only what the queue would drop when it got there, so it does no harm if the request then fails.
  */
@@ -11,13 +12,13 @@ import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
-import { attemptsMaxOf, checkRetention, dueTimeOf, wantsOutput } from "../message-format.ts";
+import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, wantsOutput } from "../message-format.ts";
 import { MARKS_MAX } from "../state/marks.ts";
 import { digestOf, isWithinWindow, type JobTimes, lateMsOf } from "../state/message-ids.ts";
 import { BacklogIndex } from "./backlog-index.ts";
 import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
-import { deduplicationKeysOf, timesOf } from "./duplicates.ts";
+import { deduplicationKeysOf, sentTimeForName, timesOf } from "./duplicates.ts";
 
 /** Each duplicate needs a mark, and users' own changes of single jobs must still find room. */
 const DUPLICATES_MAX = MARKS_MAX / 2;
@@ -48,7 +49,7 @@ export class BacklogDuplicates {
       return times === null ? [] : [{ origin, times, hasOutput: hasOutput === true, id, name: null }];
     });
     for (const [segmentId, ofSegment] of Map.groupBy(holders, ({ origin }) => origin.segmentId)) {
-      const streamId = this.#streamIdOf(segmentId);
+      const streamId = this.context.state.sourceIdOf(segmentId);
       if (streamId !== undefined) this.#drop(streamId, ofSegment, await this.#findNamesakes(streamId, ofSegment));
     }
   }
@@ -56,7 +57,7 @@ export class BacklogDuplicates {
   /** For a job in any state. `record` is as it was sent. */
   async dropOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
     const { uniques } = this.context.state;
-    const streamId = this.#streamIdOf(origin.segmentId);
+    const streamId = this.context.state.sourceIdOf(origin.segmentId);
     if (streamId === undefined) return;
     const job = this.#describe(streamId, origin, record);
     if (job.id === null && job.name === null) return;
@@ -69,6 +70,55 @@ export class BacklogDuplicates {
     const id = heldTimes === null ? null : job.id;
     const name = job.name !== null && uniques.isWaitingAs(job.name, streamId, origin.offset) ? job.name : null;
     this.#drop(streamId, [{ ...job, times: heldTimes ?? job.times, id, name }], namesakes);
+  }
+
+  /** Drops the job if the queue has not taken it yet, and would drop it then. */
+  async dropIfDuplicate(origin: JobOrigin): Promise<void> {
+    const streamId = this.context.state.sourceIdOf(origin.segmentId);
+    if (streamId === undefined || !this.#isUnread(streamId, origin.offset)) return;
+    const record = await this.#readRecord(streamId, origin);
+    if (record === null) return;
+    const job = this.#describe(streamId, origin, record);
+    if (job.id === null && job.name === null) return;
+    const earlier = (await this.#findNamesakes(streamId, [job])).filter((other) => other.origin.offset < origin.offset);
+    // An earlier job may take the id over. One that only shares the name makes no difference, and is left to the queue.
+    const ofSameId = earlier.filter((other) => other.id !== null && other.id === job.id);
+    this.#drop(streamId, this.#takenHoldersOf(job, record), [...ofSameId, job]);
+    if (!this.#isUnread(streamId, origin.offset)) return;
+    // The original may be in the backlog too.
+    const first = earlier.find((other) => this.#isUnread(streamId, other.origin.offset) && this.#repeats(job, other));
+    if (first === undefined) return;
+    const firstRecord = await this.#readRecord(streamId, first.origin);
+    if (firstRecord !== null) await this.dropOf(first.origin, firstRecord);
+  }
+
+  /** Returns the jobs that the queue has taken, and that hold this job's id or unique name. */
+  #takenHoldersOf({ id, name }: KeyedJob, record: StoredRecord): KeyedJob[] {
+    const { ids, uniques, originals } = this.context.state;
+    const holders: KeyedJob[] = [];
+    const messageId = messageIdOf(record);
+    if (id !== null && messageId !== null) {
+      const origin = ids.jobOf(messageId);
+      const times = ids.timesOf(id);
+      if (origin !== null && times !== null) holders.push({ origin, times, hasOutput: originals.hasOutput(id), id, name: null });
+    }
+    const holderOfName = name === null ? null : uniques.holderAt(name, sentTimeForName(record));
+    if (holderOfName !== null) {
+      const { segmentId, offset, timestampMs, hasOutput } = holderOfName;
+      holders.push({ origin: { segmentId, offset, timestampMs }, times: { timestampMs, createdAtMs: null }, hasOutput, id: null, name });
+    }
+    return holders;
+  }
+
+  /** Returns null if the source has no such job. */
+  async #readRecord(streamId: number, { offset, timestampMs }: JobOrigin): Promise<StoredRecord | null> {
+    const { cluster, records } = this.context;
+    const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
+    if (tail instanceof PicoError) throw tail;
+    if (offset >= tail) return null;
+    const [record = "missing"] = (await records.load([{ streamId, offset }], PAGE_BYTES_MAX)).values();
+    if (record instanceof PicoError) throw record;
+    return record !== "missing" && record.timestampMs === timestampMs ? record : null;
   }
 
   /** Returns null unless this job has the id. Its creation time is stored with the id, because a dead letter no longer has it. */
@@ -94,7 +144,7 @@ export class BacklogDuplicates {
     const named = holders.filter(({ name }) => name !== null);
     for (const namesake of namesakes.filter(({ origin }) => this.#isUnread(streamId, origin.offset))) {
       const { origin, hasOutput, id, name } = namesake;
-      const precedes = (each: KeyedJob): boolean => each.origin.offset < origin.offset;
+      const precedes = (each: KeyedJob): boolean => each.origin.segmentId !== origin.segmentId || each.origin.offset < origin.offset;
       const ofId = id === null ? [] : (byId.get(id) ?? []);
       const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
       // The namesake will take the id over. Creation times are not in order, so a later one could still be within the holder's window.
@@ -159,10 +209,5 @@ export class BacklogDuplicates {
       id: id === null ? null : digestOf(id),
       name: name === null ? null : digestOf(name),
     };
-  }
-
-  #streamIdOf(segmentId: number): number | undefined {
-    const { state } = this.context;
-    return state.cursors.keys().find((streamId) => state.isSource(streamId) && state.segmentIdOf(streamId) === segmentId);
   }
 }

@@ -30,6 +30,14 @@ export function timesOf(state: QueueState, record: StoredRecord): JobTimes {
   return { timestampMs: record.timestampMs, createdAtMs: state.canStoreVersion4 ? createdAtOf(record) : null };
 }
 
+/**
+ * A name goes by the append, whenever the job was created, so that a run always starts after the last commit to an outbox.
+ * Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
+ */
+export function sentTimeForName(record: StoredRecord): number {
+  return record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
+}
+
 /** Returns true for a duplicate, and notes that end. Otherwise the job takes its id and its name. Call it once for each record. */
 export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: SourceStream, record: StoredRecord, nowMs: number): boolean {
   const { ids, originals, uniques, canStoreVersion3 } = state;
@@ -53,10 +61,7 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
     if (!isNew) return drop(ids.jobOf(id), null);
   }
 
-  // A name goes by the append, whenever the job was created, so that a run always starts after the last commit to an outbox.
-  // Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
-  const sentAtMs = record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
-  const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentAtMs);
+  const holder = name === null ? null : uniques.admit(name, { ...origin, streamId, hasOutput }, sentTimeForName(record));
   if (holder === null) return false;
   const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
   if (hasOutput && holder.hasOutput) originals.share(origin, original);

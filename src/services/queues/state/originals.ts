@@ -22,6 +22,12 @@ export class Originals {
     return row === undefined ? null : originOfRow(row);
   }
 
+  /** Whether the job that holds the id with this digest has output. */
+  hasOutput(digest: string): boolean {
+    const row = this.#rows.get(digest);
+    return row !== undefined && this.#isCurrent(row);
+  }
+
   noteOriginal(id: Uint8Array, { segmentId, offset, timestampMs }: JobOrigin): void {
     this.#add([digestOf(id), segmentId, offset, timestampMs]);
   }

@@ -225,7 +225,10 @@ export interface AttemptCounts {
   readonly failed: number;
 }
 
-/** Where a job with an id and output was sent. The key is the id's digest, or a duplicate's reference without its prefix. */
+/**
+ * Where a job with an id and output was sent. The key is the id's digest, or a duplicate's reference without its prefix. With one more
+ * hyphen in front of that, the row is one of `DuplicateLinks`, and says nothing about output.
+ */
 export type StoredOriginal = readonly [key: string, segmentId: number, offset: number, timestampMs: number];
 
 /** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */

@@ -13,6 +13,7 @@ import type { Removal } from "../output-streams.ts";
 import { type Cursor, fromStoredCursor, toStoredCursor } from "./cursors.ts";
 import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
+import { DuplicateLinks, isDuplicateLink, type Whereabouts } from "./duplicate-links.ts";
 import { EntryTable, type Position } from "./entries.ts";
 import { fromEntryRow, type LoadedEntry, toEntryRows, toRanges } from "./entry-rows.ts";
 import { History } from "./history.ts";
@@ -59,6 +60,7 @@ export class QueueState {
   readonly marks = new Marks();
   readonly details = new Details();
   readonly originals: Originals;
+  readonly duplicateLinks = new DuplicateLinks((original) => this.#whereIs(original));
   readonly history = new History(() => this.config.settings.historyMax ?? ADDED_DEFAULTS.historyMax);
   readonly uniques: UniqueNames;
   /** With this many entries, the queue takes no new messages. */
@@ -204,6 +206,22 @@ export class QueueState {
     return state === "leased" || state === "reserved" ? "leased" : "waiting";
   }
 
+  /** Returns the job in whose favour this one was dropped, or null. The duplicates that 0.6.0 has dropped have no links. */
+  originalOf(duplicate: JobOrigin): JobOrigin | null {
+    return this.duplicateLinks.find(duplicate) ?? this.originals.of(duplicate) ?? this.history.find(duplicate)?.duplicateOf ?? null;
+  }
+
+  sourceIdOf(segmentId: number): number | undefined {
+    return this.#cursors.keys().find((streamId) => this.isSource(streamId) && this.segmentIdOf(streamId) === segmentId);
+  }
+
+  #whereIs({ segmentId, offset }: JobOrigin): Whereabouts {
+    const streamId = this.sourceIdOf(segmentId);
+    if (streamId !== undefined && this.statusOf(streamId, offset) !== "settled") return "source";
+    const hasHadDeaths = this.#totals.lastBatch !== 0 || this.entries.dead.size > 0;
+    return hasHadDeaths ? "unknown" : "ended";
+  }
+
   #isUndelivered(streamId: number, offset: number): boolean {
     const entry = this.entries.find(streamId, offset);
     if (entry === undefined) return this.blocks.find(streamId, offset) !== undefined;
@@ -260,7 +278,8 @@ export class QueueState {
     put("ids", this.ids.takeAdded());
     put("marks", this.marks.takeChanged());
     if (this.canStoreVersion2) put("details", this.details.takeChanged());
-    if (this.canStoreVersion2 && this.originals.hasChanges) put("originals", this.originals.takeChanged());
+    const originals = this.canStoreVersion2 ? [...this.originals.takeChanged(), ...this.duplicateLinks.takeAdded()] : [];
+    if (originals.length > 0) put("originals", originals);
     if (this.#haveAttemptsChanged) record.attempts = { ...this.#attempts };
     put("ends", this.history.takeChangedEnds());
     put("purged", this.history.takeChangedPurges());
@@ -294,6 +313,7 @@ export class QueueState {
     for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
     for (const ids of chunksOf(this.ids.snapshot())) yield { ids };
     if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
+    for (const originals of chunksOf(this.duplicateLinks.current())) yield { originals };
     for (const ends of chunksOf(this.history.allEnds())) yield { ends };
     for (const uniques of chunksOf(this.uniques.current())) yield { uniques };
     for (const schedules of this.schedules.snapshot()) yield { schedules };
@@ -326,7 +346,10 @@ export class QueueState {
     }
     for (const block of record.blocks ?? []) this.blocks.put(block);
     for (const id of record.ids ?? []) this.ids.put(id);
-    for (const row of record.originals ?? []) this.originals.put(row);
+    for (const row of record.originals ?? []) {
+      if (isDuplicateLink(row)) this.duplicateLinks.put(row);
+      else this.originals.put(row);
+    }
     for (const mark of record.marks ?? []) this.marks.put(mark);
     for (const row of record.details ?? []) for (const position of row[2]) this.#loadedDetails.set(position.join("-"), row);
     Object.assign(this.#attempts, record.attempts);

@@ -40,11 +40,18 @@ export class StepOwners {
     const entry = jobs.entryInSource(origin);
     // The record of a job that sleeps may be days old, and need not be fetched from the store.
     if (entry?.traits?.wait !== undefined && entry.state !== "dead") return this.ofEntry(entry);
-    if (entry === undefined) await intake.lookAhead();
+    if (entry === undefined) {
+      await intake.lookAhead();
+      await jobs.dropIfDuplicate(origin);
+    }
     const found = await jobs.findLatest(origin);
     if (found !== null && found.job.state !== "dead") return this.#ofFound(found);
-    const ended = found === null ? this.context.state.history.find(origin) : null;
-    if (ended !== null) return ended.duplicateOf === null ? null : this.find(ended.duplicateOf);
+    if (found === null) {
+      const { state } = this.context;
+      const original = state.originalOf(origin);
+      if (original !== null) return this.find(original);
+      if (state.history.find(origin) !== null) return null;
+    }
     // The letter of a job that is being moved is still there while its copy may already run.
     return (await this.#findCopy(origin)) ?? this.#unlessFinished(found);
   }

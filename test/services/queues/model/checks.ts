@@ -14,7 +14,7 @@ export async function checkCounts(api, queue) {
 
 export async function checkList(api, queue, state) {
   const listed = (await api.list(state)).map(({ ref }) => queue.jobs.find((job) => job.ref === ref)?.name ?? ref);
-  const isRemembered = ({ end }) => end !== null && ENDS[end].outcome !== null && end !== "purged";
+  const isRemembered = (job) => outcomeOf(queue, job) !== null && job.end !== "purged";
   const jobs = state === "done" ? queue.jobs.filter(isRemembered) : queue.inState(state);
   expectEqual(`the list of ${state}`, queue.name, listed.sort(), jobs.map(({ name }) => name).sort());
 }
@@ -23,10 +23,12 @@ export async function checkLookup(api, queue, job) {
   const found = await api.call("GET", `/messages/${job.ref}`);
   const subject = `${job.name} in "${queue.name}"`;
   const state = queue.stateOf(job);
-  expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcomeOf(job)]);
+  expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcomeOf(queue, job)]);
   if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
   checkWait(queue, job, found);
-  if (job.duplicateOf !== undefined) expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
+  const mayBeForgotten = outcomeOf(queue, job) === null && queue.steps.ownerOf(job) === null;
+  if (job.duplicateOf !== undefined && !mayBeForgotten)
+    expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
 }
 
 /** What `result()` of the client gets. */
@@ -65,7 +67,7 @@ export async function checkPage(api, queue, job) {
     if (last?.type !== "dead") expectEqual(law, subject, last?.type, "removed");
   } else {
     expectEqual(law, subject, [last?.type, isClosed], [expected, true]);
-    if (last.type === "removed" && outcomeOf(followed) !== null) expectEqual(law, subject, last.outcome, outcomeOf(followed));
+    if (last.type === "removed" && outcomeOf(queue, followed) !== null) expectEqual(law, subject, last.outcome, outcomeOf(queue, followed));
   }
 }
 
@@ -87,8 +89,8 @@ function hasLeftAsLetter(queue, job) {
   return job.end === "vanished" || (job.state === "dead" && queue.stateOf(job) === "done");
 }
 
-function outcomeOf({ end }) {
-  return end === null ? null : ENDS[end].outcome;
+function outcomeOf(queue, { end }) {
+  return end === null || queue.settings.historyMax === 0 ? null : ENDS[end].outcome;
 }
 
 /** Returns the type of the event that ends a job's output, or null if it has not ended. */

@@ -20,6 +20,7 @@ const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_M
  * - `twin`: whether "twin" appends its dead letters to the same stream.
  * - `letters`: how "letters" reads the dead letters. It "trims" or "keeps" them, or a RedrivePolicy names it ("policy"). With "late", it
  *   trims them too, but is only created by a step, with `start: "now"`.
+ * - `forgets`: "jobs" remembers no outcomes, as if many other jobs ended after each.
  */
 export function randomSetUp(random) {
   const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
@@ -27,6 +28,7 @@ export function randomSetUp(random) {
   if (random.below(5) === 0) setUp.twin = random.pick(["own letters", "shared letters"]);
   if (random.below(5) === 0) setUp.retention = true;
   if (random.below(2) === 0) setUp.letters = random.pick(["trims", "trims", "keeps", "policy", "late"]);
+  if (random.below(6) === 0) setUp.forgets = true;
   // SQS asks that both queues be of one kind.
   if (setUp.letters === "policy") delete setUp.ordered;
   return setUp;
@@ -63,7 +65,7 @@ export async function createQueue(session, name) {
 }
 
 function settingsOf(setUp, name) {
-  if (name === "jobs") return { ordered: setUp.ordered === true };
+  if (name === "jobs") return { ordered: setUp.ordered === true, ...(setUp.forgets && { historyMax: 0 }) };
   if (name === "twin") return { source: "/jobs", deadLetters: setUp.twin === "shared letters" ? "/jobs/dead" : "/twin-dead" };
   if (setUp.letters === "policy") return {};
   return { source: "/jobs/dead", trim: setUp.letters !== "keeps", start: setUp.letters === "late" ? "now" : "oldest" };

@@ -37,6 +37,22 @@ const SEQUENCES = {
     OWN,
     [{ do: "send", name: job, id: "x" }, RECEIVE, WAIT, SNOOZE, { do: "send", name: "again", id: "x" }, { ...SIGNAL, job: "again" }],
   ],
+  "a signal for a duplicate reaches the earlier job after a crash, although its outcome is forgotten": [
+    { ...OWN, forgets: true },
+    [{ do: "send", name: job, id: "x" }, { do: "send", name: "again", id: "x" }, RECEIVE, CRASH, { ...SIGNAL, job: "again" }],
+  ],
+  "a signal for a forgotten duplicate of a unique name reaches the copy of the earlier job": [
+    { ...MOVING, forgets: true },
+    [
+      { do: "send", name: job, unique: "u" },
+      { do: "send", name: "again", unique: "u" },
+      RECEIVE,
+      { do: "reject", job },
+      { do: "redrive" },
+      UPKEEP,
+      { ...SIGNAL, job: "again" },
+    ],
+  ],
 };
 
 test.each(Object.entries(SEQUENCES))("%s", async (_name, [setUp, steps]) => {

@@ -155,7 +155,11 @@ const find = route({
   async handle(call) {
     const { queue, ref } = call.params;
     const job = await jobsOf(call).find(ref);
-    if (job.state === "done") return job.ended === null ? { ref, state: job.state } : endedDocument(queue, job.ended);
+    if (job.state === "done") {
+      const { state, ended, duplicateOf } = job;
+      if (ended !== null) return endedDocument(queue, ended);
+      return { ref, state, ...(duplicateOf !== undefined && { duplicateOf: formatRef(refPrefixOf(queue), duplicateOf) }) };
+    }
     return { ref, ...membersOf(job), segment: job.segmentId ?? undefined, ...JSON.parse(encodeBoundedJsonRecord(job.record)) };
   },
 });
