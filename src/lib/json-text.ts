@@ -114,7 +114,8 @@ export function elementsOf(text: string): string[] {
   return elements;
 }
 
-function depthOf(text: string): number {
+/** Returns how deeply the arrays and objects of valid JSON are nested. */
+export function depthOf(text: string): number {
   let depth = 0;
   let deepest = 0;
   for (let at = 0; at < text.length; at++) {

@@ -37,6 +37,7 @@ export function invalidMember(member: string, expected: string, value: unknown):
 function describe(value: unknown): string {
   if (typeof value === "string") return `the string ${quoteInput(value)}`;
   if (value === undefined) return "missing";
+  if (Array.isArray(value) && value.length > 1) return `a list of ${value.length} items`;
   if (Array.isArray(value)) return value.length === 0 ? "an empty list" : "a list";
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }

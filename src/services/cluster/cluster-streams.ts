@@ -149,8 +149,8 @@ export class ClusterStreams {
   }
 
   /** The parts must have one owner. `recordsMax` is for all of them together. */
-  async read(parts: readonly ReadPart[], recordsMax: number): Promise<(SourcePage | PicoError)[]> {
-    const request = { parts, recordsMax, bytesMax: PAGE_BYTES, isStrict: false };
+  async read(parts: readonly ReadPart[], recordsMax: number, bytesMax: number = PAGE_BYTES): Promise<(SourcePage | PicoError)[]> {
+    const request = { parts, recordsMax, bytesMax, isStrict: false };
     const results = await this.deps.topics.dispatcher.send("read", request, this.#listenerOf(parts));
     return parts.map(({ from }, at) => {
       const page = valueOrError(results[at]);
@@ -161,10 +161,10 @@ export class ClusterStreams {
   }
 
   /** Reads one page of `[from, to)`, without the records that have been trimmed or deleted. It may also have later ones. */
-  async readRange(streamId: number, from: number, to: number): Promise<SourcePage> {
+  async readRange(streamId: number, from: number, to: number, bytesMax?: number): Promise<SourcePage> {
     const start = Math.max(from, liveEntry(this.deps.metadata.view, streamId)?.startOffset ?? to);
     if (start >= to) return { records: [], next: to, isUpToDate: false, isEnd: false };
-    const [page = hasChanged()] = await this.read([{ streamId, from: start }], to - start);
+    const [page = hasChanged()] = await this.read([{ streamId, from: start }], to - start, bytesMax);
     if (page instanceof PicoError) throw page;
     if (page.next <= start) throw unavailable(`record ${start} cannot be read yet`);
     return page;

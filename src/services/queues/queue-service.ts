@@ -190,6 +190,8 @@ export interface Job extends SentMessage {
   readonly isSnoozed?: true;
   /** Only if it is snoozed. */
   readonly wait?: JobWait;
+  /** All that are open, oldest first. Only a lookup has them. */
+  readonly waits?: readonly JobWait[];
   /** Only once its dead letter is stored. */
   readonly deadAtMs?: number;
   /** That of its latest delivery. It must not be shown, because it settles the job. */
@@ -279,10 +281,11 @@ export interface JobService {
   report(ref: string, report: Report): Promise<ReportStatus>;
   /** Returns the JSON text of the response. */
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
-  exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange>;
-  /** A response is null if it is large, or if its request has failed. That request may have taken effect, and can be repeated alone. */
-  exchangeStepBatch(requests: readonly (readonly [ref: string, request: StepRequest])[]): Promise<(StepExchange | null)[]>;
-  listSteps(ref: string, from: number): Promise<StepPage>;
+  /** Here and in `listSteps`, a page ends once it has `pageBytes`. */
+  exchangeSteps(ref: string, request: StepRequest, pageBytes?: number): Promise<StepExchange>;
+  /** A response is null if it is large, or if its request is null or has failed. One that has failed may have taken effect. */
+  exchangeStepBatch(requests: readonly (readonly [ref: string, request: StepRequest] | null)[]): Promise<(StepExchange | null)[]>;
+  listSteps(ref: string, from: number, pageBytes?: number): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
   signal(ref: string, name: string, value: string): Promise<boolean>;
   locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }>;

@@ -83,9 +83,14 @@ export function expectedOf(schema: TSchema): string {
   if (schema.anyOf !== undefined) return schema.anyOf.map(expectedOf).join(" or ");
   if (schema.const !== undefined) return JSON.stringify(schema.const);
   if (schema.enum !== undefined) return `one of ${schema.enum.join(", ")}`;
-  const { type, minimum = "-(2^53-1)", maximum = Number.MAX_SAFE_INTEGER, maxLength, minItems } = schema;
+  const { type, minimum = "-(2^53-1)", maximum = Number.MAX_SAFE_INTEGER, maxLength } = schema;
   if (type === "integer") return `a whole number from ${minimum} to ${maximum === Number.MAX_SAFE_INTEGER ? "2^53-1" : maximum}`;
   if (type === "string") return maxLength === undefined ? "a string" : `a string of at most ${maxLength} characters`;
-  if (type === "array") return minItems === undefined ? "a list" : `a list of ${minItems} or more items`;
+  if (type === "array") return expectedOfList(schema);
   return type === "boolean" ? "true or false" : type === "object" ? "an object" : `a ${type}`;
+}
+
+function expectedOfList({ minItems, maxItems }: TSchema): string {
+  if (maxItems === undefined) return minItems === undefined ? "a list" : `a list of ${minItems} or more items`;
+  return minItems === undefined ? `a list of at most ${maxItems} items` : `a list of ${minItems} to ${maxItems} items`;
 }

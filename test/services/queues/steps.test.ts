@@ -1,7 +1,8 @@
 /** What the model of queues leaves out about steps: their stored form, limits, upgrades, several nodes and deep backlogs. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
+import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
 import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
-import { fromStepRecord, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
+import { fromStepRecord, isSameValue, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
 import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
@@ -14,6 +15,7 @@ const WAIT = { type: "wait", name: "approval", ms: DAY_MS };
 const exchange = (queue, { ref, receipt }, from, step = undefined) => queue.call("POST", `/messages/${ref}/steps`, { receipt, from, step });
 const signal = async (queue, ref, name, value) => (await queue.call("POST", `/messages/${ref}/signals`, { name, value })).accepted;
 const namesOf = async (queue, ref) => (await queue.call("GET", `/messages/${ref}/steps`)).steps.map(({ name }) => name);
+const nested = (depth) => JSON.parse("[".repeat(depth) + "]".repeat(depth));
 const streamCount = ({ node }) => node.core.metadata.view.listStreams("steps ", null, 100).length;
 const postText = async (queue, path, body) => (await fetch(`${queue.node.url}/_sys/queues/jobs${path}`, { method: "POST", body })).text();
 
@@ -66,6 +68,7 @@ test.each([
   [{ type: "elapsed", name: "a", value: 1 }, '400 the elapsed record "a" has a value'],
   [{ type: "step", name: "a", ms: 1 }, '400 the step record "a" has ms'],
   [{ type: "signal", name: "a" }, "400"],
+  [{ type: "step", name: "a", value: nested(257) }, '400 the value of "a" is nested 257 levels deep, and the limit is 256; flatten it'],
   [{ type: "step", name: "a", value: "x".repeat(1 << 20) }, '413 the value of "a" has 1048578 bytes, and the limit is 1048576'],
 ])("an invalid record is refused, and nothing is stored (%#)", async (step, error) => {
   await using cluster = new PayloadCluster();
@@ -108,7 +111,8 @@ test("a job shows its newest open wait, rather than a later sleep or a wait that
   for (const [at, start] of starts.entries()) expect((await exchange(queue, message, at + 1, start)).stored).toBe(true);
   await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
   const job = await queue.call("GET", `/messages/${message.ref}`);
-  expect(job.wait.name).toBe("approval");
+  expect([job.wait.name, job.waits.map(({ name }) => name)]).toEqual(["approval", ["cancel", "approval", "rest"]]);
+  expect((await (await queue.restart()).job(message.ref)).waits).toEqual(job.waits);
 });
 
 test("the receipt of another job stores nothing", async () => {
@@ -234,4 +238,84 @@ test("the duplicate that a repeated move leaves does not take the steps of the c
   expect(await queue.fates(await queue.post({ body, headers }))).toEqual(["duplicate"]);
   await cluster.clock.advance(UPKEEP_MS);
   expect(await namesOf(queue, message.ref)).toEqual(["charge"]);
+});
+
+test("a signal may be nested 256 levels deep, and brackets in its strings do not count", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  expect(await queue.errorOf("POST", `/messages/${message.ref}/signals`, { name: "a", value: nested(257) })).toStartWith("400");
+  expect(await signal(queue, message.ref, "a", [nested(255), "[".repeat(300)])).toBe(true);
+});
+
+test("a signal can be compared with a very deep one that 0.6.0 has stored", () => {
+  expect(isSameValue("[".repeat(200_000) + "]".repeat(200_000), "[]")).toBe(false);
+});
+
+test("each bad request of a batch gets alone, and the others are served", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue, message } = await leasedJob(cluster);
+  const good = { ref: message.ref, receipt: message.receipt, from: 0, step: CHARGE };
+  const badSteps = [
+    { type: "wait", name: "a" },
+    { ...CHARGE, name: "" },
+    { ...CHARGE, value: nested(257) },
+  ];
+  const bad = [
+    null,
+    { ...good, ref: "x" },
+    { ...good, receipt: "x" },
+    { ...good, from: -1 },
+    ...badSteps.map((step) => ({ ...good, step })),
+  ];
+  const { responses } = await queue.call("POST", "/steps", { requests: [...bad, good, null] });
+  expect(responses.map(({ status }) => status)).toEqual([...bad.map(() => "alone"), "running", "alone"]);
+  expect(await namesOf(queue, message.ref)).toEqual(["charge"]);
+  const tooMany = await queue.errorOf("POST", "/steps", { requests: Array(101).fill(good) });
+  expect(tooMany).toBe("400 requests must be a list of at most 100 items; it is a list of 101 items");
+});
+
+test("polls, waits, signals and lookups read no step again", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue: before, message } = await leasedJob(cluster);
+  await exchange(before, message, 0, CHARGE);
+  const queue = await before.restart();
+  const [{ streamId }] = queue.node.core.metadata.view.listStreams("steps ", null, 1);
+  using reads = spyOn(ClusterStreams.prototype, "readRange");
+  const offsetsRead = () => reads.mock.calls.filter(([id]) => id === streamId).map(([, from]) => from);
+  await exchange(queue, message, 1);
+  expect(offsetsRead()).toEqual([]);
+  await exchange(queue, message, 0);
+  await exchange(queue, message, 1, { ...CHARGE, name: "ship" });
+  await exchange(queue, message, 2, WAIT);
+  await exchange(queue, message, 3);
+  await signal(queue, message.ref, "other", 1);
+  await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  await queue.job(message.ref);
+  expect(offsetsRead()).toEqual([0]);
+});
+
+test("a signal for a duplicate deep in the backlog reaches the earlier job, whether or not the queue has taken that", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const taken = [
+    { id: "a", output: true },
+    { unique: "b", output: true },
+  ];
+  const unread = [
+    { id: "c", output: true },
+    { unique: "d", output: true },
+  ];
+  const originals = [];
+  for (const job of taken) originals.push(await queue.post(job));
+  for (let sent = 0; sent < 2 * QUEUE_LOOKAHEAD; sent += 5000) await queue.sendAll(Array(5000).fill("x"));
+  for (const job of unread) originals.push(await queue.post(job));
+  for (const [at, job] of [...taken, ...unread].entries()) {
+    const duplicate = await queue.post(job);
+    expect(await queue.fates(duplicate)).toEqual(["ready"]);
+    expect([await signal(queue, duplicate, "go", 1), await namesOf(queue, originals[at])]).toEqual([true, ["go"]]);
+    expect(await queue.openOutput(await queue.post(job))).toBe(await queue.openOutput(originals[at]));
+  }
+  await queue.cancel(originals[0]);
+  const successor = await queue.post(taken[0]);
+  expect([await signal(queue, successor, "go", 2), await queue.fates(successor)]).toEqual([true, ["ready"]]);
 });

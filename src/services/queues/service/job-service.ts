@@ -6,7 +6,7 @@ import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { hashKey, hashKeyless, partitionOf } from "../../../lib/key-hash.ts";
-import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
+import { PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
@@ -58,7 +58,8 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
     find: define("findJob", (queue, [origin, withEnd]: [JobOrigin, boolean?]) =>
       queue.withJobs(async (): Promise<FoundJob | null> => {
         const job = await queue.jobs.find(origin);
-        return job.state === "done" && withEnd !== true ? null : job;
+        if (job.state !== "done") return queue.steps.withWaits(job);
+        return withEnd === true ? job : null;
       }),
     ),
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
@@ -85,13 +86,15 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
     /** The large pages that this node is fetching, or has just fetched. The result is null if the queue is gone. */
     largePages: new SharedCalls<DecodedPage | null>(clock, (page) => page !== null),
     // These look ahead themselves, and only if their job has no entry.
-    exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest]) =>
+    exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest, number?]) =>
       queue.withJobs(() => queue.steps.exchange(...values), false),
     ),
     exchangeStepBatch: define("exchangeStepBatch", (queue, [requests]: [(readonly [JobOrigin, StepRequest])[]]) =>
       queue.withJobs(() => queue.steps.exchangeBatch(requests), false),
     ),
-    listSteps: define("listSteps", (queue, values: [JobOrigin, number]) => queue.withJobs(() => queue.steps.list(...values), false)),
+    listSteps: define("listSteps", (queue, values: [JobOrigin, number, number?]) =>
+      queue.withJobs(() => queue.steps.list(...values), false),
+    ),
     signal: define("signalJob", (queue, values: [JobOrigin, string, string]) => queue.withJobs(() => queue.steps.signal(...values), false)),
   };
 }
@@ -157,21 +160,29 @@ export class QueueJobs implements JobService {
     return page.document;
   }
 
-  async exchangeSteps(ref: string, request: StepRequest): Promise<StepExchange> {
+  async exchangeSteps(ref: string, request: StepRequest, pageBytes: number = PAGE_BYTES_MAX): Promise<StepExchange> {
     await this.#enableSteps("consume");
-    return this.#call("consume", this.calls.exchangeSteps, [this.#parse(ref), request]);
+    return this.#call("consume", this.calls.exchangeSteps, [this.#parse(ref), request, pageBytes]);
   }
 
-  async exchangeStepBatch(requests: readonly (readonly [string, StepRequest])[]): Promise<(StepExchange | null)[]> {
+  async exchangeStepBatch(requests: readonly (readonly [string, StepRequest] | null)[]): Promise<(StepExchange | null)[]> {
     await this.#enableSteps("consume");
-    return this.#call("consume", this.calls.exchangeStepBatch, [requests.map(([ref, request]) => [this.#parse(ref), request] as const)]);
+    const prefix = refPrefixOf(this.queue);
+    const parsed = requests.map((item) => {
+      if (item === null) return null;
+      const [ref, request] = item;
+      const origin = parseRef(ref);
+      return origin?.prefix === prefix && origin.timestampMs !== UNKNOWN_ORIGIN.timestampMs ? ([origin, request] as const) : null;
+    });
+    const responses = await this.#call("consume", this.calls.exchangeStepBatch, [parsed.filter((item) => item !== null)]);
+    return parsed.map((item) => (item === null ? null : (responses.shift() ?? null)));
   }
 
-  async listSteps(ref: string, from: number): Promise<StepPage> {
+  async listSteps(ref: string, from: number, pageBytes: number = PAGE_BYTES_MAX): Promise<StepPage> {
     await this.findQueue("view");
     // No job can have steps yet, and an older coordinator does not know the call.
     if (!hasFeature(this.deps.metadata.view, "steps")) return { steps: [], next: 0, more: false };
-    return this.#call("view", this.calls.listSteps, [this.#parse(ref), from]);
+    return this.#call("view", this.calls.listSteps, [this.#parse(ref), from, pageBytes]);
   }
 
   async signal(ref: string, name: string, value: string): Promise<boolean> {

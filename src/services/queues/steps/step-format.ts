@@ -16,8 +16,8 @@
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
-import { membersOf, toJsonLine } from "../../../lib/json-text.ts";
-import { formatRef, type JobOrigin, parseRef } from "../../../wire/jobs.ts";
+import { depthOf, membersOf, toJsonLine } from "../../../lib/json-text.ts";
+import { formatRef, type JobOrigin, parseRef, STEP_VALUE_DEPTH_MAX } from "../../../wire/jobs.ts";
 import type { NewStep } from "../queue-service.ts";
 
 export const STEP_STREAM_PREFIX = "steps ";
@@ -73,7 +73,10 @@ function formatMembers({ type, name, value, ms, ordered, outer }: NewStep): stri
 
 /** Compares two JSON texts. Spaces and the order of members do not matter, but every digit of a large integer does. */
 export function isSameValue(left: string, right: string): boolean {
-  return left === right || Bun.deepEquals(JSON.parse(left, withExactIntegers), JSON.parse(right, withExactIntegers));
+  if (left === right) return true;
+  // 0.6.0 has stored values of any depth, which would overflow the stack here.
+  if (Math.max(depthOf(left), depthOf(right)) > STEP_VALUE_DEPTH_MAX) return false;
+  return Bun.deepEquals(JSON.parse(left, withExactIntegers), JSON.parse(right, withExactIntegers));
 }
 
 function withExactIntegers(_name: string, value: unknown, context?: { readonly source?: string }): unknown {

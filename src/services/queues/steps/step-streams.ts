@@ -6,17 +6,27 @@
  */
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/limits.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { NewStep, StepPage } from "../queue-service.ts";
+import { Outline, Outlines } from "./outlines.ts";
 import { fromStepRecord, type StoredStep, stepStreamName, stepStreamPrefix, toStepRecord } from "./step-format.ts";
 
 /** A page ends once it has this size. */
 const PAGE_BYTES = 4 * MIB;
+/** One read from a stream. Many jobs may be woken together, and each holds that much in several forms. */
+const READ_BYTES = 256 * KIB;
+
+interface ReadSteps {
+  /** By offset. */
+  readonly steps: ReadonlyMap<number, StoredStep>;
+  readonly next: number;
+}
 
 export class StepStreams {
   readonly #turns = new TurnsByName();
+  readonly #outlines = new Outlines();
 
   constructor(private readonly context: QueueContext) {
     context.state.stepEnds.isTracking = this.areInUse;
@@ -60,14 +70,19 @@ export class StepStreams {
 
   async delete(name: string): Promise<void> {
     const streamId = this.#idOf(name);
-    if (streamId !== undefined) await this.context.cluster.deleteById(streamId);
+    if (streamId === undefined) return;
+    this.#outlines.forget(streamId);
+    await this.context.cluster.deleteById(streamId);
   }
 
   /** Returns false, and stores nothing, unless the stream ends at `tail`. */
   async append(name: string, steps: readonly NewStep[], tail: number): Promise<boolean> {
     await this.create(name);
     try {
-      await this.context.cluster.append(name, steps.map(toStepRecord), null, undefined, { matchTail: tail, isSettlement: true });
+      const terms = { matchTail: tail, isSettlement: true };
+      const { timestampMs: atMs } = await this.context.cluster.append(name, steps.map(toStepRecord), null, undefined, terms);
+      const stored = new Map(steps.map((step, at) => [tail + at, { ...step, atMs }]));
+      this.#note(name, this.#knownOutline(name), tail, { steps: stored, next: tail + steps.length });
       return true;
     } catch (error) {
       if (isPicoError(error, "match_failed")) return false;
@@ -87,24 +102,53 @@ export class StepStreams {
     const tail = await this.tailOf(name);
     const steps: string[] = [];
     let sizeBytes = 0;
-    for await (const page of this.pages(name, from, tail)) {
-      for (const text of page.steps.map(format)) {
+    for (let next = from; next < tail; ) {
+      if (sizeBytes >= pageBytes) return { steps, next, more: true };
+      const read = await this.#read(name, next, tail, Math.min(READ_BYTES, pageBytes - sizeBytes));
+      this.#note(name, this.#knownOutline(name), next, read);
+      for (const text of read.steps.values().map(format)) {
         steps.push(text);
         sizeBytes += text.length;
       }
-      if (sizeBytes >= pageBytes && page.next < tail) return { steps, next: page.next, more: true };
+      next = read.next;
     }
     return { steps, next: tail, more: false };
   }
 
-  /** A job may have a gigabyte of steps, so they are never all in memory. */
-  async *pages(name: string, from: number, tail: number): AsyncGenerator<{ readonly steps: StoredStep[]; readonly next: number }> {
-    const streamId = this.#idOf(name);
-    for (let start = from; streamId !== undefined && start < tail; ) {
-      const { records, next } = await this.context.cluster.readRange(streamId, start, tail);
-      start = Math.min(next, tail);
-      yield { steps: records.filter(({ offset }) => offset < tail).map(fromStepRecord), next: start };
+  async readOne(name: string, offset: number): Promise<StoredStep | undefined> {
+    return (await this.#read(name, offset, offset + 1, READ_BYTES)).steps.get(offset);
+  }
+
+  /** Reads only the records that the cached outline lacks. A job may have a gigabyte of steps, so they are never all in memory. */
+  async outlineOf(name: string): Promise<Outline> {
+    const tail = await this.tailOf(name);
+    const known = this.#knownOutline(name);
+    // A restore may have lost records.
+    const outline = known.next <= tail ? known : new Outline();
+    while (outline.next < tail) {
+      const from = outline.next;
+      this.#note(name, outline, from, await this.#read(name, from, tail, READ_BYTES));
     }
+    return outline;
+  }
+
+  async #read(name: string, from: number, to: number, bytesMax: number): Promise<ReadSteps> {
+    const streamId = this.#idOf(name);
+    if (streamId === undefined) return { steps: new Map(), next: to };
+    const { records, next } = await this.context.cluster.readRange(streamId, from, to, bytesMax);
+    const wanted = records.filter(({ offset }) => offset < to);
+    return { steps: new Map(wanted.map((record) => [record.offset, fromStepRecord(record)])), next: Math.min(next, to) };
+  }
+
+  #knownOutline(name: string): Outline {
+    const streamId = this.#idOf(name);
+    return streamId === undefined ? new Outline() : this.#outlines.of(streamId);
+  }
+
+  #note(name: string, outline: Outline, from: number, { steps, next }: ReadSteps): void {
+    const streamId = this.#idOf(name);
+    outline.extend(from, next, steps);
+    if (streamId !== undefined) this.#outlines.keep(streamId, outline);
   }
 
   #idOf(name: string): number | undefined {

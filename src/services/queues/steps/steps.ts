@@ -7,27 +7,23 @@
  *   response repeats the signal, which wakes the job again.
  * - A worker is told `running` only if its lease is current after its step has been stored.
  */
+import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
-import { isSameOrigin, type JobOrigin, STEP_BATCH_ITEM_BYTES_MAX, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { isSameOrigin, type JobOrigin, type JobWait, STEP_BATCH_ITEM_BYTES_MAX, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { advance, unknownReceipt } from "../endings/settlement.ts";
 import type { QueueContext } from "../messages/context.ts";
-import type { NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
+import type { Job, NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
 import { parseReceipt, type Receipt } from "../receipt.ts";
 import { type Entry, isSnoozed } from "../state/entries.ts";
-import { formatStep, formatStepWithoutMarks, isSameValue, type StoredStep } from "./step-format.ts";
+import { formatStep, formatStepWithoutMarks, isSameValue } from "./step-format.ts";
 import type { StepOwner, StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
-import { noteWaits, Waits, wake } from "./waits.ts";
+import { noteWaits, shownWait, Waits, wake } from "./waits.ts";
 
-/** What a job's records say, without their values. */
-interface Outline {
-  readonly tail: number;
-  readonly waits: Waits;
-  /** The first end of the wait that the caller has asked about. */
-  readonly end: StoredStep | undefined;
-}
+/** A lookup goes without a job's waits after this long, because it must also work while the store or the database is down. */
+const LOOKUP_WAIT_MS = 5000;
 
 export class Steps {
   constructor(
@@ -46,8 +42,9 @@ export class Steps {
       const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from, formatStep, pageBytes);
       // A job must not begin its first step while the database or the disk could not take its value.
       if (step === null && this.#leasedEntry(receipt) !== null) await this.streams.create(name);
-      const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > 0;
-      if (mayShowWaits) this.#noteWaits(this.#entryOf(receipt), (await this.#outline(name)).waits);
+      // A poll that finds nothing new changes no wait. The request that gave the worker its last record has noted them.
+      const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > from;
+      if (mayShowWaits) this.#noteWaits(this.#entryOf(receipt), (await this.streams.outlineOf(name)).waits);
       // A restore has lost records that the worker has seen. It must start again from those that are left.
       const isRunning = page.next >= from && this.#leasedEntry(receipt) !== null;
       return { status: isRunning ? "running" : "stale", stored: isStored, ...page } as const;
@@ -77,27 +74,38 @@ export class Steps {
     });
   }
 
-  async list(origin: JobOrigin, from: number): Promise<StepPage> {
+  async list(origin: JobOrigin, from: number, pageBytes?: number): Promise<StepPage> {
     const owner = await this.owners.find(origin);
     if (owner === null) return { steps: [], next: 0, more: false };
-    return this.streams.readPage(this.streams.nameOf(owner.first), from, formatStepWithoutMarks);
+    return this.streams.readPage(this.streams.nameOf(owner.first), from, formatStepWithoutMarks, pageBytes);
+  }
+
+  /** Adds all open waits to a job that sleeps. Its entry has only one, because a job can have a thousand. */
+  async withWaits(job: Job): Promise<Job> {
+    const receipt = job.wait === undefined ? null : parseReceipt(job.receipt ?? "");
+    const entry = receipt === null ? undefined : this.#entryOf(receipt);
+    const owner = entry === undefined ? null : this.owners.ofEntry(entry);
+    if (owner === null) return job;
+    let waits: readonly JobWait[] = [];
+    const reading = this.streams.outlineOf(this.streams.nameOf(owner.first)).then((outline) => {
+      waits = outline.waits.open;
+    });
+    this.context.inBackground(reading);
+    await settlesWithin(this.context.clock, Promise.allSettled([reading]), LOOKUP_WAIT_MS);
+    const wait = shownWait(waits);
+    return wait === undefined ? job : { ...job, wait, waits };
   }
 
   /** Returns false if the job has ended, or if its wait has ended in another way. */
   async signal(origin: JobOrigin, waitName: string, value: string): Promise<boolean> {
     const find = (): Promise<StepOwner | null> => this.owners.find(origin);
     const isAccepted = await this.#withJob(origin, find, async (name, owner) => {
-      for (;;) {
-        const { tail, waits, end } = await this.#outline(name, waitName);
-        if (end !== undefined && (end.value === null || !isSameValue(end.value, value))) return false;
-        if (end === undefined && !waits.isOpen(waitName)) requireRoom(tail, "it takes no signal that it does not wait for");
-        if (end === undefined && !(await this.streams.append(name, [{ type: "signal", name: waitName, value, ms: null }], tail))) continue;
-        waits.end(waitName);
-        const entry = this.owners.entryOf(owner);
-        this.#noteWaits(entry, waits);
-        if (entry !== undefined && waits.hasStarted(waitName)) wake(this.context.state, entry, this.context.nowMs());
-        return true;
-      }
+      if (!(await this.#storeSignal(name, waitName, value))) return false;
+      const { waits } = await this.streams.outlineOf(name);
+      const entry = this.owners.entryOf(owner);
+      this.#noteWaits(entry, waits);
+      if (entry !== undefined && waits.hasStarted(waitName)) wake(this.context.state, entry, this.context.nowMs());
+      return true;
     });
     return isAccepted ?? false;
   }
@@ -107,9 +115,11 @@ export class Steps {
     const owner = this.context.state.stepEnds.isTracking ? this.owners.ofEntry(entry) : null;
     const name = owner === null ? null : this.streams.nameOf(owner.first);
     if (name === null || !this.streams.exists(name)) return;
+    // The job may have gone on to its next wait before this turn begins.
+    const { leaseId } = entry;
     await this.streams.inTurn(name, async () => {
-      while (isSnoozed(entry)) {
-        const { tail, waits } = await this.#outline(name);
+      while (isSnoozed(entry) && entry.leaseId === leaseId) {
+        const { next: tail, waits } = await this.streams.outlineOf(name);
         const ends = waits.open.map((wait): NewStep => ({ type: "elapsed", name: wait.name, value: null, ms: null }));
         if (ends.length > 0 && !(await this.streams.append(name, ends, tail))) continue;
         this.#noteWaits(entry, new Waits());
@@ -149,6 +159,20 @@ export class Steps {
     return owner !== null && (first === undefined || isSameOrigin(first, owner.first)) ? owner : null;
   }
 
+  /** Returns false if the wait has ended in another way. A repeated signal is not stored again. */
+  async #storeSignal(name: string, waitName: string, value: string): Promise<boolean> {
+    for (;;) {
+      const { next: tail, waits } = await this.streams.outlineOf(name);
+      const endOffset = waits.offsetOfEnd(waitName);
+      if (endOffset !== undefined) {
+        const earlier = (await this.streams.readOne(name, endOffset))?.value ?? null;
+        return earlier !== null && isSameValue(earlier, value);
+      }
+      if (!waits.isOpen(waitName)) requireRoom(tail, "it takes no signal that it does not wait for");
+      if (await this.streams.append(name, [{ type: "signal", name: waitName, value, ms: null }], tail)) return true;
+    }
+  }
+
   /** Returns false if nothing was stored. */
   async #store(name: string, receipt: Receipt, step: NewStep, from: number): Promise<boolean> {
     // A function that outlasts its lease would be late in every attempt, so its value counts. It has had its effect, too.
@@ -156,7 +180,8 @@ export class Steps {
     const entry = this.#entryOf(receipt);
     const hasFailedBefore = (): boolean => entry?.leaseId === receipt.leaseId && entry.attempts > 1 && entry.state !== "dead";
     if ((from >= STEP_RECORDS_MAX || hasFailedBefore()) && (await this.streams.tailOf(name)) !== from) return false;
-    const endsOpenWait = from >= STEP_RECORDS_MAX && step.type === "elapsed" && (await this.#outline(name)).waits.isOpen(step.name);
+    const endsOpenWait =
+      from >= STEP_RECORDS_MAX && step.type === "elapsed" && (await this.streams.outlineOf(name)).waits.isOpen(step.name);
     if (!endsOpenWait) requireRoom(from, "go on in a new job");
     // This comes first, because a request that is repeated after a crash finds its step stored, and changes nothing.
     if (entry !== undefined && hasFailedBefore()) {
@@ -164,17 +189,6 @@ export class Steps {
       await this.context.store();
     }
     return this.streams.append(name, [step], from);
-  }
-
-  async #outline(name: string, waitName?: string): Promise<Outline> {
-    const tail = await this.streams.tailOf(name);
-    const waits = new Waits();
-    let end: StoredStep | undefined;
-    for await (const { steps } of this.streams.pages(name, 0, tail)) {
-      for (const step of steps) waits.add(step);
-      end ??= steps.find((step) => step.name === waitName && (step.type === "signal" || step.type === "elapsed"));
-    }
-    return { tail, waits, end };
   }
 
   #noteWaits(entry: Entry | undefined, waits: Waits): void {

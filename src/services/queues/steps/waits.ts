@@ -6,17 +6,21 @@ import type { StoredStep } from "./step-format.ts";
 
 export class Waits {
   readonly #started = new Map<string, JobWait>();
-  readonly #ended = new Set<string>();
+  /** The offset of each name's first end. */
+  readonly #ended = new Map<string, number>();
 
-  /** Call it with each of the job's records, in order. */
-  add({ type, name, ms, atMs }: StoredStep): void {
-    if (type === "signal" || type === "elapsed") this.#ended.add(name);
+  get size(): number {
+    return this.#started.size + this.#ended.size;
+  }
+
+  /** Call it with each of the job's records, in order. A record that it has had before changes nothing. */
+  add({ type, name, ms, atMs }: StoredStep, offset: number): void {
+    if (type === "signal" || type === "elapsed") this.#ended.set(name, this.#ended.get(name) ?? offset);
     else if (type !== "step" && !this.#started.has(name)) this.#started.set(name, { type, name, untilMs: atMs + (ms ?? 0) });
   }
 
-  /** Ends a wait whose record has just been appended. */
-  end(name: string): void {
-    this.#ended.add(name);
+  offsetOfEnd(name: string): number | undefined {
+    return this.#ended.get(name);
   }
 
   hasStarted(name: string): boolean {
@@ -33,12 +37,14 @@ export class Waits {
   }
 }
 
-/**
- * Notes on the entry what the job waits for, so that a list of jobs need not read their steps. Of several, a wait for a signal is shown
- * rather than a sleep, and otherwise the last to have started, because a wait that has lost a race stays open.
- */
+/** Prefers a wait for a signal to a sleep, and then the last to have started, because a wait that has lost a race stays open. */
+export function shownWait(open: readonly JobWait[]): JobWait | undefined {
+  return open.findLast(({ type }) => type === "wait") ?? open.at(-1);
+}
+
+/** Notes on the entry what the job waits for, so that a list of jobs need not read their steps. */
 export function noteWaits({ entries }: QueueState, entry: Entry, { open }: Waits): void {
-  const wait = open.findLast(({ type }) => type === "wait") ?? open.at(-1);
+  const wait = shownWait(open);
   if (!Bun.deepEquals(wait, entry.traits?.wait)) entries.changeTraits(entry, { wait });
 }
 

@@ -45,6 +45,8 @@ export function checkWait(queue, job, found) {
   const open = queue.steps.openWaitsOf(job);
   const wait = open.findLast(({ type }) => type === "wait") ?? open.at(-1);
   expectEqual("what a job waits for", job.name, [found.wait?.type, found.wait?.name], [wait?.type, wait?.name]);
+  const namesOf = (waits) => waits.map(({ name }) => name);
+  expectEqual("all that a job waits for", job.name, namesOf(found.waits ?? []), namesOf(open));
 }
 
 /** Lets the queues do their upkeep. No steps may be left then but those of jobs that can still run, and none of those may be gone. */

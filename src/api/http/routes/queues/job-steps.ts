@@ -1,19 +1,28 @@
 /** The routes for a job's steps and signals. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import { PicoError } from "../../../../lib/errors.ts";
-import { elementsOf, membersOf } from "../../../../lib/json-text.ts";
+import { isPicoError, PicoError } from "../../../../lib/errors.ts";
+import { depthOf, elementsOf, membersOf } from "../../../../lib/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import type { NewStep, StepPage, StepRequest } from "../../../../services/queues/queue-service.ts";
-import { STEP_BATCH_MAX, STEP_NAME_CHARACTERS_MAX, STEP_TYPES, STEP_VALUE_BYTES_MAX, STEP_WAIT_MS_MAX } from "../../../../wire/jobs.ts";
+import {
+  STEP_BATCH_MAX,
+  STEP_NAME_CHARACTERS_MAX,
+  STEP_TYPES,
+  STEP_VALUE_BYTES_MAX,
+  STEP_VALUE_DEPTH_MAX,
+  STEP_WAIT_MS_MAX,
+} from "../../../../wire/jobs.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Count, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
 import { Ref } from "../../../../wire/schemas/queues.ts";
+import { Expecting, readValue } from "../../../../wire/schemas/read-value.ts";
+import { budgetOf } from "../../server/response-budget.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, WITH_BODY } from "./queues.ts";
 
 const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "Identifies the step or the wait within its job" });
-const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB, which is stored as it is written" }));
+const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB and 256 levels, which is stored as it is written" }));
 const WaitMs = t.Optional(t.Integer({ minimum: 0, maximum: STEP_WAIT_MS_MAX, description: "How long a `wait` or a `sleep` lasts" }));
 const markFields = {
   ordered: t.Optional(t.Boolean({ description: "The writer gives results in the order of the records. Only workers get this back" })),
@@ -58,6 +67,8 @@ const requestFields = {
   step: t.Optional(NewStepDocument),
 };
 const BatchItem = t.Object({ ref: Ref, ...requestFields }, { $id: "JobStepBatchItem", additionalProperties: false });
+/** `readBatchItem` checks each by itself, so that a bad one does not fail the others. */
+const UncheckedBatchItem = Expecting("a request", BatchItem, () => true);
 const StepResponse = t.Object(
   {
     status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
@@ -100,7 +111,7 @@ const exchange = route({
   },
   async handle(call) {
     const { body, text } = await call.bodyWithText();
-    const response = await jobsOf(call).exchangeSteps(call.params.ref, toStepRequest(body, text));
+    const response = await jobsOf(call).exchangeSteps(call.params.ref, toStepRequest(body, text), budgetOf(call.exchange).shareBytes);
     return call.respondWithText(chargedAsRead(call, formatPage(response)));
   },
 });
@@ -114,7 +125,10 @@ const exchangeBatch = route({
   description: "Makes several requests of `POST /messages/{ref}/steps` in one. One that fails, or whose response is large, gets `alone`.",
   body: {
     description: "The requests, which run concurrently.",
-    schema: t.Object({ requests: t.Array(BatchItem, { maxItems: STEP_BATCH_MAX }) }, { $id: "JobStepBatch", additionalProperties: false }),
+    schema: t.Object(
+      { requests: t.Array(UncheckedBatchItem, { maxItems: STEP_BATCH_MAX }) },
+      { $id: "JobStepBatch", additionalProperties: false },
+    ),
     example: { requests: [{ ref: REF, receipt: "12-11-0-1", from: 0 }] },
   },
   responses: {
@@ -128,7 +142,7 @@ const exchangeBatch = route({
   async handle(call) {
     const { body, text } = await call.bodyWithText();
     const texts = elementsOf(membersOf(text).get("requests") ?? "[]");
-    const requests = body.requests.map((item, at) => [item.ref, toStepRequest(item, texts[at] ?? "{}")] as const);
+    const requests = body.requests.map((item, at) => readBatchItem(item, texts[at] ?? "{}"));
     const responses = await jobsOf(call).exchangeStepBatch(requests);
     const items = responses.map((response) => (response === null ? '{"status":"alone"}' : formatPage(response)));
     return call.respondWithText(chargedAsRead(call, `{"responses":[${items.join(",")}]}`));
@@ -144,7 +158,10 @@ const list = route({
   description: "Returns one page of its steps, waits and signals. A job that has ended has none, but a dead letter keeps them.",
   query: { from: { description: "0 by default, or the previous `next`.", schema: Count("A position") } },
   responses: { ...OF_QUEUE, 200: { description: "A page", schema: t.Object(pageFields, { $id: "JobSteps" }), example: PAGE } },
-  handle: async (call) => call.respondWithText(formatPage(await jobsOf(call).listSteps(call.params.ref, call.query().from ?? 0))),
+  async handle(call) {
+    const page = await jobsOf(call).listSteps(call.params.ref, call.query().from ?? 0, budgetOf(call.exchange).shareBytes);
+    return call.respondWithText(formatPage(page));
+  },
 });
 
 const signal = route({
@@ -188,6 +205,17 @@ function toStepRequest({ receipt, from, step }: Omit<Static<typeof BatchItem>, "
   return { receipt, from, step: step === undefined ? null : toNewStep(step, membersOf(text).get("step") ?? "{}") };
 }
 
+/** Returns null if the request is invalid. Its sender gets the error when it repeats the request alone. */
+function readBatchItem(item: unknown, text: string): [ref: string, request: StepRequest] | null {
+  try {
+    const request = readValue(BatchItem, item, "the request");
+    return [request.ref, toStepRequest(request, text)];
+  } catch (error) {
+    if (isPicoError(error)) return null;
+    throw error;
+  }
+}
+
 function toNewStep({ type, name, ms, ordered, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
   const value = valueTextOf(name, text);
   const isWait = type === "wait" || type === "sleep";
@@ -205,9 +233,16 @@ function invalidStep(type: string, name: string, problem: string): PicoError {
 function valueTextOf(name: string, text: string): string | null {
   const value = membersOf(text).get("value") ?? null;
   const sizeBytes = Buffer.byteLength(value ?? "");
-  if (sizeBytes <= STEP_VALUE_BYTES_MAX) return value;
-  const problem = `the value of ${quoteInput(name)} has ${sizeBytes} bytes, and the limit is ${STEP_VALUE_BYTES_MAX}`;
-  throw new PicoError("payload_too_large", `${problem}; store it elsewhere, and pass a reference to it`);
+  if (sizeBytes > STEP_VALUE_BYTES_MAX) {
+    const problem = `the value of ${quoteInput(name)} has ${sizeBytes} bytes, and the limit is ${STEP_VALUE_BYTES_MAX}`;
+    throw new PicoError("payload_too_large", `${problem}; store it elsewhere, and pass a reference to it`);
+  }
+  const depth = depthOf(value ?? "");
+  if (depth > STEP_VALUE_DEPTH_MAX) {
+    const problem = `the value of ${quoteInput(name)} is nested ${depth} levels deep, and the limit is ${STEP_VALUE_DEPTH_MAX}`;
+    throw new PicoError("bad_request", `${problem}; flatten it, or pass its JSON as a string`, { what: "value" });
+  }
+  return value;
 }
 
 function formatPage<Page extends StepPage>({ steps, ...others }: Page): string {

@@ -24,7 +24,10 @@ const Wait = t.Object(
     name: t.String(),
     untilMs: Timestamp("When it ends at the latest"),
   },
-  { $id: "JobWait", description: "What a snoozed job waits for. Of several, a wait for a signal comes first" },
+  {
+    $id: "JobWait",
+    description: "What a snoozed job waits for. Of several, `wait` is the newest wait for a signal, or else the newest sleep",
+  },
 );
 const JobDocument = t.Object(
   {
@@ -34,6 +37,7 @@ const JobDocument = t.Object(
     dueAt: t.Optional(Timestamp("When the delay or the lease ends")),
     snoozed: t.Optional(t.Boolean({ description: "It is delayed because its worker has snoozed it, as a sleep or a wait does" })),
     wait: t.Optional(Wait),
+    waits: t.Optional(t.Array(Wait, { description: "All open sleeps and waits, oldest first. Only a lookup has them" })),
     deadAt: t.Optional(Timestamp("When it died")),
     error: t.Optional(t.String({ description: "The last error" })),
     outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
@@ -59,8 +63,8 @@ const OF_CHANGE = {
 
 const route = routeOf(FAMILY);
 
-function membersOf({ state, attempts, dueAtMs, isSnoozed, wait, deadAtMs, error }: Job): object {
-  return { state, attempts, dueAt: dueAtMs, snoozed: isSnoozed, wait, deadAt: deadAtMs, error: error ?? undefined };
+function membersOf({ state, attempts, dueAtMs, isSnoozed, wait, waits, deadAtMs, error }: Job): object {
+  return { state, attempts, dueAt: dueAtMs, snoozed: isSnoozed, wait, waits, deadAt: deadAtMs, error: error ?? undefined };
 }
 
 function endedDocument(queue: string, { origin, outcome, endedAtMs, attempts, duplicateOf }: EndedJob): Document<typeof JobDocument> {
