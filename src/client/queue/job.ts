@@ -10,6 +10,8 @@ import { encodeJson } from "../core/json-input.ts";
 import { checkOptionNames, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
+import { isStreamError } from "../core/stream-error.ts";
+import { queryOf } from "../core/stream-path.ts";
 import { readInteger, readOptionalInteger } from "../core/values.ts";
 import { readDocument } from "../group/documents.ts";
 import { readJsonRecord } from "../pico/records.ts";
@@ -53,8 +55,10 @@ export interface JobStatus<Value = unknown> {
   readonly dueAtMs: number | null;
   /** Present if the job is delayed because its worker has snoozed it, as a sleep or a wait does. */
   readonly isSnoozed?: true;
-  /** What a snoozed job waits for. Of several, a wait for a signal comes first. */
+  /** What a snoozed job waits for. Of several, it is the newest wait for a signal, or else the newest sleep. */
   readonly wait?: JobWait;
+  /** All open sleeps and waits of a snoozed job, oldest first. Only `describe` has them, and not from a server of 0.6.0. */
+  readonly waits?: readonly JobWait[];
   /** The job's last error, or null if it has none. */
   readonly error: string | null;
   /** Null once the job is done. */
@@ -113,9 +117,32 @@ export class PicoJob<Value = unknown> {
     return (await this.#routes.repeat("DELETE", this.#path, onlySignal("cancel", options))).changed === true;
   }
 
-  /** Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one with fresh attempts. Returns false if it was neither. */
+  /**
+   * Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one with fresh attempts. A wait for a signal times out.
+   * Returns false if the job was neither. It acts only on the state in which it finds the job, even if it has to repeat its request.
+   */
   async retry(options: CallOptions = {}): Promise<boolean> {
-    return (await this.#routes.repeat("POST", `${this.#path}/retry`, onlySignal("retry", options))).changed === true;
+    return (await this.retryAndDescribe(onlySignal("retry", options))) !== null;
+  }
+
+  /** Like `retry`, but returns the job as it was before, or null if nothing was changed. @internal */
+  retryAndDescribe(signal?: AbortSignal): Promise<JobStatus<Value> | null> {
+    let first: JsonObject | undefined;
+    let mayHaveChanged = false;
+    // Each attempt looks first, because a server without tags would apply a repeat to whatever the job has reached by then.
+    return this.#routes.repeatThroughFailover(async () => {
+      const job = await this.#routes.attempt("GET", this.#path, signal);
+      first ??= job;
+      try {
+        const needsRetry = (job.state === "delayed" || job.state === "dead") && !hasMovedOn(first, job);
+        const query = queryOf({ tag: typeof job.retryTag === "string" ? job.retryTag : undefined });
+        const hasChanged = needsRetry && (await this.#routes.attempt("POST", `${this.#path}/retry${query}`, signal)).changed === true;
+        return hasChanged || mayHaveChanged ? readJob(first) : null;
+      } catch (error) {
+        mayHaveChanged ||= isStreamError(error) && error.isOutcomeUnknown;
+        throw error;
+      }
+    }, signal);
   }
 
   /** Waits for what the handler returns, or rejects with `JobError`. It outlasts any outage, unless the client's `retry` sets a limit. */
@@ -170,7 +197,7 @@ export class PicoJob<Value = unknown> {
 }
 
 export function readJob<Value>(item: JsonObject): JobStatus<Value> {
-  const { ref, state, attempts = 0, error = null, outcome, duplicateOf, wait } = item as unknown as JobStatus;
+  const { ref, state, attempts = 0, error = null, outcome, duplicateOf, wait, waits } = item as unknown as JobStatus;
   const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
   return {
@@ -183,9 +210,16 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     dueAtMs: readOptionalInteger(item, "dueAt"),
     ...(item.snoozed === true && { isSnoozed: true }),
     ...(wait !== undefined && { wait }),
+    ...(waits !== undefined && { waits }),
     error,
     message: message && Object.assign(message, { ref }),
   };
+}
+
+/** Compares two lookups of a job. A dead letter has no `deadAt` until it is stored. */
+function hasMovedOn(before: JsonObject, now: JsonObject): boolean {
+  if (before.retryTag !== undefined && now.retryTag !== undefined) return before.retryTag !== now.retryTag;
+  return ["state", "dueAt", "deadAt", "wait"].some((name) => name in before && JSON.stringify(before[name]) !== JSON.stringify(now[name]));
 }
 
 /** Takes the JSON text of an array of events, and calls their callbacks one at a time. */

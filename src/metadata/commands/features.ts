@@ -76,6 +76,7 @@ const FEATURES = {
   steps: { version: 12, label: "the steps and signals of jobs" },
   outputExpiry: { version: 12, label: "keeping the output of a job until it has ended" },
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
+  retryTags: { version: 13, label: "a retry with a tag" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
   version13: { version: 13, label: "the features of command version 13" },

@@ -269,6 +269,11 @@ export interface StepExchange extends StepPage {
   readonly takesMarks?: true;
 }
 
+export interface JobChange {
+  readonly changed: boolean;
+  readonly previousState: JobState;
+}
+
 export interface JobService {
   list(state: Exclude<ListedState, "dead">, cursor: string | null, limit: number): Promise<JobPage>;
   /** Lists the jobs whose ends the queue remembers, latest end first. Purged jobs are not listed. */
@@ -276,6 +281,10 @@ export interface JobService {
   find(ref: string): Promise<FoundJob>;
   /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
   change(ref: string, action: "cancel" | "retry"): Promise<JobState>;
+  /** Returns null unless the job is delayed or dead, and every live node would understand the tag. */
+  retryTagOf(job: Job): string | null;
+  /** Retries the job only if it still has this tag. */
+  retryIf(ref: string, tag: string): Promise<JobChange>;
   /** Returns the name of the stream. */
   openOutput(ref: string): Promise<string>;
   report(ref: string, report: Report): Promise<ReportStatus>;

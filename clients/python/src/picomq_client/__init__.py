@@ -15,7 +15,7 @@ cancelled.
 
 from ._client import Client
 from ._errors import JobError, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
-from ._job_handle import JobHandle, JobStatus, Step
+from ._job_handle import JobHandle, JobStatus, Step, Wait
 from ._new_jobs import NewJob
 from ._payload import Payload
 from ._queue import Queue, QueueStatus
@@ -45,4 +45,5 @@ __all__ = [
     "Snooze",
     "Step",
     "Stream",
+    "Wait",
 ]

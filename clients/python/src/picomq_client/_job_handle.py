@@ -23,6 +23,17 @@ LAST_RESPONSE_SECONDS = 2
 
 
 @dataclass(frozen=True)
+class Wait:
+    """A sleep or a wait that has begun and not ended."""
+
+    #: A `wait` is for a signal of this name.
+    type: Literal["wait", "sleep"]
+    name: str
+    #: When it ends at the latest, in seconds since 1970.
+    until: float
+
+
+@dataclass(frozen=True)
 class JobStatus:
     """Where a job is."""
 
@@ -34,10 +45,12 @@ class JobStatus:
     attempts: int
     #: The error of the last attempt that failed.
     error: str | None
-    #: The name of the sleep or the wait that the job is in.
+    #: The name of the sleep or the wait that the job is in. Of several, it is the newest wait, or else the newest sleep.
     waiting_for: str | None
     #: The reference of the earlier job, if this one was dropped as its duplicate.
     duplicate_of: str | None
+    #: All open sleeps and waits of a job that sleeps, oldest first. A server of 0.6.0 names only one.
+    waits: tuple[Wait, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -119,12 +132,33 @@ class JobHandle:
         return bool(self._call(request, "accepted")["accepted"])
 
     def retry(self) -> bool:
-        """Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one. Returns False if it was neither."""
-        return bool(self._call(Request("POST", f"{self._path}/retry"), "changed")["changed"])
+        """Makes a delayed job ready and ends its sleeps and waits, or redrives a dead one. Returns False if it was neither.
+
+        A wait for a signal times out. The call acts only on the state in which it finds the job, even if it has to repeat its request.
+        """
+        first: Document | None = None
+        may_have_changed = False
+
+        # Each attempt looks first, because a server without tags would apply a repeat to whatever the job has reached by then.
+        def attempt() -> bool:
+            nonlocal first, may_have_changed
+            job = self._transport.attempt(Request("GET", self._path)).document("state")
+            first = first or job
+            if job["state"] not in ("delayed", "dead") or _has_moved_on(first, job):
+                return may_have_changed
+            request = Request("POST", f"{self._path}/retry" + query({"tag": job.get("retryTag")}))
+            try:
+                return bool(self._transport.attempt(request).document("changed")["changed"]) or may_have_changed
+            except PicoError as error:
+                may_have_changed = may_have_changed or error.outcome_unknown
+                raise
+
+        return self._transport.repeat(attempt)
 
     def describe(self) -> JobStatus:
         """Returns where the job is now."""
         job = self._call(Request("GET", self._path), "state")
+        waits = job.get("waits", [job["wait"]] if "wait" in job else [])
         return JobStatus(
             state=job["state"],
             outcome=job.get("outcome"),
@@ -132,6 +166,7 @@ class JobHandle:
             error=job.get("error"),
             waiting_for=job.get("wait", {}).get("name"),
             duplicate_of=job.get("duplicateOf"),
+            waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
         )
 
     def steps(self) -> list[Step]:
@@ -169,6 +204,13 @@ class JobHandle:
             if error.is_temporary:
                 raise TimeoutError(f"the result of job {self.ref} could not be read in time: {error}") from error
             raise
+
+
+def _has_moved_on(before: Document, now: Document) -> bool:
+    """Compares two lookups of a job. A dead letter has no `deadAt` until it is stored."""
+    if "retryTag" in before and "retryTag" in now:
+        return bool(before["retryTag"] != now["retryTag"])
+    return any(name in before and before[name] != now.get(name) for name in ("state", "dueAt", "deadAt", "wait"))
 
 
 def _async_callback_error() -> Exception:

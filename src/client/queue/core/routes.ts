@@ -220,8 +220,14 @@ export class QueueRoutes {
 
   /** Retries through a failover. */
   repeat(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<JsonObject> {
-    const request = this.#request(method, route, signal, document);
-    const attempt = () => this.#call(request, (response) => response);
+    return this.repeatThroughFailover(() => this.attempt(method, route, signal, document), signal);
+  }
+
+  attempt(method: HttpRequest["method"], route: string, signal: Signal, document?: object): Promise<JsonObject> {
+    return this.#call(this.#request(method, route, signal, document), (response) => response);
+  }
+
+  repeatThroughFailover<Result>(attempt: () => Promise<Result>, signal: Signal): Promise<Result> {
     return this.#transport.repeat(attempt, signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
   }
 
@@ -229,7 +235,7 @@ export class QueueRoutes {
   async repeatAsText(method: HttpRequest["method"], route: string, signal: Signal, json?: string): Promise<Uint8Array> {
     const request = { ...this.#request(method, route, signal), ...(json !== undefined && jsonContent(json)) };
     const attempt = () => this.#transport.exchange(request, requireDocument);
-    return this.#transport.repeat(attempt, signal, { ...FAILOVER_RETRY, ...this.#transport.retry });
+    return this.repeatThroughFailover(attempt, signal);
   }
 
   get #exchangeMs(): number {

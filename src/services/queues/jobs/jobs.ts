@@ -22,6 +22,7 @@ import type { FoundJob, Job } from "../queue-service.ts";
 import { type Entry, isSnoozed } from "../state/entries.ts";
 import type { Mark } from "../state/record-format.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
+import { retryTagOf } from "./retry-tag.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
 
@@ -90,18 +91,25 @@ export class Jobs {
 
   /**
    * Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. `endWaits` is called before
-   * a retry ends a snooze.
+   * a retry ends a snooze. With `retryTag`, a job that has another tag stays as it is.
    */
-  async change(origin: JobOrigin, action: "cancel" | "retry", endWaits: (entry: Entry) => Promise<void>): Promise<Job | null> {
+  async change(
+    origin: JobOrigin,
+    action: "cancel" | "retry",
+    endWaits: (entry: Entry) => Promise<void>,
+    retryTag?: string,
+  ): Promise<Job | null> {
     const { state, clock } = this.context;
     const { appender, taker } = this.deadLetters;
     await enableFeature(this.metadata, "secondQueueRecord", clock);
     // The change may need a mark at once, before the next write would notice the feature.
     state.canStoreVersion2 = true;
+    const hasOtherTag = (job: Job): boolean => retryTag !== undefined && retryTagOf(job) !== retryTag;
     for (;;) {
       await appender.catchUp();
       const found = await this.findLatest(origin);
       if (found === null) return null;
+      if (hasOtherTag(found.job)) return found.job;
       const { streamId, offset, record } = found;
       const entry = state.entries.find(streamId, offset);
       if (entry !== undefined && record !== null) noteOrigin(this.context, entry, record);
@@ -110,7 +118,7 @@ export class Jobs {
         await learnResults(this.context, entry === undefined ? [] : [entry]);
       } else if (entry !== undefined && isSnoozed(entry)) await endWaits(entry);
       const job = jobAt(this.context, found);
-      if (job?.state !== found.job.state) continue;
+      if (job?.state !== found.job.state || hasOtherTag(job)) continue;
       if (job.state === "dead") {
         if (record === null || job.deadAtMs === undefined) throw unavailable(appender.failure ?? "the job's dead letter is being stored");
         return (await taker.takeOne(action === "retry" ? "redrive" : action, streamId, record)) ? job : null;

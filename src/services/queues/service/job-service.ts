@@ -22,6 +22,7 @@ import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts
 import { sourceOfQueue } from "../directory.ts";
 import { unsettledFollowedJobs } from "../jobs/followed-jobs.ts";
 import { listEnded, listJobs } from "../jobs/job-list.ts";
+import { retryTagOf } from "../jobs/retry-tag.ts";
 import { wantsOutput } from "../message-format.ts";
 import {
   type DecodedPage,
@@ -37,6 +38,8 @@ import type { QueueAccess, QueueAction } from "../queue-access.ts";
 import type {
   EndedPage,
   FoundJob,
+  Job,
+  JobChange,
   JobPage,
   JobService,
   Report,
@@ -63,10 +66,12 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
       }),
     ),
     change: define("changeJob", (queue, [origin, action]: [JobOrigin, "cancel" | "retry"]) =>
-      queue.withJobs(async (): Promise<JobState> => {
-        const job = await queue.jobs.change(origin, action, (entry) => queue.steps.endWaits(entry));
-        if (job !== null && wantsOutput(job.record)) await queue.outputs.catchUp();
-        return job?.state ?? "done";
+      queue.withJobs(async (): Promise<JobState> => (await changeJob(queue, origin, action))?.state ?? "done"),
+    ),
+    retryIf: define("retryJobIf", (queue, [origin, tag]: [JobOrigin, string]) =>
+      queue.withJobs(async (): Promise<JobChange> => {
+        const job = await changeJob(queue, origin, "retry", tag);
+        return { changed: job !== null && retryTagOf(job) === tag, previousState: job?.state ?? "done" };
       }),
     ),
     followed: define("followedJobs", (queue) => queue.withJobs(async ({ state }) => unsettledFollowedJobs(state), false)),
@@ -99,6 +104,12 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
   };
 }
 
+async function changeJob(queue: Coordinator, origin: JobOrigin, action: "cancel" | "retry", retryTag?: string): Promise<Job | null> {
+  const job = await queue.jobs.change(origin, action, (entry) => queue.steps.endWaits(entry), retryTag);
+  if (job !== null && wantsOutput(job.record)) await queue.outputs.catchUp();
+  return job;
+}
+
 export class QueueJobs implements JobService {
   constructor(
     private readonly deps: Pick<CoordinatorDeps, "clock" | "metadata" | "cluster">,
@@ -125,6 +136,16 @@ export class QueueJobs implements JobService {
 
   change(ref: string, action: "cancel" | "retry"): Promise<JobState> {
     return this.#call(action === "cancel" ? "purge" : "redrive", this.calls.change, [this.#parse(ref), action]);
+  }
+
+  retryTagOf(job: Job): string | null {
+    return hasFeature(this.deps.metadata.view, "retryTags") ? retryTagOf(job) : null;
+  }
+
+  async retryIf(ref: string, tag: string): Promise<JobChange> {
+    await this.findQueue("redrive");
+    requireFeature(this.deps.metadata.view, "retryTags");
+    return this.#call("redrive", this.calls.retryIf, [this.#parse(ref), tag]);
   }
 
   async openOutput(ref: string): Promise<string> {

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { BATCH_RECORDS_MAX } from "../../../../lib/limits.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
-import type { EndedJob, Job } from "../../../../services/queues/queue-service.ts";
+import type { EndedJob, Job, JobService } from "../../../../services/queues/queue-service.ts";
 import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../../wire/jobs.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, type Document, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
@@ -40,6 +40,7 @@ const JobDocument = t.Object(
     waits: t.Optional(t.Array(Wait, { description: "All open sleeps and waits, oldest first. Only a lookup has them" })),
     deadAt: t.Optional(Timestamp("When it died")),
     error: t.Optional(t.String({ description: "The last error" })),
+    retryTag: t.Optional(t.String({ description: "Identifies this delay or death, for the `tag` of a retry" })),
     outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
     endedAt: t.Optional(Timestamp("When it got that outcome")),
     duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
@@ -63,8 +64,10 @@ const OF_CHANGE = {
 
 const route = routeOf(FAMILY);
 
-function membersOf({ state, attempts, dueAtMs, isSnoozed, wait, waits, deadAtMs, error }: Job): object {
-  return { state, attempts, dueAt: dueAtMs, snoozed: isSnoozed, wait, waits, deadAt: deadAtMs, error: error ?? undefined };
+function membersOf(service: JobService, job: Job): object {
+  const { state, attempts, dueAtMs, isSnoozed, wait, waits, deadAtMs, error } = job;
+  const retryTag = service.retryTagOf(job) ?? undefined;
+  return { state, attempts, dueAt: dueAtMs, snoozed: isSnoozed, wait, waits, deadAt: deadAtMs, error: error ?? undefined, retryTag };
 }
 
 function endedDocument(queue: string, { origin, outcome, endedAtMs, attempts, duplicateOf }: EndedJob): Document<typeof JobDocument> {
@@ -144,7 +147,8 @@ const list = route({
       ? queuesOf(call).deadLetters(call.params.queue, ...page)
       : jobsOf(call).list(state, ...page));
     const jobs = messages.map((job): Job => ({ ...job, state }));
-    return messagesResponse(call, jobs, (job) => JSON.stringify(membersOf(job)).slice(1, -1), next === null ? {} : { next });
+    const service = jobsOf(call);
+    return messagesResponse(call, jobs, (job) => JSON.stringify(membersOf(service, job)).slice(1, -1), next === null ? {} : { next });
   },
 });
 
@@ -164,7 +168,12 @@ const find = route({
       if (ended !== null) return endedDocument(queue, ended);
       return { ref, state, ...(duplicateOf !== undefined && { duplicateOf: formatRef(refPrefixOf(queue), duplicateOf) }) };
     }
-    return { ref, ...membersOf(job), segment: job.segmentId ?? undefined, ...JSON.parse(encodeBoundedJsonRecord(job.record)) };
+    return {
+      ref,
+      ...membersOf(jobsOf(call), job),
+      segment: job.segmentId ?? undefined,
+      ...JSON.parse(encodeBoundedJsonRecord(job.record)),
+    };
   },
 });
 
@@ -190,8 +199,16 @@ const retry = route({
   isDestructive: true,
   summary: "Run a job now",
   description: "Makes a delayed job ready, and ends its sleeps and waits, or redrives one dead letter.",
+  query: {
+    tag: {
+      description: "The job's `retryTag`. If the job has moved on, nothing changes, so the request is safe to repeat.",
+      schema: t.String(),
+    },
+  },
   responses: OF_CHANGE,
   async handle(call) {
+    const { tag } = call.query();
+    if (tag !== undefined) return jobsOf(call).retryIf(call.params.ref, tag);
     const previousState = await jobsOf(call).change(call.params.ref, "retry");
     return { changed: previousState === "delayed" || previousState === "dead", previousState };
   },

@@ -1,0 +1,64 @@
+"""Looking at a job that waits, and running it now."""
+
+from picomq_client import Client
+from support.proxy import DROP, LOSE_RESPONSE, PASS, first
+
+HOUR_MS = 3_600_000
+
+
+def put_to_sleep(node, queue, *names):
+    """Does what a worker does whose handler reaches these waits."""
+    path = f"/_sys/queues/{queue.name}"
+    [message] = node.request("POST", f"{path}/receive", {})["messages"]
+    ref, receipt = message["ref"], message["receipt"]
+    for position, name in enumerate(names, len(queue.job(ref).steps())):
+        step = {"type": "wait", "name": name, "ms": HOUR_MS}
+        node.request("POST", f"{path}/messages/{ref}/steps", {"receipt": receipt, "from": position, "step": step})
+    node.request("POST", f"{path}/settle", {"snooze": [{"receipt": receipt, "delayMs": HOUR_MS}]})
+
+
+def is_retry(request):
+    return "/retry" in request.path
+
+
+def test_describe_lists_all_open_waits_and_names_the_newest(node, queue):
+    job = queue.job(queue.send(1))
+    put_to_sleep(node, queue, "cancel", "approval")
+    status = job.describe()
+    assert status.waiting_for == "approval"
+    assert [wait.name for wait in status.waits] == ["cancel", "approval"]
+
+
+def test_a_retry_whose_response_is_lost_leaves_the_next_wait_open(node, start_proxy, queue):
+    job = queue.job(queue.send(1))
+    put_to_sleep(node, queue, "first")
+    lose_response = first(1, LOSE_RESPONSE, is_retry)
+
+    def rule(request):
+        if job.describe().state == "ready":
+            put_to_sleep(node, queue, "second")
+        return lose_response(request)
+
+    assert Client(start_proxy(rule).url).queue(queue.name).job(job.ref).retry()
+    assert job.describe().waiting_for == "second"
+
+
+def test_a_retry_whose_request_is_lost_is_repeated(node, start_proxy, queue):
+    job = queue.job(queue.send(1))
+    put_to_sleep(node, queue, "first")
+    assert Client(start_proxy(first(1, DROP, is_retry)).url).queue(queue.name).job(job.ref).retry()
+    assert job.describe().state == "ready"
+
+
+def test_a_retry_that_arrives_after_the_next_wait_has_begun_changes_nothing(node, start_proxy, queue):
+    job = queue.job(queue.send(1))
+    put_to_sleep(node, queue, "first")
+
+    def rule(request):
+        if is_retry(request):
+            job.signal("first")
+            put_to_sleep(node, queue, "second")
+        return PASS
+
+    assert not Client(start_proxy(rule).url).queue(queue.name).job(job.ref).retry()
+    assert job.describe().waiting_for == "second"

@@ -1,0 +1,94 @@
+/** One call of `retry` has one effect, whichever of its messages are lost. */
+import { describe, expect, test } from "bun:test";
+import { PicoClient } from "../../../src/client/index.ts";
+import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
+import { JobRequests } from "../../services/queues/job-requests.ts";
+
+const DAY_MS = 86_400_000;
+
+async function waitFor(queue, name) {
+  const { ref, receipt } = await queue.receiveOne();
+  const { next } = await queue.call("GET", `/messages/${ref}/steps`);
+  await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: next, step: { type: "wait", name, ms: DAY_MS } });
+  await queue.settle({ snooze: [{ receipt, delayMs: DAY_MS }] });
+}
+
+/** `intercept` gets a function that sends the first request for a retry, and that request's URL. */
+function jobWith(queue, ref, intercept) {
+  const pending = [intercept];
+  const send = (url, init) =>
+    url.includes("/retry") && pending.length > 0 ? pending.pop()(() => fetch(url, init), url) : fetch(url, init);
+  return new PicoClient({ url: queue.node.url, seams: { fetch: send } }).queue("jobs").job(ref);
+}
+
+describe.each([
+  ["when all nodes are current", false],
+  ["while a node of 0.6.0 is live", true],
+])("%s", (_name, hasOlderNode) => {
+  async function sendJob(cluster) {
+    if (hasOlderNode) await cluster.start(2, 12);
+    const queue = await JobRequests.create(cluster);
+    return { queue, ref: await queue.post() };
+  }
+
+  test.each([
+    ["time out the next wait", waitFor, { state: "delayed", waits: [{ name: "second" }] }],
+    ["redrive the next dead letter", (queue) => queue.rejectAll(), { state: "dead" }],
+  ])("a retry whose response is lost does not %s", async (_what, deliver, expected) => {
+    await using cluster = new PayloadCluster();
+    const { queue, ref } = await sendJob(cluster);
+    await deliver(queue, "first");
+    const job = jobWith(queue, ref, async (send) => {
+      await send();
+      await cluster.clock.advance(5);
+      await deliver(queue, "second");
+      throw new Error("the connection was reset");
+    });
+    expect(await job.retry()).toBe(true);
+    expect(await job.describe()).toMatchObject(expected);
+  });
+
+  test("a retry whose request is lost is repeated, and has a tag only if all nodes know tags", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, ref } = await sendJob(cluster);
+    await waitFor(queue, "first");
+    let hasTag = null;
+    const job = jobWith(queue, ref, async (_send, url) => {
+      hasTag = url.includes("?tag=");
+      throw new Error("the connection was reset");
+    });
+    expect([await job.retry(), hasTag, await queue.fates(ref), await job.retry()]).toEqual([true, !hasOlderNode, ["ready"], false]);
+  });
+});
+
+test("a retry that arrives after the job has reached its next wait changes nothing", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await JobRequests.create(cluster);
+  const ref = await queue.post();
+  await waitFor(queue, "first");
+  const job = jobWith(queue, ref, async (send) => {
+    await job.signal("first");
+    await waitFor(queue, "second");
+    return send();
+  });
+  expect(await job.retry()).toBe(false);
+  expect(await job.describe()).toMatchObject({ state: "delayed", wait: { name: "second" } });
+});
+
+test("the tags in the lists of jobs outlast a restart, and each works once", async () => {
+  await using cluster = new PayloadCluster();
+  const before = await JobRequests.create(cluster);
+  await before.post();
+  await before.rejectAll();
+  await before.post();
+  await waitFor(before, "first");
+  await before.post({ delayMs: DAY_MS });
+  const list = async (state) => (await before.call("GET", `/messages?state=${state}`)).messages;
+  const jobs = [...(await list("dead")), ...(await list("delayed"))];
+  const queue = await before.restart();
+  const retry = async ({ ref, retryTag }) => (await queue.call("POST", `/messages/${ref}/retry?tag=${retryTag}`)).changed;
+  expect(await Promise.all(jobs.map(retry))).toEqual([true, true, true]);
+  await cluster.clock.advance(5);
+  await queue.rejectAll();
+  expect(await Promise.all(jobs.map(retry))).toEqual([false, false, false]);
+});
