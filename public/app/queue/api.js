@@ -1,6 +1,7 @@
 /** The dashboard's calls that concern work queues. Any node serves them for any queue. */
 import { sendForJson, sendForText } from "../requests.js";
 import { encodeQuery } from "../routes.js";
+import { parseExactJson } from "./exact-json.js";
 
 const QUEUES_PATH = "/pico/_sys/queues";
 const CHANGES_MAX = 10_000;
@@ -28,14 +29,14 @@ export async function findJob(name, ref, signal) {
 /** Returns the latest events. One that has a `value` also has it as `valueJson`, in which numbers keep all their digits. */
 export async function readJobOutput(name, ref, signal) {
   const { value, text } = await sendForJson(`${jobPath(name, ref)}/output`, { signal });
-  const exact = JSON.parse(text, keepDigits);
+  const exact = parseExactJson(text);
   return value.events.map((event, at) => ({ ...event, valueJson: JSON.stringify(exact.events[at].value) }));
 }
 
 /** Returns `{ steps, next, more }`. A step that has a `value` has it as `valueJson` instead, in which numbers keep all their digits. */
 export async function readJobSteps(name, ref, from, signal) {
   const { value: page, text } = await sendForJson(`${jobPath(name, ref)}/steps${encodeQuery({ from })}`, { signal });
-  const exact = JSON.parse(text, keepDigits);
+  const exact = parseExactJson(text);
   const steps = page.steps.map(({ value: _rounded, ...step }, at) => ({ ...step, valueJson: JSON.stringify(exact.steps[at].value) }));
   return { ...page, steps };
 }
@@ -47,31 +48,33 @@ export async function signalJob(name, ref, signalName, valueJson) {
   return (await sendForJson(`${jobPath(name, ref)}/signals`, request)).value.accepted;
 }
 
-/** Older browsers give a reviver no context. */
-function keepDigits(_member, value, context) {
-  return typeof value === "number" && context !== undefined ? JSON.rawJSON(context.source) : value;
-}
-
-/** `action` is "cancel" or "retry". Returns `{ changed, previousState }`. */
-export async function changeJob(name, ref, action) {
-  return action === "retry"
-    ? sendJson("POST", `${jobPath(name, ref)}/retry`, {})
-    : (await sendForJson(jobPath(name, ref), { method: "DELETE" })).value;
+/** `action` is "cancel" or "retry". A retry applies only if the job is still as it was listed. Returns `{ changed, previousState }`. */
+export async function changeJob(name, job, action) {
+  const path = jobPath(name, job.ref);
+  if (action === "cancel") return (await sendForJson(path, { method: "DELETE" })).value;
+  // Jobs have no tags while a node of 0.6.0 is live.
+  if (job.retryTag === undefined) {
+    const now = await findJob(name, job.ref);
+    const hasMovedOn = now.state !== job.state || now.dueAt !== job.dueAt || now.deadAt !== job.deadAt;
+    if (hasMovedOn) return { changed: false, previousState: now.state };
+  }
+  return sendJson("POST", `${path}/retry${encodeQuery({ tag: job.retryTag })}`, {});
 }
 
 /** Lists the jobs first, so that those which arrive during the changes are left alone. Returns how many it has changed. */
 export async function changeAllJobs(name, state, action, isWanted = () => true) {
-  const refs = [];
+  const jobs = [];
   for (let cursor = ""; cursor !== undefined; ) {
     const { messages, next } = await listJobs(name, { state, cursor, limit: 1000 });
-    if (refs.push(...messages.filter(isWanted).map(({ ref }) => ref)) > CHANGES_MAX) {
+    const withoutBodies = messages.filter(isWanted).map(({ ref, dueAt, deadAt, retryTag }) => ({ ref, state, dueAt, deadAt, retryTag }));
+    if (jobs.push(...withoutBodies) > CHANGES_MAX) {
       throw new Error(`more than ${CHANGES_MAX} jobs are ${state}, so none was changed; purge the queue, or use the client`);
     }
     cursor = next;
   }
   let count = 0;
   const work = async () => {
-    while (refs.length > 0) if ((await changeJob(name, refs.shift(), action)).changed) count += 1;
+    while (jobs.length > 0) if ((await changeJob(name, jobs.shift(), action)).changed) count += 1;
   };
   await Promise.all([work(), work(), work()]);
   return count;

@@ -3,9 +3,9 @@ import { openDialog, showToast } from "../dialogs.js";
 import { element, renderWhenChanged, setText } from "../dom.js";
 import { formatDuration, formatInstant, formatMoment, formatNumberOf } from "../format.js";
 import { errorMessage } from "../requests.js";
-import { changeJob, findJob, readJobOutput } from "./api.js";
+import { changeJob, readJobOutput } from "./api.js";
 import { makeTimeline } from "./job-steps.js";
-import { confirmTimeout, describeWait, openSignalDialog, showDelayReason, waitsForSignal } from "./job-wait.js";
+import { confirmTimeout, describeWait, openSignalDialog, readOpenWaits, showDelayReason, waitsForSignal } from "./job-wait.js";
 import { showOutcome } from "./outcomes.js";
 
 const PREVIEW_CHARACTERS = 200;
@@ -24,6 +24,7 @@ export function makeJobRow(name, refresh, signal) {
   const buttons = element("div", { class: "acts" });
   const timeline = makeTimeline(name, signal);
   const sections = {
+    waits: makeSection("Open waits"),
     body: makeSection("Body"),
     error: makeSection("Last error"),
     details: makeSection("Details and headers"),
@@ -38,13 +39,29 @@ export function makeJobRow(name, refresh, signal) {
   );
 
   const change = async (action, done) => {
-    const { changed, previousState } = await changeJob(name, job.ref, action);
-    showToast(changed ? done : `The job is ${previousState} already`);
+    const { state } = job;
+    const { changed, previousState } = await changeJob(name, job, action);
+    const refusal = previousState === state ? "The job has moved on, so nothing was changed" : `The job is ${previousState} already`;
+    showToast(changed ? done : refusal);
     await refresh();
+  };
+  const retry = (event) => {
+    // By the second click of a double click, the row may show the job's next sleep.
+    if (event.detail > 1) return;
+    change("retry", "The job is ready").catch((failure) => showToast(errorMessage(failure)));
+  };
+  const timeOut = () => {
+    // The job may get its signal, and reach its next wait, while the dialog is open.
+    const shown = job;
+    confirmTimeout(shown.wait.name, async () => {
+      const { changed } = await changeJob(name, shown, "retry");
+      if (!changed) throw new Error("the job has run since, or no longer waits for this signal, so nothing was changed");
+      showToast("The wait has timed out");
+      await refresh();
+    });
   };
   const makeButtons = () => {
     const verb = job.state === "dead" ? "Discard" : "Cancel";
-    const retry = () => change("retry", "The job is ready").catch((failure) => showToast(errorMessage(failure)));
     const cancel = () =>
       openDialog({
         title: `${verb} job ${job.seq}`,
@@ -54,18 +71,10 @@ export function makeJobRow(name, refresh, signal) {
         submit: () => change("cancel", "The job is removed"),
       });
     if (waitsForSignal(job)) {
-      const { ref, wait } = job;
-      const send = () => openSignalDialog(name, ref, wait.name, refresh);
-      const endWait = async () => {
-        // The job may have got its signal while the dialog was open, and a retry would then end its next wait.
-        if ((await findJob(name, ref)).wait?.name !== wait.name)
-          throw new Error("the job no longer waits for this signal, so nothing was changed");
-        await change("retry", "The job is ready");
-      };
-      const timeOut = () => confirmTimeout(wait.name, endWait);
+      const send = () => openSignalDialog(name, job, refresh);
       return [
         element("button", { type: "button", onclick: send }, "Send signal"),
-        element("button", { type: "button", onclick: timeOut }, "Time out"),
+        element("button", { type: "button", onclick: timeOut }, "Time out the wait"),
         element("button", { type: "button", onclick: cancel }, verb),
       ];
     }
@@ -84,10 +93,19 @@ export function makeJobRow(name, refresh, signal) {
     if (percent !== null) bar.value = percent;
     sections.output.show(events.map(eventLine).join("\n"));
   };
+  let isReadingWaits = false;
+  const showWaits = async () => {
+    isReadingWaits = true;
+    const waits = await readOpenWaits(name, job, signal);
+    isReadingWaits = false;
+    // The summary has a single one already.
+    sections.waits.show(waits.length > 1 ? waits.map((wait) => describeWait(wait, Date.now())).join("\n") : "");
+  };
   const showDetails = () => {
     const isDone = job.state === "done";
     if (details.open) {
       void timeline.show(job);
+      if (!isReadingWaits) void showWaits();
       sections.body.show(isDone ? "" : indented(bodyOf(job)));
       sections.error.show(job.error ?? "");
       sections.details.show(detailsOf(job));
@@ -140,7 +158,7 @@ function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt,
 }
 
 function factsOfEnd({ outcome, endedAt, attempts, duplicateOf }, nowMs) {
-  if (outcome === undefined) return UNKNOWN_END;
+  if (outcome === undefined) return duplicateOf === undefined ? UNKNOWN_END : `duplicate of ${duplicateOf}`;
   const facts = [
     `ended ${formatMoment(endedAt, nowMs)}`,
     attempts > 0 && formatNumberOf(attempts, "attempt"),

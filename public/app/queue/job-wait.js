@@ -2,7 +2,7 @@
 import { openDialog, showToast } from "../dialogs.js";
 import { element, field, setState, setText } from "../dom.js";
 import { formatDuration, formatMoment } from "../format.js";
-import { signalJob } from "./api.js";
+import { findJob, signalJob } from "./api.js";
 
 /** A wait without a timeout is stored as one of 100 years. */
 const ENDLESS_MS = 50 * 365 * 86_400_000;
@@ -35,20 +35,36 @@ export function formatEnd(untilMs, nowMs) {
   return untilMs - nowMs > ENDLESS_MS ? "without a timeout" : `until ${formatMoment(untilMs, nowMs)}`;
 }
 
-/** `refresh` reloads the queue. */
-export function openSignalDialog(queue, ref, signalName, refresh) {
+/** A list of jobs has only one wait of each. That one stands in for all if the lookup fails, or if an older node serves it. */
+export async function readOpenWaits(queue, { ref, wait, waits }, signal) {
+  if (wait === undefined) return [];
+  if (waits !== undefined) return waits;
+  const [{ value: found }] = await Promise.allSettled([findJob(queue, ref, signal)]);
+  return found?.waits ?? [wait];
+}
+
+/** Opens at once for the wait that the row shows, and offers the job's others once it knows them. `refresh` reloads the queue. */
+export async function openSignalDialog(queue, job, refresh) {
+  const optionOf = ({ name }) => element("option", { value: name }, name);
+  const chosenName = element("code", {}, job.wait.name);
+  const choice = element("select", { onchange: () => setText(chosenName, choice.value) }, optionOf(job.wait));
+  const choiceBox = element("div");
   const value = element("textarea", { class: "mono short", rows: "3", spellcheck: "false", autocapitalize: "off", placeholder: "null" });
   const submit = async () => {
-    const isAccepted = await signalJob(queue, ref, signalName, readJson(value.value));
+    const isAccepted = await signalJob(queue, job.ref, choice.value, readJson(value.value));
     if (!isAccepted) throw new Error("It is too late: the job has ended, or this wait has timed out or got another value.");
     showToast("The signal is sent");
     await refresh();
   };
   const content = [
-    element("p", { class: "signal-name" }, "This ends the job's wait for ", element("code", {}, signalName), ". It cannot be undone."),
+    element("p", { class: "signal-name" }, "This ends the job's wait for ", chosenName, ". It cannot be undone."),
     field("Value", value, 'Optional JSON, such as true, "yes" or {"id": 7}.'),
+    choiceBox,
   ];
   openDialog({ title: "Send the signal", content, submitLabel: "Send", submit });
+  const others = (await readOpenWaits(queue, job)).filter(({ type, name }) => type === "wait" && name !== job.wait.name);
+  choice.append(...others.map(optionOf));
+  if (others.length > 0) choiceBox.append(field("Signal", choice, "The job has several open waits."));
 }
 
 /** A retry takes the branch of the timeout, which may be a refund, so it needs a confirmation. */

@@ -1,4 +1,8 @@
 /** Parses JSON without rounding its numbers. */
+import { depthOf, toJsonLine } from "../../lib/json-text.ts";
+
+/** Results, and the steps that 0.6.0 has stored, may be deep enough to overflow the stack. */
+const PARSED_DEPTH_MAX = 1000;
 
 /** `JSON.rawJSON` is ES2026 and not yet in the type definitions. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
@@ -6,6 +10,11 @@ const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
 /** Returns a value that `JSON.stringify` prints with the digits of each number as they were written. Throws `SyntaxError`. */
 export function parseExactJson(json: string): unknown {
   return JSON.parse(json, keepDigits);
+}
+
+/** Returns valid JSON on one line, and without spaces unless it is too deep to be parsed and printed again. */
+export function compactJson(json: string): string {
+  return depthOf(json) > PARSED_DEPTH_MAX ? toJsonLine(json) : JSON.stringify(parseExactJson(json));
 }
 
 function keepDigits(_name: string, value: unknown, context?: { readonly source: string }): unknown {

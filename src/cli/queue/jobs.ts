@@ -10,7 +10,7 @@ import { defineCallFlag } from "../framework/flag-definition.ts";
 import { printNote } from "../framework/print-note.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
-import { parseExactJson } from "./exact-json.ts";
+import { compactJson } from "./exact-json.ts";
 import { forOneJob } from "./job-command.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
@@ -19,7 +19,7 @@ const COLUMNS =
   "Tabs separate the columns: reference, state, attempts, end of the delay or lease, last error and body. If the queue remembers how a " +
   "job that is done has ended, three more follow: the outcome, its time, and the job of which it is a duplicate. A job that sleeps or " +
   'waits has dashes in those, and three more: "sleep" or "wait", the name of that, and when it ends at the latest.';
-const RETRY_TEXT = "This also ends a delayed job's sleeps, and its waits without their signals. Any other job stays as it is.";
+const RETRY_TEXT = "This also ends a delayed job's sleeps, and times out its waits for signals. Any other job stays as it is.";
 const STATES = [...LISTED_STATES, "done"] as const;
 
 export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
@@ -50,15 +50,13 @@ export const QUEUE_JOB_COMMANDS: readonly CommandDefinition[] = [
     },
   },
   {
-    ...forOneJob("job", "print one job", COLUMNS, async (job, call) => printJob(call, await job.describe())),
+    ...forOneJob("job", "print one job", COLUMNS, describeJob),
     flags: [JSON_FLAG, RETRY_FLAG],
   },
   forOneJob("cancel", "cancel a job, or discard a dead letter", "A running job loses its lease.", async (job, { self }) => {
     self.errors.write(`cancelled=${await job.cancel()}\n`);
   }),
-  forOneJob("retry", "run a delayed job now, or redrive a dead letter", RETRY_TEXT, async (job, { self }) => {
-    self.errors.write(`retried=${await job.retry()}\n`);
-  }),
+  forOneJob("retry", "run a delayed job now, or redrive a dead letter", RETRY_TEXT, retryJob),
   {
     ...forOneJob("result", "wait for a job's result", "", printResult, OFFSET_MAX),
     description: [
@@ -81,8 +79,21 @@ async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
   }
 }
 
-function compactJson(json: string): string {
-  return JSON.stringify(parseExactJson(json));
+async function describeJob(job: PicoJob, call: CommandCall): Promise<void> {
+  const status = await job.describe();
+  await printJob(call, status);
+  const { waits = [] } = status;
+  if (waits.length < 2 || call.values.isOn("--json")) return;
+  const names = waits.map(({ type, name }) => `${type} ${JSON.stringify(name)}`);
+  printNote(call.self, `the job has ${waits.length} open waits: ${names.join(", ")}`);
+}
+
+async function retryJob(job: PicoJob, { self }: CommandCall): Promise<void> {
+  const before = await job.retryAndDescribe();
+  self.errors.write(`retried=${before !== null}\n`);
+  if (before?.wait?.type !== "wait") return;
+  const names = (before.waits ?? [before.wait]).filter(({ type }) => type === "wait").map(({ name }) => JSON.stringify(name));
+  printNote(self, `this has timed out the wait for ${names.join(", ")}; to answer a wait instead, use pico queue signal`);
 }
 
 function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknown> {
@@ -90,10 +101,11 @@ function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknow
 }
 
 function toJson(job: JobStatus): string {
-  const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message, isSnoozed: snoozed, wait } = job;
+  const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message } = job;
+  const { isSnoozed: snoozed, wait, waits } = job;
   const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
   const payload = message?.payload ?? undefined;
-  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload, snoozed, wait });
+  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload, snoozed, wait, waits });
 }
 
 function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {

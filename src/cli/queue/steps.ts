@@ -1,14 +1,14 @@
 /** `pico queue steps` and `pico queue signal`. */
 import { PicoError } from "../../lib/errors.ts";
-import { isJson } from "../../lib/json-text.ts";
-import { type JobStep, STEP_NAME_CHARACTERS_MAX } from "../../wire/jobs.ts";
+import { depthOf, isJson } from "../../lib/json-text.ts";
+import { type JobStep, STEP_NAME_CHARACTERS_MAX, STEP_VALUE_DEPTH_MAX } from "../../wire/jobs.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { escapeField } from "../output/escaped-bytes.ts";
 import { printLines } from "../output/stream-lines.ts";
-import { parseExactJson } from "./exact-json.ts";
+import { compactJson, parseExactJson } from "./exact-json.ts";
 import { JOB_OPERANDS, withJob } from "./job-command.ts";
 
 export const QUEUE_STEPS_COMMAND: CommandDefinition = {
@@ -24,9 +24,9 @@ export const QUEUE_STEPS_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [{ line: 'pico queue steps orders "$ref"', description: "show how far a job has come" }],
   run(call) {
-    const format = call.values.isOn("--json") ? (step: JobStep) => JSON.stringify(step) : toLine;
+    const format = call.values.isOn("--json") ? toJson : toLine;
     return withJob(call, async (job) => {
-      for (const step of await job.steps({ parse: parseExactJson })) await printLines(call.self, [format(step)]);
+      for (const step of await job.steps({ parse: compactJson })) await printLines(call.self, [format(step)]);
     });
   },
 };
@@ -68,13 +68,24 @@ function checkName(name: string): void {
 }
 
 function readValue(json: string): unknown {
+  const depth = depthOf(json);
+  if (depth > STEP_VALUE_DEPTH_MAX) {
+    const problem = `VALUE is nested ${depth} levels deep, and the limit is ${STEP_VALUE_DEPTH_MAX}`;
+    throw new PicoError("settings", `${problem}; flatten it, or pass its JSON as a string`, { flag: "VALUE" });
+  }
   if (isJson(json)) return parseExactJson(json);
   const remedy = `pass a value such as true or '{"id": 7}', and a string with its double quotes, as in '"yes"'`;
   throw new PicoError("settings", `VALUE ${quoteInput(json)} is not JSON; ${remedy}`, { flag: "VALUE" });
 }
 
+/** Here and in `toLine`, the step's value is JSON text. */
+function toJson(step: JobStep): string {
+  const members = Object.entries(step).map(([name, member]) => `"${name}":${name === "value" ? member : JSON.stringify(member)}`);
+  return `{${members.join(",")}}`;
+}
+
 function toLine({ atMs, type, name, ms, value }: JobStep): string {
   const until = ms === undefined ? "-" : new Date(atMs + ms).toISOString();
-  const json = value === undefined ? "-" : JSON.stringify(value);
+  const json = value === undefined ? "-" : String(value);
   return [new Date(atMs).toISOString(), type, escapeField(name), until, escapeField(json)].join("\t");
 }

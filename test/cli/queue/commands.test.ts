@@ -333,3 +333,36 @@ test("a command gets the reference from the send, also after a redrive from a de
   await start("work moved --until-empty", shell('printf %s "$PICO_MESSAGE_FIRST_REF" >"$OUT/moved"'));
   expect(readFileSync(pathOf("moved"), "utf8")).toBe(ref);
 });
+
+test("job names all open waits, and retry says that it has timed them out", async () => {
+  await start("create raced");
+  const queue = client.queue("raced");
+  const ref = await queue.send("order");
+  const stop = new AbortController();
+  await queue.work(
+    (message) => {
+      stop.abort();
+      return Promise.race(["cancel", "approval"].map((name) => message.waitFor(name, 86_400_000)));
+    },
+    { signal: stop.signal },
+  );
+  const { output, errors } = await start(`job raced ${ref}`);
+  expect(output.split("\t").slice(9, -1)).toEqual(["wait", "approval"]);
+  expect(errors).toBe('pico: the job has 2 open waits: wait "cancel", wait "approval"\n');
+  expect(JSON.parse((await start(`job raced ${ref} --json`)).output).waits).toMatchObject([{ name: "cancel" }, { name: "approval" }]);
+  expect((await start(`retry raced ${ref}`)).errors).toStartWith(
+    'retried=true\npico: this has timed out the wait for "cancel", "approval"',
+  );
+  expect((await start(`retry raced ${ref}`)).errors).toBe("retried=false\n");
+});
+
+test("signal refuses a very deep value, and steps prints one that 0.6.0 has stored", async () => {
+  const ref = "a-0-0-5";
+  const deep = "[".repeat(100_000) + "]".repeat(100_000);
+  expect((await start(`signal old ${ref} a ${deep}`)).errors).toContain("VALUE is nested 100000 levels deep, and the limit is 256");
+  const record = `{"type":"signal","name":"a","value":${deep},"atMs":5}`;
+  using old = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response(`{"next":1,"more":false,"steps":[${record}]}`) });
+  const command = `steps old ${ref} --endpoint ${old.url.origin}`;
+  expect((await start(command)).output).toBe(`1970-01-01T00:00:00.005Z\tsignal\ta\t-\t${deep}\n`);
+  expect((await start(`${command} --json`)).output).toBe(`${record}\n`);
+});

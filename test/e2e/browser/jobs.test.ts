@@ -186,6 +186,52 @@ describeInBrowser("the jobs of a queue", () => {
     TEST_MS_MAX,
   );
 
+  /** Does what a worker does whose handler reaches these sleeps or waits. */
+  async function putToSleep(name: string, type: "sleep" | "wait", waitNames: readonly string[]): Promise<void> {
+    const queue = new PicoClient({ url: dashboard.picoUrl }).queue(name);
+    for (const { ref, receipt } of await queue.receive({ waitMs: 30_000 })) {
+      for (const waitName of waitNames) {
+        const from = (await queue.job(ref).steps()).length;
+        const body = JSON.stringify({ receipt, from, step: { type, name: waitName, ms: HOUR_MS } });
+        await fetch(`${dashboard.picoUrl}/_sys/queues/${name}/messages/${ref}/steps`, { method: "POST", body });
+      }
+      await queue.settle({ snooze: [{ receipt, delayMs: HOUR_MS }] });
+    }
+  }
+
+  test(
+    "a late Run now leaves the next waits open, and the page lists them, signals any of them, and shows a very deep value",
+    async () => {
+      const queue = await createQueue("racing");
+      const job = queue.job(await queue.send("order"));
+      await putToSleep("racing", "sleep", ["rest"]);
+      const page = await dashboard.open("#/queues/racing");
+      await page.getByRole("radio", { name: "Delayed" }).check({ force: true });
+      let retryCount = 0;
+      await page.route(/\/retry/, async (route) => {
+        retryCount += 1;
+        await job.retry();
+        await putToSleep("racing", "wait", ["cancel", "approval"]);
+        await route.continue();
+      });
+      await page.getByRole("button", { name: "Run now" }).dblclick();
+      await page.getByText("The job has moved on").waitFor();
+      expect(retryCount).toBe(1);
+
+      const deep = `{"type":"signal","name":"old","value":${"[".repeat(100_000)}${"]".repeat(100_000)},"atMs":5}`;
+      await page.route(/\/steps(\?from=0)?$/, (route) => route.fulfill({ body: `{"next":4,"more":false,"steps":[${deep}]}` }));
+      await rowOf(page, 'waits for the signal "approval"').locator("summary").click();
+      await page.getByRole("list", { name: "Steps" }).getByText("[[[[").waitFor();
+      await page.getByText('waits for the signal "cancel"').waitFor();
+      await page.getByRole("button", { name: "Send signal" }).click();
+      await page.getByRole("dialog").getByRole("combobox").selectOption("cancel");
+      await page.getByRole("button", { name: "Send", exact: true }).click();
+      await page.getByText("The signal is sent").waitFor();
+      expect((await job.steps()).at(-1)).toMatchObject({ type: "signal", name: "cancel" });
+    },
+    TEST_MS_MAX,
+  );
+
   test(
     "a schedule shows its last run, which leads to the job, and can still be edited",
     async () => {
