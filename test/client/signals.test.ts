@@ -114,7 +114,7 @@ function waitingCalls(fetch: Fetch, options: CallOptions, placement = AS_DECLARE
     calls[`PicoQueue.${method}`] = () => queue[method](options);
   }
   for (const method of ["jobs", "schedules", "deadLetters"] as const) calls[`PicoQueue.${method}`] = () => queue[method](options).next();
-  for (const method of ["describe", "cancel", "retry", "result", "outputStream", "steps"] as const) {
+  for (const method of ["describe", "cancel", "retry", "retryAndDescribe", "result", "outputStream", "steps"] as const) {
     calls[`PicoJob.${method}`] = () => job[method](options);
   }
   for (const [name, producer] of Object.entries(producers)) {

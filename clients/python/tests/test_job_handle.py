@@ -9,7 +9,7 @@ HOUR_MS = 3_600_000
 def put_to_sleep(node, queue, *names):
     """Does what a worker does whose handler reaches these waits."""
     path = f"/_sys/queues/{queue.name}"
-    [message] = node.request("POST", f"{path}/receive", {})["messages"]
+    [message] = node.request("POST", f"{path}/receive", {}).json()["messages"]
     ref, receipt = message["ref"], message["receipt"]
     for position, name in enumerate(names, len(queue.job(ref).steps())):
         step = {"type": "wait", "name": name, "ms": HOUR_MS}

@@ -88,7 +88,7 @@ export class JobError extends Error {
 /** A handle to one job, returned by `PicoQueue.job`. */
 export class PicoJob<Value = unknown> {
   static {
-    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, result: 0, outputStream: 0, steps: 0, signal: 2 });
+    acceptSignals(PicoJob, { describe: 0, cancel: 0, retry: 0, retryAndDescribe: 0, result: 0, outputStream: 0, steps: 0, signal: 2 });
   }
 
   readonly #routes: QueueRoutes;
@@ -122,24 +122,26 @@ export class PicoJob<Value = unknown> {
    * Returns false if the job was neither. It acts only on the state in which it finds the job, even if it has to repeat its request.
    */
   async retry(options: CallOptions = {}): Promise<boolean> {
-    return (await this.retryAndDescribe(onlySignal("retry", options))) !== null;
+    return (await this.retryAndDescribe(options)) !== null;
   }
 
   /** Like `retry`, but returns the job as it was before, or null if nothing was changed. @internal */
-  retryAndDescribe(signal?: AbortSignal): Promise<JobStatus<Value> | null> {
+  async retryAndDescribe(options: CallOptions = {}): Promise<JobStatus<Value> | null> {
+    const signal = onlySignal("retry", options);
     let first: JsonObject | undefined;
     let mayHaveChanged = false;
     // Each attempt looks first, because a server without tags would apply a repeat to whatever the job has reached by then.
     return this.#routes.repeatThroughFailover(async () => {
       const job = await this.#routes.attempt("GET", this.#path, signal);
       first ??= job;
+      if (hasMovedOn(first, job)) return mayHaveChanged ? readJob(first) : null;
+      const query = queryOf({ tag: typeof job.retryTag === "string" ? job.retryTag : undefined });
       try {
-        const needsRetry = (job.state === "delayed" || job.state === "dead") && !hasMovedOn(first, job);
-        const query = queryOf({ tag: typeof job.retryTag === "string" ? job.retryTag : undefined });
-        const hasChanged = needsRetry && (await this.#routes.attempt("POST", `${this.#path}/retry${query}`, signal)).changed === true;
+        const hasChanged = (await this.#routes.attempt("POST", `${this.#path}/retry${query}`, signal)).changed === true;
         return hasChanged || mayHaveChanged ? readJob(first) : null;
       } catch (error) {
-        mayHaveChanged ||= isStreamError(error) && error.isOutcomeUnknown;
+        const wasChangeable = job.state === "delayed" || job.state === "dead";
+        mayHaveChanged ||= wasChangeable && isStreamError(error) && error.isOutcomeUnknown;
         throw error;
       }
     }, signal);

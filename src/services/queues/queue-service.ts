@@ -281,7 +281,7 @@ export interface JobService {
   find(ref: string): Promise<FoundJob>;
   /** Returns the job's state before the call. A retry changes only a delayed or dead job. */
   change(ref: string, action: "cancel" | "retry"): Promise<JobState>;
-  /** Returns null unless the job is delayed or dead, and every live node would understand the tag. */
+  /** Returns null if a live node would not understand the tag, or if the job's dead letter is not stored yet. */
   retryTagOf(job: Job): string | null;
   /** Retries the job only if it still has this tag. */
   retryIf(ref: string, tag: string): Promise<JobChange>;

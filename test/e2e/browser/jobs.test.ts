@@ -206,7 +206,6 @@ describeInBrowser("the jobs of a queue", () => {
       const job = queue.job(await queue.send("order"));
       await putToSleep("racing", "sleep", ["rest"]);
       const page = await dashboard.open("#/queues/racing");
-      await page.getByRole("radio", { name: "Delayed" }).check({ force: true });
       let retryCount = 0;
       await page.route(/\/retry/, async (route) => {
         retryCount += 1;

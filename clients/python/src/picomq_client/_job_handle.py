@@ -144,13 +144,13 @@ class JobHandle:
             nonlocal first, may_have_changed
             job = self._transport.attempt(Request("GET", self._path)).document("state")
             first = first or job
-            if job["state"] not in ("delayed", "dead") or _has_moved_on(first, job):
+            if _has_moved_on(first, job):
                 return may_have_changed
             request = Request("POST", f"{self._path}/retry" + query({"tag": job.get("retryTag")}))
             try:
                 return bool(self._transport.attempt(request).document("changed")["changed"]) or may_have_changed
             except PicoError as error:
-                may_have_changed = may_have_changed or error.outcome_unknown
+                may_have_changed = may_have_changed or (error.outcome_unknown and job["state"] in ("delayed", "dead"))
                 raise
 
         return self._transport.repeat(attempt)

@@ -2,6 +2,9 @@
 import type { Job } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
 
+/** Shown for a job that is ready or leased. It matches no job, so a retry with it cannot end a wait that begins meanwhile. */
+export const TAG_WITHOUT_EFFECT = "none";
+
 /**
  * Identifies one delay or one death of a job, and is the same on every coordinator. A delivery lies between any two delays, so its receipt
  * tells them apart. Returns null if a retry would do nothing, or if the dead letter is not stored yet.

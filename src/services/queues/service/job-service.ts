@@ -22,7 +22,7 @@ import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts
 import { sourceOfQueue } from "../directory.ts";
 import { unsettledFollowedJobs } from "../jobs/followed-jobs.ts";
 import { listEnded, listJobs } from "../jobs/job-list.ts";
-import { retryTagOf } from "../jobs/retry-tag.ts";
+import { retryTagOf, TAG_WITHOUT_EFFECT } from "../jobs/retry-tag.ts";
 import { wantsOutput } from "../message-format.ts";
 import {
   type DecodedPage,
@@ -139,7 +139,8 @@ export class QueueJobs implements JobService {
   }
 
   retryTagOf(job: Job): string | null {
-    return hasFeature(this.deps.metadata.view, "retryTags") ? retryTagOf(job) : null;
+    if (!hasFeature(this.deps.metadata.view, "retryTags")) return null;
+    return job.state === "ready" || job.state === "leased" ? TAG_WITHOUT_EFFECT : retryTagOf(job);
   }
 
   async retryIf(ref: string, tag: string): Promise<JobChange> {

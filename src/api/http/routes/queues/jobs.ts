@@ -29,6 +29,7 @@ const Wait = t.Object(
     description: "What a snoozed job waits for. Of several, `wait` is the newest wait for a signal, or else the newest sleep",
   },
 );
+const OpenWait = t.Object(Wait.properties, { $id: "JobOpenWait", description: "A sleep or a wait that has begun and not ended" });
 const JobDocument = t.Object(
   {
     ref: Ref,
@@ -37,7 +38,7 @@ const JobDocument = t.Object(
     dueAt: t.Optional(Timestamp("When the delay or the lease ends")),
     snoozed: t.Optional(t.Boolean({ description: "It is delayed because its worker has snoozed it, as a sleep or a wait does" })),
     wait: t.Optional(Wait),
-    waits: t.Optional(t.Array(Wait, { description: "All open sleeps and waits, oldest first. Only a lookup has them" })),
+    waits: t.Optional(t.Array(OpenWait, { description: "All open sleeps and waits, oldest first. Only a lookup has them" })),
     deadAt: t.Optional(Timestamp("When it died")),
     error: t.Optional(t.String({ description: "The last error" })),
     retryTag: t.Optional(t.String({ description: "Identifies this delay or death, for the `tag` of a retry" })),
