@@ -5,9 +5,10 @@ import { formatFileUrl } from "../../io/storage/file/paths.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
+import { RECOVERY_NOTE } from "../../node/core/copy-warnings.ts";
 import { holdsArchive } from "../../node/ops/backup/place.ts";
 import { DATABASE_FILE_NAME, isOnFiles, type Setup } from "../../node/ops/backup/setup.ts";
-import { type ArchiveOptions, backUpToArchive } from "../../node/ops/backup/to-archive.ts";
+import { type ArchiveOptions, backUpToArchive, KEEP_DEFAULT } from "../../node/ops/backup/to-archive.ts";
 import { backUpToDirectory, type Total } from "../../node/ops/restore/copy-setup.ts";
 import type { FillOptions } from "../../node/ops/restore/empty-setup.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
@@ -38,7 +39,7 @@ export const BACKUP_COMMAND: CommandDefinition = {
   operands: [],
   flags: [
     defineFlag("--to", "DIR|URI", "destination: a directory or s3://BUCKET/PREFIX", null),
-    defineCallFlag("--keep", "NUMBER", "generations to keep; the archive remembers the number", "as before, or 1"),
+    defineCallFlag("--keep", "NUMBER", "generations to keep; the archive remembers the number", `as before, or ${KEEP_DEFAULT}`),
     defineCallFlag("--verify", null, "also read every copy, and replace damaged ones; with --list, only report them", null),
     defineCallFlag("--force", null, "accept that the cluster has lost data; leaves out all of a WAL after a lost segment", null),
     defineCallFlag("--list", null, "only list the generations; exits with 1 if the newest lacks data. Needs no database", null),
@@ -77,7 +78,7 @@ async function writeArchive(call: CommandCall, setup: Setup, place: StorageSetti
   const report = await withProgress(call, setup.clusterId, (deps) => backUpToArchive(deps, setup, place, options));
   const { keep, generations, repairedCount, losses, faults } = report;
   const lines = describeCopy("backed up", report);
-  if (keep > 1 || options.keep !== null) lines.push(`the archive has ${formatCount(generations, "generation")}, and keeps ${keep}`);
+  lines.push(`the archive has ${formatCount(generations, "generation")}, and keeps ${keep}`);
   if (repairedCount > 0) lines.push(`repaired ${formatCount(repairedCount, "object")} in the archive`);
   if (options.isVerifying && faults.length === 0) lines.push("verified the copies of every generation");
   printWarnings(self, report.warnings);
@@ -109,6 +110,7 @@ async function writeDataDirectory(call: CommandCall, setup: Setup, directory: st
   const describe = ({ count, bytes }: Total, noun: string): string => `${formatCount(count, noun)} (${formatBytes(bytes)})`;
   const node = nodeId === 1 ? "" : ` --node-id ${nodeId}`;
   const cluster = clusterId === "picomq" ? "" : ` --cluster-id ${clusterId}`;
+  const reachesOutside = !summary.isRehearsal && (summary.hasSubscriptions || Boolean(self.environment[variableOf("--outbox")]));
   printWarnings(self, [...report.warnings, ...notes]);
   await printLines(self, [
     `backed up to ${directory}`,
@@ -119,6 +121,7 @@ async function writeDataDirectory(call: CommandCall, setup: Setup, directory: st
     report.warnings.length === 0
       ? "the backup contains everything acknowledged before the command started"
       : "the backup is incomplete: it lacks what the warnings name",
+    ...(reachesOutside ? [`once started, ${RECOVERY_NOTE}`] : []),
     `start a node on it: pico serve --data-dir ${shellQuote(directory)}${node}${cluster}${overridingFlags(self, directory)}`,
   ]);
   return 0;

@@ -3,6 +3,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
+import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/core/copy-warnings.ts";
 import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
 import type { RestoreReport } from "../../node/ops/restore/restore.ts";
@@ -15,6 +16,9 @@ import { describeCopy, logToStderr, printLines, printWarnings, readPlace, readSe
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
 import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 import { readNodeId, readStorageLocations } from "./serve-settings.ts";
+
+const UNDONE_NOTE =
+  "everything since the backup is undone: repeat revocations of tokens and signals to workflows, and reset the positions that clients store";
 
 export const RESTORE_COMMAND: CommandDefinition = {
   name: "restore",
@@ -39,6 +43,7 @@ export const RESTORE_COMMAND: CommandDefinition = {
   flags: [
     defineCallFlag("--from", "DIR|URI", "an archive or a data directory: a path, or s3://BUCKET/PREFIX", null),
     defineCallFlag("--at", "TIME", "with --from, the last generation up to this time, such as 2030-01-31T09:00:00Z or 2d", "the newest"),
+    defineCallFlag("--rehearsal", null, "with --from, make a copy that leaves webhooks, --outbox, --files and the archive alone", null),
     NODE_ID_FLAG,
     ...LOCATION_FLAGS,
     MEMORY_LIMIT_FLAG,
@@ -49,8 +54,8 @@ export const RESTORE_COMMAND: CommandDefinition = {
   examples: [
     { line: "pico restore --from s3://backups/pico", description: "restore the newest generation into PICO_META_URL and PICO_STORAGE" },
     {
-      line: "pico restore --from s3://backups/pico --at 2d --data-dir ./old",
-      description: "restore that of two days ago into a directory",
+      line: "pico restore --from s3://backups/pico --at 2d --data-dir ./old --rehearsal",
+      description: "restore that of two days ago into a directory, beside the running original",
     },
     { line: "pico restore --storage 's3://bucket'", description: "rebuild ./data/meta.db from the bucket" },
     {
@@ -66,20 +71,27 @@ async function restore(call: CommandCall): Promise<number> {
   const place = readPlace(call, "--from");
   if (place !== undefined) return restoreBackup(call, place);
   if (values.isGiven("--at")) throw new PicoError("settings", "--at needs --from; a mirror has only the newest state", { flag: "--at" });
+  if (values.isOn("--rehearsal")) {
+    const message = "--rehearsal needs --from; a restore from the mirror takes the place of the original";
+    throw new PicoError("settings", message, { flag: "--rehearsal" });
+  }
   return rebuildDatabase(call);
 }
 
 async function restoreBackup(call: CommandCall, place: StorageSettings): Promise<number> {
   const { values, self } = call;
   const setup = readSetup(call);
-  const options = { atMs: readMoment(call), isForced: values.isOn("--force") };
+  const purpose = values.isOn("--rehearsal") ? "rehearsal" : "recovery";
+  const options = { atMs: readMoment(call), isForced: values.isOn("--force"), purpose } as const;
   if (setup.metadata.kind === "postgres" && values.text("--storage") === null) {
     printWarnings(self, [`without --storage, the records are restored to ${setup.dataDirectory}, which nodes on other hosts cannot read`]);
   }
   const report = await withProgress(call, setup.clusterId, (deps) => restoreFromBackup(deps, place, setup, options));
   const nextSteps = "start nodes and clients in any order; signed tokens and SQS keys must be issued again";
   printWarnings(self, report.warnings);
-  await printLines(self, values.isOn("--json") ? [JSON.stringify(report, null, 2)] : [...describeCopy("restored", report), nextSteps]);
+  const note = purpose === "rehearsal" ? REHEARSAL_NOTE : RECOVERY_NOTE;
+  const lines = [...describeCopy("restored", report), nextSteps, UNDONE_NOTE, note];
+  await printLines(self, values.isOn("--json") ? [JSON.stringify({ ...report, note }, null, 2)] : lines);
   return 0;
 }
 

@@ -79,6 +79,7 @@ const FEATURES = {
   retryTags: { version: 13, label: "a retry with a tag" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
+  rehearsal: { version: 13, label: "a rehearsal of a restore" },
   version13: { version: 13, label: "the features of command version 13" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -3,7 +3,12 @@
  * *original* may still be running, and the two have the same identity and the same earlier registrations.
  *
  * A restore from the mirror or by `pg_dump` makes no copy. It continues the original instead.
+ *
+ * A *rehearsal* is a copy that touches nothing outside itself. Its mark is the notice `rehearsal <registration of the restore>`, so a later
+ * restore from a rehearsal makes an ordinary copy.
  */
+
+import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import { RESTORE_WAL } from "../../lib/identity/wal-identity.ts";
 import { supports } from "../commands/features.ts";
 import type { RegistrationEntry } from "./entries.ts";
@@ -37,4 +42,14 @@ export function runsSince(view: Registrations, restore: RegistrationEntry): Regi
 export function markingRestore(view: Registrations): RegistrationEntry | null {
   const restore = lastRestore(view);
   return restore !== null && runsSince(view, restore).every((run) => supports(run, "copyMarks")) ? restore : null;
+}
+
+export function rehearsalNoticeName(restore: RegistrationName): string {
+  return `rehearsal ${formatRegistration(restore)}`;
+}
+
+/** The result never changes while a node runs. */
+export function isRehearsal(view: Pick<View, "registrations" | "streamByName">): boolean {
+  const restore = lastRestore(view);
+  return restore !== null && view.streamByName(rehearsalNoticeName(restore.name)) !== null;
 }

@@ -11,11 +11,12 @@ import { copyMarkKey, type WalStore } from "../../engine/wal/wal-store.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { lastRestore, markingRestore, runsSince } from "../../metadata/state/restores.ts";
+import { isRehearsal, lastRestore, markingRestore, runsSince } from "../../metadata/state/restores.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { FIRST_MARKER_INDEX } from "./first-marker.ts";
 import type { Obstacle } from "./obstacles.ts";
@@ -63,28 +64,31 @@ export function findWalOfOriginal(
 ): Obstacle[] {
   const unknown = writers.find((name) => view.registration(name) === null);
   if (unknown === undefined || wal.kind !== "local" || markingRestore(view) === null) return [];
-  return [
-    {
-      kind: "other_store",
-      message: `this cluster comes from a backup, and the WAL ${formatRegistration(unknown)} in ${wal.description} may be its original's`,
-      remedy: "if so, give --wal an empty directory",
-      consequence: "this copy takes those records and deletes that WAL, so an original that still exists loses them",
-    },
-  ];
+  return unlessRehearsal(view, {
+    kind: "other_store",
+    message: `this cluster comes from a backup, and the WAL ${formatRegistration(unknown)} in ${wal.description} may be its original's`,
+    remedy: "if so, give --wal an empty directory",
+    consequence: "this copy takes those records and deletes that WAL, so an original that still exists loses them",
+  });
 }
 
 /** `marker` is the store's highest. Throws the errors of the store and the database. */
 export async function findStoreOfOriginal(deps: CopyStoreDeps, marker: StoreMarker | null): Promise<Obstacle[]> {
   const sign = await findSignOfOtherStore(deps, marker);
   if (sign === null) return [];
-  return [
-    {
-      kind: "other_store",
-      message: `this database was restored into another store: ${deps.store.description} ${sign}`,
-      remedy: "give --storage the location that pico restore was given",
-      consequence: "this copy takes the store over and deletes objects there, which is right only if the original is permanently gone",
-    },
-  ];
+  return unlessRehearsal(deps.metadata.view, {
+    kind: "other_store",
+    message: `this database was restored into another store: ${deps.store.description} ${sign}`,
+    remedy: "give --storage the location that pico restore was given",
+    consequence: "this copy takes the store over and deletes objects there, which is right only if the original is permanently gone",
+  });
+}
+
+/** Throws `settings` in a rehearsal, which no flag lets take a location of its original. */
+function unlessRehearsal(view: View, obstacle: Obstacle): Obstacle[] {
+  if (!isRehearsal(view)) return [obstacle];
+  const message = `${obstacle.message}; ${obstacle.remedy}. A rehearsal cannot pass this with --accept-missing`;
+  throw new PicoError("settings", message, { isStartup: true });
 }
 
 async function findSignOfOtherStore(deps: CopyStoreDeps, marker: StoreMarker | null): Promise<string | null> {

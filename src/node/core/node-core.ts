@@ -33,6 +33,7 @@ import type { TrafficReport } from "../../metadata/membership/heartbeat-traffic.
 import { MetadataLog } from "../../metadata/metadata-log.ts";
 import type { Mirror } from "../../metadata/mirror/mirror.ts";
 import { originalName } from "../../metadata/state/final-export.ts";
+import { isRehearsal } from "../../metadata/state/restores.ts";
 import { Tokens } from "../../services/auth/tokens.ts";
 import { ClusterStreams } from "../../services/cluster/cluster-streams.ts";
 import { Exporter } from "../../services/export/exporter.ts";
@@ -69,6 +70,7 @@ import { Autoscaler } from "../../services/topics/policy/autoscaler.ts";
 import { Topics } from "../../services/topics/service/topics.ts";
 import { Transactions } from "../../services/transactions/transactions.ts";
 import { createComponents, type NodeContext } from "./components.ts";
+import { findCopyWarning } from "./copy-warnings.ts";
 import { endRegistration } from "./end-registration.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";
 import type { NodeDeps } from "./options.ts";
@@ -112,7 +114,7 @@ export class NodeCore {
   readonly cluster: ClusterStreams;
   readonly queues: Queues;
   readonly subscriptions: Subscriptions;
-  /** Null without `--outbox`. */
+  /** Null without `--outbox`, and in a rehearsal. */
   readonly outbox: OutboxRelay | null;
   readonly peers: PeerChannel;
   readonly tokens: Tokens;
@@ -161,6 +163,8 @@ export class NodeCore {
       needsConsentToExpire: isOutputOfQueue,
       onFatal,
     });
+    const copyWarning = findCopyWarning(metadata.view, { hasOutbox: deps.outbox !== undefined });
+    if (copyWarning !== null && deps.settings.isOpenedBackup !== true) log.warn(copyWarning);
     const stopping = sharedAbortController();
     const built = createComponents(deps, { metadata, stopping: stopping.signal, onFatal });
     return new NodeCore({ ...deps, ...built }, stopping, failed);
@@ -320,7 +324,8 @@ export class NodeCore {
     });
     const { budgets } = context;
     this.queues = new Queues({ ...shared, budgets, router, peers, isOwn, onFatal, isOpenedBackup, onTickStored: context.onTickStored });
-    this.outbox = context.outbox === undefined ? null : new OutboxRelay({ ...shared, ...context.outbox, budgets, isAllowed, onFatal });
+    const outbox = isRehearsal(metadata.view) ? undefined : context.outbox;
+    this.outbox = outbox === undefined ? null : new OutboxRelay({ ...shared, ...outbox, budgets, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
     const checkedStore = withSpaceChecks(fileStore, context.space);
     const store = settings.isFilesRootGiven === true ? withRootGuard(checkedStore, metadata.view) : checkedStore;

@@ -32,7 +32,7 @@ import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
 import { needsMove } from "./iceberg/table-move.ts";
 import { tableNameOf } from "./iceberg/table-names.ts";
-import { missingClaim } from "./root-guard.ts";
+import { assertMayClaim, missingClaim } from "./root-guard.ts";
 import { findTable, type Table, tableScopeIds } from "./table-lookup.ts";
 
 /** Below the time after which an idle connection is closed. */
@@ -266,6 +266,7 @@ export class Files implements FileService {
     const root = store.description;
     const notice = store.assertWritable === undefined ? null : missingClaim(metadata.view, root);
     if (notice === null) return { root, isNew: false };
+    assertMayClaim(metadata.view, root);
     const posting = postNotice(metadata, notice, ids.take());
     if (!(await settlesWithin(clock, posting, PROPOSAL_WAIT_MS))) throw unavailable("the claim is waiting for the database");
     await posting;

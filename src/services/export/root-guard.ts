@@ -4,11 +4,12 @@
  *
  * A root cannot show that no other cluster uses it, because the original may not have written anything yet. So a copy writes only to the
  * default root, which belongs to its own store, and to a root that it has *claimed*. A claim is a notice that names the restore and the
- * root. `pico restore` posts it for a root that it has filled, and `pico admin claim-files` for that of a running node.
+ * root. `pico restore` posts it for a root that it has filled, and `pico admin claim-files` for that of a running node. A rehearsal can
+ * claim none.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
-import { markingRestore } from "../../metadata/state/restores.ts";
+import { isRehearsal, markingRestore } from "../../metadata/state/restores.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { FileStore } from "./file-service.ts";
 
@@ -31,12 +32,21 @@ export function describeUnclaimedRoot(root: string): string {
   return `${problem}. Start it with another --files, or, if no other cluster writes there, run pico admin claim-files`;
 }
 
+/** Throws `conflict` in a rehearsal. */
+export function assertMayClaim(view: View, root: string): void {
+  if (!isRehearsal(view)) return;
+  const problem = `this cluster is a rehearsal of a restore, so it writes no files to ${root}`;
+  throw new PicoError("conflict", `${problem}. Start it without --files, and it exports to its own store`);
+}
+
 /** For a root that `--files` names. Its writes throw `conflict` until it is claimed. */
 export function withRootGuard(store: FileStore, view: View): FileStore {
   let isWritable = false;
   const assertWritable = (): void => {
     isWritable ||= missingClaim(view, store.description) === null;
-    if (!isWritable) throw new PicoError("conflict", describeUnclaimedRoot(store.description));
+    if (isWritable) return;
+    assertMayClaim(view, store.description);
+    throw new PicoError("conflict", describeUnclaimedRoot(store.description));
   };
   const write = async <Result>(run: () => Promise<Result>): Promise<Result> => {
     assertWritable();

@@ -5,6 +5,7 @@ import { isPicoError, messageOf } from "../../lib/errors.ts";
 import { parseRetryAfter } from "../../lib/retry-after.ts";
 import { hasFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
+import { isRehearsal } from "../../metadata/state/restores.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
 import type { PeerChannel, PeerSender } from "../ownership/peer-channel.ts";
@@ -45,8 +46,10 @@ export class Notifier {
   /** The attempts since the node started. */
   readonly counts = { delivered: 0, failed: 0 };
   readonly #sendAnnounce: PeerSender<AnnounceMessage, AnnounceReply>;
+  readonly #isRehearsal: boolean;
 
   constructor(private readonly deps: NotifierDeps) {
+    this.#isRehearsal = isRehearsal(deps.metadata.view);
     this.#sendAnnounce = deps.peers.define("announce", (message: AnnounceMessage) => this.#appendEvent(message));
   }
 
@@ -74,6 +77,7 @@ export class Notifier {
     baseUrl: string,
     signal: AbortSignal,
   ): Promise<NotifyResult> {
+    if (this.#isRehearsal) return { kind: "failed", problem: "this cluster is a rehearsal of a restore, and calls no webhooks" };
     const { clock, keys, webhooks } = this.deps;
     const document = {
       subscription_id: config.id,

@@ -9,7 +9,7 @@
  *
  * The image has the rows `info` (JSON), `log` (a mirrored chunk), `state/<key>`, `wal/<node id>/<epoch>/<number>`, `table/<key>`, and
  * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep`, `losses`, `restoredAtMs` and `siblings` of `info`
- * are optional, and 0.4.0 ignores them.
+ * are optional, and 0.4.0 ignores them. So is `isKeepDefault`, which 0.6.0 ignores.
  */
 import type { DatabaseDump, SnapshotRow } from "../../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
@@ -67,6 +67,8 @@ export interface Image {
   readonly filesRoot: string;
   /** How many generations the archive keeps. @default 1 */
   readonly keep?: number | undefined;
+  /** Nobody has chosen `keep`. It is then stored only for older releases, which would otherwise keep one generation. */
+  readonly isKeepDefault?: true | undefined;
   /** @default none */
   readonly losses?: readonly Loss[] | undefined;
   /** When the cluster was last restored, or 0. @default unknown */
@@ -76,7 +78,7 @@ export interface Image {
 }
 
 /** An image without its large parts. */
-export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "losses" | "restoredAtMs" | "siblings"> {
+export interface ImageOutline extends Pick<Image, "atMs" | "items" | "keep" | "isKeepDefault" | "losses" | "restoredAtMs" | "siblings"> {
   readonly clusterIdentity: string;
   /** The end of the command log. */
   readonly head: { readonly index: number; readonly rowId: string };
@@ -103,11 +105,11 @@ export async function writeImage(
   index: number,
   image: Image,
 ): Promise<void> {
-  const { atMs, filesRoot, database, keep, losses, restoredAtMs, siblings } = image;
+  const { atMs, filesRoot, database, keep, isKeepDefault, losses, restoredAtMs, siblings } = image;
   const { clusterIdentity, snapshotHead, logRows } = database;
   const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
   const head = { ...snapshotHead, rowSum: String(snapshotHead.rowSum) };
-  const info = { version: VERSION, atMs, filesRoot, snapshotHead: head, keep, losses, restoredAtMs, siblings };
+  const info = { version: VERSION, atMs, filesRoot, snapshotHead: head, keep, isKeepDefault, losses, restoredAtMs, siblings };
   const rows: SnapshotRow[] = [
     { key: "info", value: utf8Encoder.encode(JSON.stringify(info)) },
     { key: "log", value: encodeLogChunk(cluster, { rows: logRows, contiguousFrom: Math.max(1, snapshotHead.index) }) },
@@ -154,7 +156,7 @@ async function readRows(store: ObjectStore, clusterId: string, index: number, is
     (byKind.get(kind) ?? []).map(({ key, value }) => ({ key: key.slice(kind.length + 1), value }));
   const only = (kind: string): Uint8Array => rowsOf(kind)[0]?.value ?? new Uint8Array();
   const info = JSON.parse(Buffer.from(only("info")).toString());
-  const { version, atMs, filesRoot, snapshotHead: head, keep, losses, restoredAtMs, siblings } = info;
+  const { version, atMs, filesRoot, snapshotHead: head, keep, isKeepDefault, losses, restoredAtMs, siblings } = info;
   if (version !== VERSION) {
     throw new PicoError("incompatible", `the backup has version ${version}, but this program reads ${VERSION}; upgrade PicoMQ`, {
       version,
@@ -169,7 +171,7 @@ async function readRows(store: ObjectStore, clusterId: string, index: number, is
   const items = (["objects", "files"] as const).flatMap((kind) =>
     rowsOf(kind).map(({ key, value }) => ({ store: kind, key, sizeBytes: Number(Buffer.from(value).toString()) })),
   );
-  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot, keep, losses, restoredAtMs, siblings };
+  return { atMs, database, segments, items, tableFiles: rowsOf("table"), filesRoot, keep, isKeepDefault, losses, restoredAtMs, siblings };
 }
 
 /** Verifies the whole image, and throws as `readImage` does. */
@@ -177,7 +179,17 @@ export async function readOutline(store: ObjectStore, clusterId: string, index: 
   return outlineOf(await readRows(store, clusterId, index, ({ key }) => !key.startsWith("wal/")));
 }
 
-export function outlineOf({ atMs, items, keep, losses, restoredAtMs, siblings, database }: Image): ImageOutline {
+export function outlineOf({ atMs, items, keep, isKeepDefault, losses, restoredAtMs, siblings, database }: Image): ImageOutline {
   const { index, rowId } = database.logRows.at(-1) ?? database.snapshotHead;
-  return { atMs, items, keep, losses, restoredAtMs, siblings, clusterIdentity: database.clusterIdentity, head: { index, rowId } };
+  return {
+    atMs,
+    items,
+    keep,
+    isKeepDefault,
+    losses,
+    restoredAtMs,
+    siblings,
+    clusterIdentity: database.clusterIdentity,
+    head: { index, rowId },
+  };
 }

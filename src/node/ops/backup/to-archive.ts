@@ -5,6 +5,7 @@
  * found no loss, or whose losses the operator has accepted.
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { copyRefusal, describeAccepted, describeRefusal, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
 import { Archive, type Generation, itemsOf } from "./archive.ts";
@@ -23,7 +24,11 @@ import { type CopiedSetup, copyInRounds, type Destination, originalOf } from "./
 import { type CopyDeps, openStore, type Setup, unusableLocation } from "./setup.ts";
 import { openSource, type Source } from "./source.ts";
 
+/** A week of nightly backups, so that the backup after a mistake does not delete the last good generation. */
+export const KEEP_DEFAULT = 7;
+
 const NOTHING_TO_DELETE = "The archive has no generation beyond --keep; free space, lower --keep, or choose another --to";
+const FREE_SPACE = "Free space, or choose another --to";
 
 export interface ArchiveOptions {
   /** How many generations to keep, or null for as many as the last backup did. */
@@ -54,12 +59,13 @@ interface Backup {
 /** A moment of the cluster, compared with the archive. */
 interface Comparison extends Losses, Lineage {
   readonly copied: CopiedSetup;
-  readonly keep: number;
+  /** Null if nobody has chosen a number. */
+  readonly chosenKeep: number | null;
 }
 
 /**
  * Throws `corrupt`, and adds no generation, if neither side has an intact copy of some records, and `storage_full` if the generation does
- * not fit even after the old ones beyond `keep` are deleted. Also throws as `copyInRounds` does.
+ * not fit even after `makeRoom` has deleted what it may. Also throws as `copyInRounds` does.
  */
 export async function backUpToArchive(
   deps: CopyDeps,
@@ -82,7 +88,7 @@ export async function backUpToArchive(
       if (!isPicoError(error, "storage_full")) throw error;
       // Elsewhere, the next backup can go on from what is there.
       if (room !== null) await archive.removeUnfinished();
-      const hindrance = hasPruned ? NOTHING_TO_DELETE : await makeRoom(backup, await Archive.open(store, deps.clusterId));
+      const hindrance = await makeRoom(backup, await Archive.open(store, deps.clusterId), { hasPruned });
       if (hindrance === null) continue;
       const leftovers = room === null ? "" : " The unfinished copy was removed.";
       throw new PicoError("storage_full", `not backed up: ${error.message}.${leftovers} ${hindrance}`, error.details, error);
@@ -90,16 +96,24 @@ export async function backUpToArchive(
   }
 }
 
-/** Deletes the generations beyond `keep` ahead of the copy, after the same checks as a backup. Returns why it deleted nothing, or null. */
-async function makeRoom(backup: Backup, archive: Archive): Promise<string | null> {
+/**
+ * Deletes generations ahead of the copy, after the same checks as a backup. The first call deletes those beyond `keep`. If nobody has chosen
+ * that number, each later call deletes the oldest one, but never the newest. Returns why it deleted nothing, or null.
+ */
+async function makeRoom(backup: Backup, archive: Archive, { hasPruned }: { readonly hasPruned: boolean }): Promise<string | null> {
   await using opened = new AsyncDisposableStack();
-  if (archive.generations.length === 0) return "Free space, or choose another --to";
-  const { obstacles, keep, siblings } = await compare(backup, archive, checkItem, opened);
+  if (archive.generations.length === 0) return FREE_SPACE;
+  const { obstacles, chosenKeep, siblings } = await compare(backup, archive, checkItem, opened);
+  if (hasPruned && chosenKeep !== null) return NOTHING_TO_DELETE;
   if (obstacles.length > 0 && !backup.options.isForced) {
     return `No generation was deleted to make room, because the cluster lacks data: ${describeRefusal(obstacles, "--force")}`;
   }
-  const hindrance = await tryPrune(archive, keep, siblings);
-  return hindrance === null ? null : `Old generations could not be deleted to make room: ${hindrance}`;
+  const oldestAt = archive.generations.findLastIndex(({ index }) => !siblings.some((sibling) => sibling.index === index));
+  if (hasPruned && oldestAt < 1) return FREE_SPACE;
+  const hindrance = await tryPrune(archive, hasPruned ? oldestAt : (chosenKeep ?? KEEP_DEFAULT), siblings);
+  if (hindrance !== null) return `Old generations could not be deleted to make room: ${hindrance}`;
+  if (hasPruned) backup.deps.log.warn("deleted the oldest generation early to make room; free space, or pass --keep to forbid that");
+  return null;
 }
 
 async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveReport> {
@@ -108,9 +122,10 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   await using opened = new AsyncDisposableStack();
   const faults = isVerifying ? await verifyCopies(deps, source, archive) : [];
   const comparison = await compare(backup, archive, (task, from) => archive.copy(task, from, isVerifying), opened);
-  const { copied, keep, losses, obstacles, restoredAtMs, siblings } = comparison;
+  const { copied, chosenKeep, losses, obstacles, restoredAtMs, siblings } = comparison;
+  const keep = chosenKeep ?? KEEP_DEFAULT;
   const image = { ...copied.image, items: [...copied.image.items, ...comparison.keptPayloads], keep, losses, restoredAtMs, siblings };
-  await archive.addGeneration(image);
+  await archive.addGeneration(chosenKeep === null ? { ...image, isKeepDefault: true } : image);
 
   const isNew = new Set(obstacles.map(({ message }) => message));
   const warnings = losses.filter(({ message }) => !isNew.has(message)).map(({ message }) => message);
@@ -141,10 +156,14 @@ async function compare(backup: Backup, archive: Archive, copy: Destination["copy
   const isTrusted = (key: string): boolean => !isVerifying || archive.recordedItems.has(key);
   const destination: Destination = {
     async begin({ clusterIdentity, view }) {
-      const { previous } = findLineage(archive, view);
+      const { previous, siblings } = findLineage(archive, view);
       if (previous === undefined) return;
       if (previous.clusterIdentity !== clusterIdentity) {
         throw unusableLocation(`${archive.store.description} holds the backup of another cluster; choose another --to`);
+      }
+      if (siblings.length > 0 && isRehearsal(view)) {
+        const problem = `this cluster is a rehearsal of a restore, and ${archive.store.description} is not its own archive`;
+        throw unusableLocation(`${problem}; choose another --to`);
       }
       olderCopy.push(...(await findOlderCopy(source, previous)));
     },
@@ -162,10 +181,16 @@ async function compare(backup: Backup, archive: Archive, copy: Destination["copy
   if (!isForced && (olderCopy.length > 0 || losses.lacksRecords)) {
     throw copyRefusal("not backed up", [...obstacles, ...lineage.siblings.map(siblingObstacle)]);
   }
+  const chosenKeep = options.keep ?? rememberedKeep(archive, previous);
+  if (!isForced) return { ...lineage, ...losses, copied, chosenKeep };
+  return { ...lineage, ...losses, copied, chosenKeep, obstacles: [...obstacles, ...lineage.siblings.map(siblingObstacle)], siblings: [] };
+}
+
+/** Returns null if nobody has chosen a number. */
+function rememberedKeep({ generations }: Archive, previous: Generation | undefined): number | null {
   // If no image tells the number any more, it was at least that of the generations.
-  const keep = options.keep ?? (previous === undefined ? Math.max(1, archive.generations.length) : (previous.keep ?? 1));
-  if (!isForced) return { ...lineage, ...losses, copied, keep };
-  return { ...lineage, ...losses, copied, keep, obstacles: [...obstacles, ...lineage.siblings.map(siblingObstacle)], siblings: [] };
+  if (previous === undefined) return generations.length > KEEP_DEFAULT ? generations.length : null;
+  return previous.isKeepDefault === true ? null : (previous.keep ?? 1);
 }
 
 /** An older copy of the cluster has its identity too. It is recognized until it has truncated its log beyond the generation's head. */

@@ -7,7 +7,9 @@ import { listDirectory, removePath } from "../../../io/storage/file/path-info.ts
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { copyRefusal, describeAccepted } from "../../backends/obstacles.ts";
+import { hasSubscriptions } from "../../core/copy-warnings.ts";
 import type { Item } from "../backup/archive-format.ts";
 import { DiskRoom } from "../backup/disk-room.ts";
 import { type Address, bytesOf } from "../backup/item-copy.ts";
@@ -37,6 +39,8 @@ export interface SourceSummary {
   readonly segments: Total;
   readonly payloads: Total;
   readonly tableFiles: Total;
+  readonly hasSubscriptions: boolean;
+  readonly isRehearsal: boolean;
 }
 
 export interface SetupCopyOptions extends FillOptions {
@@ -143,5 +147,7 @@ function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup
     segments: { count: segments.length, bytes: segments.reduce((sum, { bytes }) => sum + bytes.length, 0) },
     payloads: totalOf(({ key }) => key.startsWith(payloadsPrefix(clusterId))),
     tableFiles: totalOf(({ store }) => store === "files"),
+    hasSubscriptions: hasSubscriptions(metadata.view),
+    isRehearsal: isRehearsal(metadata.view),
   };
 }

@@ -15,6 +15,7 @@ import { isPicoError, messageOf } from "../../../lib/errors.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { objectPrefix } from "../../../metadata/state/entries.ts";
 import { payloadsPrefix } from "../../../metadata/state/payload-key.ts";
+import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { describeUnclaimedRoot } from "../../../services/export/root-guard.ts";
 import { restoreClaimKey } from "../../backends/cluster-artifacts.ts";
 import { markStore } from "../../backends/copy-marks.ts";
@@ -28,14 +29,17 @@ import { type Address, checkStoredSize, copyItem, type Fault, forEachItem, type 
 import type { Destination } from "../backup/rounds.ts";
 import { type CopyDeps, filesRootOf, inMemory, openRemoteWal, openStore, type Setup, unusableLocation } from "../backup/setup.ts";
 import { NewDatabaseFile } from "./database-file.ts";
+import { describeDueStreams } from "./due-streams.ts";
 import { findTablesInUse, mayBeOriginalRoot } from "./files-root.ts";
-import { recoverNodes } from "./recover-nodes.ts";
+import { markRehearsal, recoverNodes } from "./recover-nodes.ts";
 
 export interface FillOptions {
   /** Goes on without data that is missing, and takes tables that `--files` already has back to the backup. */
   readonly isForced: boolean;
   /** Reads each copy again. */
   readonly isVerifying: boolean;
+  /** A rehearsal's setup must have the default files root. The backup of a rehearsal is a rehearsal too. @default "backup" */
+  readonly purpose?: "backup" | "recovery" | "rehearsal";
   /** The space that a backup must leave to its node. @default none */
   readonly room?: DiskRoom | null;
 }
@@ -148,7 +152,10 @@ export class EmptySetup implements Destination {
       if (key.endsWith(".json")) await stores.files.replace(key, value);
       else await stores.files.create(key, value);
     }
-    const recovered = await recoverNodes(deps, copy.metadata, image.segments, isGiven && !isInDoubt ? root : null);
+    const { purpose = "backup" } = options;
+    const isMarked = purpose === "rehearsal" || (purpose === "backup" && isRehearsal(copy.metadata.view));
+    const amend = isMarked ? () => markRehearsal(copy.metadata) : undefined;
+    const recovered = await recoverNodes(deps, copy.metadata, image.segments, isGiven && !isInDoubt ? root : null, amend);
     const recoveredItems = Array.from(await listSizes(recovered, ""), ([key, sizeBytes]): Item => ({ store: "objects", key, sizeBytes }));
     await forEachItem(deps, "copying", recoveredItems, async (task) => {
       const { key, sizeBytes } = task.item;
@@ -165,7 +172,8 @@ export class EmptySetup implements Destination {
     await this.#deleteUnused([...image.items, ...recoveredItems]).catch((error: unknown) => {
       deps.log.warn(`the copy is complete, but has unused objects: ${messageOf(error)}`);
     });
-    return isInDoubt ? [describeUnclaimedRoot(root)] : [];
+    const dueWarnings = purpose === "backup" ? [] : await describeDueStreams(deps, copy.metadata, stores.objects);
+    return isInDoubt ? [describeUnclaimedRoot(root), ...dueWarnings] : dueWarnings;
   }
 
   /** These come from an interrupted copy, or were replaced in the source during this one. */

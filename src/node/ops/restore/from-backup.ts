@@ -23,15 +23,18 @@ export interface FromBackupOptions {
   /** Selects the newest generation that is not later than this. Null for the newest of all. */
   readonly atMs: number | null;
   readonly isForced: boolean;
+  readonly purpose: "recovery" | "rehearsal";
 }
 
 /** Throws `settings` if there is no backup or if the setup is in use, and `corrupt` if the backup lacks data, unless `isForced`. */
 export async function restoreFromBackup(
   deps: CopyDeps,
   place: StorageSettings,
-  setup: Setup,
+  given: Setup,
   options: FromBackupOptions,
 ): Promise<CopyReport> {
+  // Nothing can show that a given root is not the original's.
+  const setup = options.purpose === "rehearsal" ? { ...given, files: undefined } : given;
   await assertOwnsDirectories(deps.random, directoriesOf(setup));
   const directory = await dataDirectoryAt(place, deps.clusterId);
   return directory === null ? restoreArchive(deps, place, setup, options) : restoreDirectory(deps, directory, setup, options);
@@ -41,12 +44,12 @@ async function restoreDirectory(
   deps: CopyDeps,
   directory: string,
   setup: Setup,
-  { atMs, isForced }: FromBackupOptions,
+  { atMs, isForced, purpose }: FromBackupOptions,
 ): Promise<CopyReport> {
   if (atMs !== null) throw noGenerations(directory);
   // The backups of 0.4.0 and earlier releases have no tables. Only a directory that a node has run on has its marker.
   const isNodeDirectory = (await listDirectory(join(directory, "objects", deps.clusterId, "node"))).length > 0;
-  const options = { isForced, isVerifying: false, requiresTables: isNodeDirectory };
+  const options = { isForced, purpose, isVerifying: false, requiresTables: isNodeDirectory };
   const { report, summary, notes } = await copySetup(deps, setupIn(directory, deps.clusterId), setup, options).catch((error: unknown) => {
     if (!isPicoError(error, "corrupt") || !isNodeDirectory) throw error;
     const hint = `If the node keeps anything outside ${directory}, run pico backup with its flags, and restore that backup instead`;
@@ -70,7 +73,7 @@ async function restoreArchive(
   deps: CopyDeps,
   place: StorageSettings,
   setup: Setup,
-  { atMs, isForced }: FromBackupOptions,
+  { atMs, isForced, purpose }: FromBackupOptions,
 ): Promise<CopyReport> {
   const { clusterId } = deps;
   await using opened = new AsyncDisposableStack();
@@ -89,7 +92,7 @@ async function restoreArchive(
     throw explainNewerVersion(error, "not restored");
   });
   opened.use(copy);
-  const destination = await EmptySetup.open(deps, setup, { isForced, isVerifying: false }, opened);
+  const destination = await EmptySetup.open(deps, setup, { isForced, purpose, isVerifying: false }, opened);
   const obstacles = (): Obstacle[] => [...lost.values(), ...destination.obstacles];
   const assertPassed = (): void => {
     if (obstacles().length > 0 && !isForced) throw copyRefusal("not restored", obstacles());

@@ -9,7 +9,9 @@ import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
 import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
+import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
+import { rehearsalNoticeName } from "../../../metadata/state/restores.ts";
 import { missingClaim } from "../../../services/export/root-guard.ts";
 import type { CopiedSegment } from "../backup/archive-format.ts";
 import { loadWal } from "../backup/dump.ts";
@@ -50,4 +52,11 @@ export async function recoverNodes(
   await amend();
   assert((await metadata.end(0)).applied, "the restore ends its own registration");
   return store;
+}
+
+/** An `amend` for a copy that claims no root. An older release would ignore the mark, so it is kept from starting on the copy. */
+export async function markRehearsal(metadata: MetadataLog): Promise<void> {
+  assert(metadata.registration !== null, "the restore is registered");
+  await enableFeature(metadata, "rehearsal");
+  await postNoticeAsRestore(metadata, rehearsalNoticeName(metadata.registration));
 }

@@ -27,6 +27,13 @@ test("the printed command overrides each location that the environment sets", as
   );
 });
 
+test("the backup says that a node on it would take the rows of the environment's outbox", async () => {
+  await using site = await makeFilledSite();
+  const self = Object.assign(new FakeProcess({ environment: { PICO_OUTBOX: "postgres://127.0.0.1/app" } }), { random: systemRandom });
+  expect(await runProgram(["backup", "--data-dir", site.data, "--to", site.archive], self)).toBe(0);
+  expect(self.outputText).toMatch(/use pico restore --rehearsal instead\nstart a node on it: .*\n$/);
+});
+
 test("a node refuses to ignore a database that no node has served, and warns about any other", async () => {
   await using site = await makeFilledSite();
   await site.backUp();

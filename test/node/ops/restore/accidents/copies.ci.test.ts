@@ -1,5 +1,5 @@
 /**
- * Crosses each location that a copy can inherit from its original with both forms of backup. The copy is refused, or runs for a day.
+ * Crosses each location that a copy can inherit from its original with each way to make a copy. The copy is refused, or runs for a day.
  * The original then crashes, and must have lost nothing.
  */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
@@ -40,18 +40,21 @@ function setupOf({ locations: { database, storage, wal, files } }) {
   return { ...rest, storage: bucket(storage), wal: { ...bucket(wal), parameters: ownWal.parameters }, files: bucket(files) };
 }
 
+async function restoreArchive({ world, flags }, inherited, ...words) {
+  expect(await world.pico("backup", ...flags, "--to", ARCHIVE)).toStartWith("0 ");
+  const restore = async (copy) => (await world.pico("restore", ...copy.flags, "--from", ARCHIVE, ...words)).startsWith("0 ");
+  const copy = world.cluster("copy", inherited);
+  if (await restore(copy)) return copy;
+  if (inherited.database !== undefined) return null;
+  // The operator corrects the flags of the restore, but the shell that starts the node still has the variables.
+  expect(await restore(world.cluster("copy"))).toBe(true);
+  return copy;
+}
+
 /** Each returns the copy, or null if it is refused before it can start. */
 const FORMS = {
-  async "an archive"({ world, flags }, inherited) {
-    expect(await world.pico("backup", ...flags, "--to", ARCHIVE)).toStartWith("0 ");
-    const restore = async (copy) => (await world.pico("restore", ...copy.flags, "--from", ARCHIVE)).startsWith("0 ");
-    const copy = world.cluster("copy", inherited);
-    if (await restore(copy)) return copy;
-    if (inherited.database !== undefined) return null;
-    // The operator corrects the flags of the restore, but the shell that starts the node still has the variables.
-    expect(await restore(world.cluster("copy"))).toBe(true);
-    return copy;
-  },
+  "an archive": restoreArchive,
+  "a forced rehearsal": (original, inherited) => restoreArchive(original, inherited, "--rehearsal", "--force"),
 
   /** The directory's objects and tables are moved into buckets, which the nodes of this test can read. */
   async "a data directory"(original, inherited) {
@@ -120,9 +123,10 @@ const INHERITED = {
   },
 };
 
-/** Outside a long run, each location is inherited with one form of backup, and all of them together with both. */
+/** Outside a long run, each location is inherited with one form of backup, and all of them together with each. */
 const SAMPLE = {
   "an archive": ["nothing", "all locations", "--storage", "--wal and --files under other names"],
+  "a forced rehearsal": ["all locations", "--files"],
   "a data directory": ["all locations", "--wal", "--files"],
 };
 
@@ -178,7 +182,7 @@ describe.each(Object.keys(FORMS))("a copy from %s", (form) => {
     const original = await startOriginal(world);
     const copy = await FORMS[form](original.cluster, {});
     await copy.start();
-    await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE);
+    await world.pico("backup", ...original.cluster.flags, "--to", ARCHIVE, "--keep", "1");
     const [atOfOriginal] = /\d{4}-\S+Z/.exec(await world.pico("backup", "--to", ARCHIVE, "--list"));
     const appended = await runForADay(original, new Application(copy));
     for (let night = 0; night < 2; night++) await world.pico("backup", ...copy.flags, "--to", ARCHIVE);

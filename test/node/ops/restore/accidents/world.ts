@@ -153,6 +153,8 @@ export class World {
 
 class Cluster {
   readonly nodes = new Map();
+  /** Replaces or adds dependencies of the nodes that start from now on. */
+  deps = {};
   #database = null;
 
   constructor(
@@ -210,6 +212,7 @@ class Cluster {
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: { send },
       secret: () => "0".repeat(64),
+      ...this.deps,
     });
     this.nodes.set(nodeId, await world.finish(opening));
     return this.nodes.get(nodeId);
