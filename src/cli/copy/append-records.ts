@@ -1,70 +1,78 @@
 /**
- * Adds the original's records after the target's own, for `--append`. Each partition of the target remembers, under a producer for each
- * partition of the original, the offset up to which it has got. It accepts only the part that starts there.
+ * Adds the original's records after the target's own, for `--append`. Each partition of the target remembers how far each run has got
+ * (`append-runs.ts`), and accepts only the part that starts there.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
+import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+import { AppendRuns, type Destination, findRouting, type Routing } from "./append-runs.ts";
 import { withCreationTime } from "./as-jobs.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
-import { readOriginalParts } from "./original-parts.ts";
-import { findPartitioner, keyOf, type Partitioner } from "./partitioners.ts";
+import { noteHole, readOriginalParts } from "./original-parts.ts";
 import { type Part, readParts, withEventTime, withTickets } from "./parts.ts";
-import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
+import type { JsonRecord } from "./remote-partition.ts";
 
-/** A partition of the target, and the offset of the original up to which it has its records. */
-interface Destination {
-  readonly remote: RemotePartition;
-  position: number;
-}
+const REPEAT_REMEDY = "to add them regardless, copy them under a new name with --as, and append that copy";
 
 /** `layout` is the target's. */
 export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promise<void> {
   const { original, target, progress, report } = plan;
-  const isElastic = original.layout.kind === "elastic";
-  const isByKey = isElastic || layout.kind === "elastic" || layout.segments.length !== original.partitions.length;
-  const partitionOf = (id: number): RemotePartition => RemotePartition.of(target, layout, id);
-  const all = layout.segments.map(({ id }) => partitionOf(id));
-  const isPartitionedByKey = isByKey && layout.kind === "partitioned";
-  const partitioner = await findPartitioner(isPartitionedByKey ? all : []);
+  const routing = await findRouting(plan, layout, layout.segments.length);
+  const producers = await target.producers();
   // A key stays in order only if a segment is copied after its parents.
-  await mapConcurrently(original.partitions, isElastic ? 1 : PARTITIONS_AT_ONCE, (partition) => {
-    if (layout.kind === "elastic") return appendToElastic(plan, partition);
-    return appendToPartitions(plan, partition, isByKey ? all : [partitionOf(partition.id)], partitioner);
+  await mapConcurrently(original.partitions, original.layout.kind === "elastic" ? 1 : PARTITIONS_AT_ONCE, async (partition) => {
+    const runs = await AppendRuns.load(plan, layout, partition, producers);
+    if (layout.kind === "elastic") await completeLastParts(plan, partition, runs, producers);
+    await appendPartition(plan, layout, partition, runs, routing);
   });
-  const routing = isPartitionedByKey ? `, by key, as ${partitioner.client} would` : layout.kind === "elastic" ? ", by key" : "";
-  report(`appended ${formatCount(progress.recordCount, "record")} to ${target.name}${routing}`);
-  if (progress.recordCount > 0) return;
-  if (original.partitions.some(({ start, tail }) => tail > start)) {
-    const remedy = "to add them regardless, copy them under a new name with --as, and append that copy";
-    report(`an earlier run has appended them all, or has appended later ones; ${remedy}`);
-  } else if (plan.isBackup) report(`this generation has no records of ${plan.source.name}; choose an earlier one with --at`);
+  const { recordCount, finishedJobCount, coveredCount } = progress;
+  report(`appended ${formatCount(recordCount, "record")} to ${target.name}${describeRouting(layout, routing)}`);
+  progress.isReported = true;
+  if (finishedJobCount > 0) report(`left out ${formatCount(finishedJobCount, "job")} that had ended before the backup`);
+  if (coveredCount === 0) return;
+  report(`left out ${formatCount(coveredCount, "offset")} that an earlier run has covered`);
+  if (recordCount === 0 && plan.problems.length === 0) report(`an earlier run has appended them all; ${REPEAT_REMEDY}`);
 }
 
-async function appendToPartitions(
+function describeRouting({ kind }: TopicLayout, routing: Routing): string {
+  if (kind === "elastic") return ", by key";
+  return kind === "partitioned" && routing !== "direct" ? `, by key, as ${routing.partitioner.client} would` : "";
+}
+
+async function appendPartition(
   plan: CopyPlan,
+  layout: TopicLayout,
   partition: OriginalPartition,
-  remotes: readonly RemotePartition[],
-  partitioner: Partitioner,
+  runs: AppendRuns,
+  routing: Routing,
 ): Promise<void> {
-  const { id, producer } = partition;
-  const destinations = await mapConcurrently(remotes, PARTITIONS_AT_ONCE, async (remote): Promise<Destination> => {
-    return { remote, position: await remote.positionOf(producer) };
-  });
-  const from = Math.min(...destinations.map(({ position }) => position));
-  const destinationOf = (record: JsonRecord): number => {
-    const key = keyOf(record);
-    return key === null ? id % destinations.length : partitioner.partitionOf(key, destinations.length);
-  };
-  for await (const part of readOriginalParts(plan, partition, from, from > 0)) {
-    const routed = Map.groupBy(part.records, destinationOf);
-    const counts = await mapConcurrently([...destinations.entries()], PARTITIONS_AT_ONCE, ([at, destination]) =>
-      appendMissing(plan, producer, destination, { ...part, records: routed.get(at) ?? [] }),
+  const { jobs, progress, problems } = plan;
+  const { start, remote } = partition;
+  const { firstOpenOffset, reachedOffset } = runs;
+  if (runs.isInDoubt) {
+    problems.push(`an earlier copy has stored later records of ${remote.label}, and may have begun after these; ${REPEAT_REMEDY}`);
+  }
+  // Between two backups, a queue trims the jobs that it has finished.
+  const expectsHoles = plan.isBackup && plan.isAppendingJobs;
+  if (reachedOffset > 0 && reachedOffset < start && !expectsHoles) noteHole(plan, partition, reachedOffset, start);
+  progress.coveredCount += firstOpenOffset - start;
+
+  const run = runs.runFor(routing);
+  const send = layout.kind === "elastic" ? appendToElastic : appendMissing;
+  for await (const part of readOriginalParts(plan, partition, firstOpenOffset, reachedOffset > 0)) {
+    const wanted = part.records.filter((record) => jobs?.includes(partition, record) ?? true);
+    const missing = wanted.filter((record) => !runs.has(record));
+    progress.finishedJobCount += part.records.length - wanted.length;
+    progress.coveredCount += wanted.length - missing.length;
+    const routed = Map.groupBy(missing, run.destinationOf);
+    const counts = await mapConcurrently(run.destinations, PARTITIONS_AT_ONCE, (destination) =>
+      send(plan, run.producer, destination, { ...part, records: routed.get(destination) ?? [] }),
     );
     const storedCount = counts.reduce((sum, count) => sum + count, 0);
-    plan.progress.advance(partition, part.next, storedCount);
+    progress.advance(partition, part.next, storedCount);
   }
 }
 
@@ -81,29 +89,36 @@ async function appendMissing(plan: CopyPlan, producer: string, destination: Dest
     if (missing.length === 0) return 0;
     const records = await toNewRecords(plan, missing.map(withEventTime));
     destination.position = (await remote.write({ from, next: part.next, records, producer, append: true })) ?? part.next;
-    if (destination.position === part.next) return missing.length;
+    if (destination.position === part.next) {
+      plan.progress.noteStored(remote, missing);
+      return missing.length;
+    }
     // Going on from this part would leave out the earlier ones, and no later run could tell.
     if (destination.position < from) throw new PicoError("conflict", `${target.name} was deleted during the copy; repeat the command`);
   }
+}
+
+async function appendToElastic(plan: CopyPlan, producer: string, { remote }: Destination, { from, next, records }: Part): Promise<number> {
+  if (records.length > 0) await remote.write({ from, next, records: await toNewRecords(plan, records), producer, append: true });
+  return records.length;
 }
 
 /**
  * The server routes a part to segments, which store their shares separately, and recognize only the last request of a producer. So an
  * earlier run's last part is sent again with the same bounds, and the segments that have it ignore it.
  */
-async function appendToElastic(plan: CopyPlan, partition: OriginalPartition): Promise<void> {
-  const { target, pageBytes, progress } = plan;
-  const { remote, producer, tail } = partition;
-  const topic = new RemotePartition(target, null);
-  const send = async ({ from, next, records }: Part): Promise<void> => {
-    if (records.length > 0) await topic.write({ from, next, records: await toNewRecords(plan, records), producer, append: true });
-  };
-  const { lastSeq: lastFrom, epoch: lastNext } = (await target.lastStampOf(producer)) ?? { lastSeq: 0, epoch: 0 };
-  if (lastNext > tail) return;
-  const lastParts = await Array.fromAsync(readParts(remote, lastFrom, lastNext, pageBytes));
-  await send({ from: lastFrom, next: lastNext, records: lastParts.flatMap(({ records }) => records) });
-  for await (const part of readOriginalParts(plan, partition, lastNext, lastNext > 0)) {
-    await send(part);
-    progress.advance(partition, part.next, part.records.length);
+async function completeLastParts(
+  plan: CopyPlan,
+  partition: OriginalPartition,
+  runs: AppendRuns,
+  producers: readonly ImportProducer[],
+): Promise<void> {
+  for (const { id, lastSeq: from, epoch: next } of producers) {
+    const run = runs.all.find(({ producer }) => producer === id);
+    if (run === undefined || next > partition.tail) continue;
+    const parts = await Array.fromAsync(readParts(partition.remote, from, next, plan.pageBytes));
+    const isOfRun = (record: JsonRecord): boolean => (plan.jobs?.includes(partition, record) ?? true) && !runs.has(record, run);
+    const records = parts.flatMap((part) => part.records).filter(isOfRun);
+    for (const topic of run.destinations) await appendToElastic(plan, id, topic, { from, next, records });
   }
 }

@@ -1,19 +1,118 @@
 /** What `--append` does differently if the records become jobs of a queue. */
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { formatCount } from "../../lib/format-count.ts";
 import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { formatRef, refPrefixOf } from "../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
-import { type Original, PARTITIONS_AT_ONCE } from "./original.ts";
-import { Refusal } from "./refusal.ts";
+import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
+import { readGroups } from "./groups.ts";
+import { hasRecords, type Original, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
+import { readParts } from "./parts.ts";
+import { queuePath, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
+import { EARLIER_GENERATION, Refusal } from "./refusal.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
 import type { RemoteStream } from "./remote-stream.ts";
+import { findUnfinishedJobs, type UnfinishedJobs } from "./unfinished-jobs.ts";
+
+/** A purge ends all jobs up to the tail, so a few of the newest show whether there was one. */
+const PURGE_SAMPLE_JOBS = 100;
+
+/**
+ * Narrows a plan for `--append` to the records that must become jobs, and reports the others. `here` are the target's queues, and
+ * `ownLayout` is its layout if it is the original itself. Throws `Refusal` if that leaves nothing, or if the jobs are workflows.
+ */
+export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ownLayout: TopicLayout | null): Promise<CopyPlan> {
+  const { source, target, isBackup, report } = plan;
+  const there = isBackup ? await queuesWithJobsIn(source) : [];
+  if (here.length === 0) {
+    const owner = there.find((queue) => queue.trim && queue.source === target.name);
+    if (owner === undefined) return plan;
+    const remedy = `delete ${target.name}, create the queue, and repeat the command`;
+    report(`there is no queue ${owner.queue} here, so its finished jobs are appended too; to leave them out, ${remedy}`);
+    return plan;
+  }
+  const workflows = describeWorkflows(plan, there);
+  if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);
+  const jobs = here.some(({ trim }) => trim) ? await findUnfinishedJobs(source, there) : null;
+  const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan.original, target, ownLayout);
+  if (jobs === null) {
+    for (const { queue } of here) report(`queue ${queue} runs every appended record as a job, even one that has run before`);
+    return { ...plan, original };
+  }
+  noteJobsWithoutRecords(plan, jobs);
+  await noteUntrimmedJobs(plan, original, jobs, here);
+  const partitions = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, (partition) => fromFirstJob(plan, partition, jobs));
+  if (!hasRecords({ partitions }) && plan.problems.length === 0) {
+    throw new Refusal(`this backup of ${source.name} has no unfinished job that ${target.name} lacks; ${EARLIER_GENERATION}`, []);
+  }
+  const readers = [...here.map(({ queue }) => `queue ${queue}`), ...(await readGroups(target)).map(({ group }) => `group ${group}`)];
+  if (readers.length > 1) report(`each reader of ${target.name} gets the appended records, even if it has had them: ${readers.join(", ")}`);
+  return { ...plan, jobs, original: { ...original, partitions } };
+}
+
+/** Returns why the jobs of these queues of the original must not be appended, or null if they may be. */
+export function describeWorkflows({ workflowQueues }: CopyOptions, queues: readonly ReadingQueue[]): string | null {
+  const found = queues.find(({ queue }) => workflowQueues.has(queue));
+  if (found === undefined) return null;
+  const problem = `queue ${found.queue} has workflows, which would repeat their finished steps as new jobs`;
+  return `${problem}; finish them on a copy from pico restore --rehearsal`;
+}
+
+/** The record of a redriven job is its dead letter, and the source may have trimmed the one that was sent. */
+function noteJobsWithoutRecords({ source, original, problems }: CopyPlan, jobs: UnfinishedJobs): void {
+  let count = 0;
+  for (const [partitionId, sent] of jobs.sentAtMs) {
+    const start = original.partitions.find(({ id }) => id === partitionId)?.start ?? Number.POSITIVE_INFINITY;
+    for (const offset of sent.keys()) if (offset < start) count += 1;
+  }
+  if (count === 0) return;
+  const problem = `the backup has ${formatCount(count, "unfinished job")} with no record in ${source.name}, as after a redrive`;
+  problems.push(`${problem}; finish such jobs on a copy from pico restore --rehearsal`);
+}
+
+/** A job whose record the source still has is left out. That loses it if it was purged, and the trim is late or waits for another reader. */
+async function noteUntrimmedJobs(plan: CopyPlan, trimmed: Original, jobs: UnfinishedJobs, here: readonly ReadingQueue[]): Promise<void> {
+  const { target, problems, report } = plan;
+  let count = 0;
+  const newest = trimmed.partitions.flatMap(({ id, tail }) => {
+    const kept = [...(jobs.sentAtMs.get(id) ?? [])].filter(([offset]) => offset >= tail).sort(([left], [right]) => right - left);
+    count += kept.length;
+    return kept.slice(0, PURGE_SAMPLE_JOBS).map(([offset, timestampMs]) => ({ segmentId: id, offset, timestampMs }));
+  });
+  if (count === 0) return;
+  report(`left out ${formatCount(count, "job")} that ${target.name} has not trimmed`);
+  for (const { queue } of here) {
+    const states = await mapConcurrently(newest, PARTITIONS_AT_ONCE, (origin) =>
+      target.get<{ readonly outcome?: string }>(`${queuePath(queue)}/messages/${formatRef(refPrefixOf(queue), origin)}`),
+    );
+    if (!states.some(({ outcome }) => outcome === "purged")) continue;
+    const remedy = "repeat the command in 10 s, or once its other readers have passed them";
+    problems.push(`queue ${queue} has purged jobs whose records ${target.name} has not trimmed yet; ${remedy}`);
+  }
+}
+
+/** A backup from just after a purge begins with the purged jobs. A run must not cover those, or it would hide them in an earlier backup. */
+async function fromFirstJob(
+  { pageBytes, progress }: CopyPlan,
+  partition: OriginalPartition,
+  jobs: UnfinishedJobs,
+): Promise<OriginalPartition> {
+  for await (const { records } of readParts(partition.remote, partition.start, partition.tail, pageBytes)) {
+    for (const record of records) {
+      if (jobs.includes(partition, record)) return { ...partition, start: record.seq };
+      progress.finishedJobCount += 1;
+    }
+  }
+  return { ...partition, start: partition.tail };
+}
 
 /**
  * Narrows the backup of a queue's source to the records that the source has trimmed since. Appending any other would store it twice, for
  * every reader of the source. Throws `Refusal` if there are none.
  */
-export async function onlyTrimmedRecords(backup: Original, target: RemoteStream, layout: TopicLayout): Promise<Original> {
+async function onlyTrimmedRecords(backup: Original, target: RemoteStream, layout: TopicLayout): Promise<Original> {
   const partitions = await mapConcurrently(backup.partitions, PARTITIONS_AT_ONCE, async (partition) => {
     const trimPoint = await RemotePartition.of(target, layout, partition.id)
       .extent()
@@ -22,12 +121,9 @@ export async function onlyTrimmedRecords(backup: Original, target: RemoteStream,
         // A sealed segment is removed once it has no records left.
         (error: unknown) => (layout.kind === "elastic" && isStreamError(error, "gone") ? partition.tail : Promise.reject(error)),
       );
-    // A producer remembers only how far it has got. With one for all generations, a later one would hide the jobs of an earlier one.
-    const producer = `${partition.producer}-from-${partition.start}`;
-    return { ...partition, producer, tail: Math.max(partition.start, Math.min(partition.tail, trimPoint)) };
+    return { ...partition, tail: Math.max(partition.start, Math.min(partition.tail, trimPoint)) };
   });
-  const hasRecords = (original: Pick<Original, "partitions">): boolean => original.partitions.some(({ start, tail }) => tail > start);
-  if (hasRecords({ partitions }) || !hasRecords(backup)) return { ...backup, partitions };
+  if (hasRecords({ partitions })) return { ...backup, partitions };
   const problem = `${target.name} has trimmed none of the backup's records, so --append would store them twice`;
   const hint = "if the backup is from after a purge, choose an earlier one with --at; after a purge in the last 10 s, wait";
   throw new Refusal(`${problem}; ${hint}`, [layout.kind === "elastic" ? "otherNameByKey" : "otherName"]);

@@ -3,6 +3,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Original } from "./original.ts";
 import type { Progress } from "./progress.ts";
 import type { RemoteStream } from "./remote-stream.ts";
+import type { UnfinishedJobs } from "./unfinished-jobs.ts";
 
 export interface CopyOptions {
   readonly source: RemoteStream;
@@ -10,6 +11,8 @@ export interface CopyOptions {
   readonly isBackup: boolean;
   readonly keepsOffsets: boolean;
   readonly keepsRetention: boolean;
+  /** The queues of the backup whose jobs must not be appended, because they would repeat their steps. */
+  readonly workflowQueues: ReadonlySet<string>;
   readonly pageBytes: number;
   readonly clock: Clock;
   readonly progress: Progress;
@@ -21,6 +24,8 @@ export interface CopyPlan extends CopyOptions {
   readonly original: Original;
   /** The records are appended to a queue's source. */
   readonly isAppendingJobs: boolean;
+  /** Null unless the queues of the backup decide which records are appended. */
+  readonly jobs: UnfinishedJobs | null;
   /** Collects what the copy has left undone. */
   readonly problems: string[];
 }

@@ -5,20 +5,22 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
+import { formatCount } from "../../lib/format-count.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { isDefaultType, mimeOf } from "../../lib/mime.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { unlessDenied } from "../connection/credential.ts";
 import { describeError } from "../framework/format-error.ts";
 import { appendRecords } from "./append-records.ts";
-import { onlyTrimmedRecords } from "./as-jobs.ts";
+import { describeWorkflows, planJobs } from "./as-jobs.ts";
 import { beginsAlike } from "./continuation.ts";
 import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
-import { advanceGroup, type GroupOffsets, readGroups } from "./groups.ts";
+import { reportDueRecords } from "./due-records.ts";
+import { advanceGroup, type GroupOffsets, readGroups, rewindGroups } from "./groups.ts";
 import { OffsetCopy } from "./keep-offsets.ts";
-import { isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./original.ts";
-import { queuesOf } from "./queues.ts";
-import { Refusal, type Remedy } from "./refusal.ts";
+import { hasRecords, isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./original.ts";
+import { queuesOf, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
+import { EARLIER_GENERATION, Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
 import type { RemoteStream } from "./remote-stream.ts";
 import { copySettings, createTarget, differingSettings, requireCopyRoute } from "./target.ts";
@@ -30,20 +32,22 @@ export async function copyStream(options: CopyOptions): Promise<void> {
   await requireCopyRoute(target, existing);
   const layout = await findOriginal(options);
   const isOriginal = existing !== null && isSameStream(layout, existing);
-  const isAppendingJobs = !keepsOffsets && (await queuesOf(target)).length > 0;
-  if (keepsOffsets) await checkOffsetsCanStay(options, layout, isOriginal);
+  const queues = await queuesOf(target);
+  const isAppendingJobs = !keepsOffsets && queues.length > 0;
+  if (keepsOffsets) await checkOffsetsCanStay(options, layout, queues, isOriginal);
   else if (isOriginal) checkMayAppendToOriginal(options, layout, isAppendingJobs);
   // The groups are read before the tails, so that no position is beyond the copy's end.
   const groups = keepsOffsets && source.name === target.name ? await unlessDenied(readGroups(source)) : [];
   const problems: string[] = [];
-  const whole = await readOriginal(source, layout, clock);
-  const original = isOriginal && isAppendingJobs ? await onlyTrimmedRecords(whole, target, existing) : whole;
-  const plan = { ...options, problems, original, isAppendingJobs };
+  const whole: CopyPlan = { ...options, problems, original: await readOriginal(source, layout, clock), isAppendingJobs, jobs: null };
+  if (options.isBackup) checkBackupHasRecords(whole, existing);
+  const plan = keepsOffsets ? whole : await planJobs(whole, queues, isOriginal ? existing : null);
   progress.begin(plan.original.partitions);
 
   const created = existing ?? (await createTarget(plan));
   const config = await target.config();
   await (keepsOffsets ? copyAll(plan, created, config, groups) : appendAll(plan, created, config, isOriginal));
+  await reportDueRecords(plan);
   if (plan.original.config.files !== undefined && config.files === undefined) {
     report("files and columns stay off, because they would export every record again; pico topic set turns them on");
   }
@@ -53,6 +57,23 @@ export async function copyStream(options: CopyOptions): Promise<void> {
     problems.push(`an open transaction hides the records of ${remote.label} from offset ${tail} on; repeat the command once it has ended`);
   }
   if (problems.length > 0) throw new PicoError("conflict", `the copy is not complete: ${problems.join(". Also, ")}`);
+}
+
+/** A backup from after the accident has nothing to bring back. But a topic that was empty still gets its name, settings and groups back. */
+function checkBackupHasRecords(
+  { source, target, original, keepsOffsets, isAppendingJobs, report }: CopyPlan,
+  existing: TopicLayout | null,
+): void {
+  const isRenamed = source.name !== target.name;
+  if (hasRecords(original)) {
+    const trimmedCount = original.partitions.reduce((sum, { start }) => sum + start, 0);
+    if (!isRenamed || isAppendingJobs || trimmedCount === 0) return;
+    report(`${source.name} had trimmed ${formatCount(trimmedCount, "offset")} before this backup; to get those, use an earlier --at`);
+    return;
+  }
+  const problem = `this backup has no records of ${source.name}`;
+  if (isRenamed || isAppendingJobs || (!keepsOffsets && existing !== null)) throw new Refusal(`${problem}; ${EARLIER_GENERATION}`, []);
+  report(problem);
 }
 
 async function findTarget(target: RemoteStream): Promise<TopicLayout | null> {
@@ -81,20 +102,26 @@ async function findOriginal({ source, isBackup }: CopyOptions): Promise<TopicLay
 /** `groups` is null if the source's token may not list them. */
 async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, groups: readonly GroupOffsets[] | null): Promise<void> {
   const { target, original, problems, report } = plan;
-  await new OffsetCopy(plan, layout, config).run();
+  const records = new OffsetCopy(plan, layout, config);
+  await records.run();
   if (groups === null) problems.push("the source's token may not list groups; repeat the command with one that may");
-  for (const offsets of groups ?? []) {
-    const { group } = offsets;
-    const outcome = await advanceGroup(target, offsets);
-    if (outcome === "moved") report(`group ${group} continues where it was`);
-    if (outcome === "hasMembers") problems.push(`group ${group} has members, so it cannot be moved; stop them and repeat the command`);
+  let hasMovedGroups = false;
+  for (const offsets of groups ?? []) if (await advanceGroup(plan, offsets)) hasMovedGroups = true;
+  const isHeldBack = original.partitions.some((partition) => partition.isHeldBack);
+  // A backup of the same stream can still undo a change of its settings, or the delete of a group.
+  if (records.isNeedless && !hasMovedGroups && Object.keys(differingSettings(plan, layout, config)).length === 0) {
+    problems.push(`this backup was taken of ${target.name} as it is now, so it restores nothing; ${EARLIER_GENERATION}`);
+    return;
   }
+  if (records.isNeedless) report(`this backup was taken of ${target.name} as it is now; for lost records, ${EARLIER_GENERATION}`);
+  // Until the right backup is copied in full, the tail may still reach a position that is beyond it now.
+  else if (!isHeldBack) await rewindGroups(plan, layout);
   await copySettings(plan, layout, config);
   const type = String(config.contentType);
   if (!isDefaultType(type) && mimeOf(type) !== mimeOf(String(original.config.contentType))) {
     report(`${target.name} keeps its content type ${type}; the original has ${original.config.contentType}`);
   }
-  if (original.isClosed && !original.partitions.some(({ isHeldBack }) => isHeldBack)) await target.close();
+  if (original.isClosed && !isHeldBack) await target.close();
 }
 
 /** A target that has records keeps its own settings. Those of an empty one come first, while a later run can still tell that. */
@@ -107,6 +134,8 @@ async function appendAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject
     RemotePartition.of(plan.target, layout, id).extent(),
   );
   const isEmpty = layout.omittedSegments === 0 && extents.every(({ tail }) => tail === 0);
+  // This comes first, because afterwards nothing shows that a position within the appended records is an old one.
+  if (!(await rewindGroups(plan, layout))) return;
   if (isEmpty) await copySettings(plan, layout, config);
   await appendRecords(plan, layout);
   const missing = isEmpty ? [] : Object.entries(differingSettings(plan, layout, config)).map(([name, value]) => `${name}=${value}`);
@@ -121,23 +150,30 @@ function checkMayAppendToOriginal({ target, isBackup }: CopyOptions, layout: Top
   throw new Refusal(`${target.name} is the original itself, so --append would store its records twice`, [remedy]);
 }
 
-async function checkOffsetsCanStay(options: CopyOptions, layout: TopicLayout, isOriginal: boolean): Promise<void> {
+/** `here` are the target's queues. Only a queue knows which records of its source are finished, so it would run all of a copy's again. */
+async function checkOffsetsCanStay(
+  options: CopyOptions,
+  layout: TopicLayout,
+  here: readonly ReadingQueue[],
+  isOriginal: boolean,
+): Promise<void> {
   const { source, target, isBackup, report } = options;
-  if (layout.kind === "elastic") {
-    const remedy = isOriginal ? "otherNameByKey" : "appendByKey";
-    throw new Refusal(`${source.name} is an elastic topic, whose segments and offsets cannot be copied`, [remedy]);
-  }
-  // Only a queue knows which records of its source are finished, so it would run all of a copy's again.
-  const here = await queuesOf(target);
-  const there = source.name === target.name ? ((await unlessDenied(queuesOf(source))) ?? []) : [];
+  const isElastic = layout.kind === "elastic";
+  const ofSource = source.name === target.name || here.length > 0 ? ((await unlessDenied(queuesWithJobsIn(source))) ?? []) : [];
+  const there = ofSource.filter((queue) => queue.source === target.name);
   const queues = [...here, ...there];
   // A stream that no queue trims is a log in its own right, whose other readers need their offsets.
   const isLog = queues.every(({ trim }) => !trim);
   if (isLog && here.length === 0) {
     for (const { queue } of there) report(`queue ${queue} is not copied; create it with --start now, or it runs every record as a job`);
-    return;
+    if (!isElastic) return;
+    const remedy = isOriginal ? "otherNameByKey" : "appendByKey";
+    throw new Refusal(`${source.name} is an elastic topic, whose segments and offsets cannot be copied`, [remedy]);
   }
-  const remedies: Remedy[] = isOriginal && !isBackup ? ["otherName"] : ["otherName", "appendAsJobs"];
-  if (isLog && !isOriginal) remedies.unshift("withoutQueues");
-  throw new Refusal(`${target.name} holds the jobs of queue ${queues[0]?.queue}`, remedies);
+  const problem = `${target.name} holds the jobs of queue ${queues[0]?.queue}`;
+  const otherName: Remedy = isElastic ? "otherNameByKey" : "otherName";
+  if (isLog) throw new Refusal(problem, isOriginal ? [otherName] : [isElastic ? "withoutQueuesByKey" : "withoutQueues", otherName]);
+  const workflows = describeWorkflows(options, ofSource);
+  if (workflows !== null) throw new Refusal(`${problem}, and ${workflows}`, [otherName]);
+  throw new Refusal(problem, isOriginal && !isBackup ? [otherName] : [otherName, "appendAsJobs"]);
 }

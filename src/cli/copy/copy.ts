@@ -45,6 +45,7 @@ export const COPY_COMMAND: CommandDefinition = {
     defineCallFlag("--as", "NAME", "name of the copy", "that of the original"),
     defineCallFlag("--append", null, "add the records after those that the name has, at new offsets", null),
     defineCallFlag("--no-retention", null, "leave out retention, TTL and expiry, which may remove old records at once", null),
+    defineCallFlag("--repeat-steps", null, "with --append, accept that workflows come back without their finished steps", null),
     RETRY_FLAG,
     MEMORY_LIMIT_FLAG,
   ],
@@ -77,14 +78,17 @@ async function copy(call: CommandCall): Promise<number> {
   };
   await using opened = new AsyncDisposableStack();
   const server = readSourceServer(call, settings);
-  const source = connect(server ?? opened.use(await openArchive(call, memoryLimit)), sourceName);
+  const access: ServerAccess & Partial<Pick<OpenedGeneration, "queuesWithSteps">> =
+    server ?? opened.use(await openArchive(call, memoryLimit));
+  const source = connect(access, sourceName);
   const target = connect(settings, targetName);
   const progress = new Progress(self, line);
   const report: string[] = [];
   const finish = async (): Promise<void> => {
     line.clear();
     if (report.length > 0) await printLines(self, report);
-    else if (progress.recordCount > 0) printNote(self, `stopped after ${formatCount(progress.recordCount, "record")}, which stay`);
+    if (progress.recordCount > 0 && !progress.isReported)
+      printNote(self, `stopped after ${formatCount(progress.recordCount, "record")}, which stay`);
   };
   try {
     await copyStream({
@@ -93,6 +97,7 @@ async function copy(call: CommandCall): Promise<number> {
       isBackup: server === null,
       keepsOffsets: !values.isOn("--append"),
       keepsRetention: !values.isOn("--no-retention"),
+      workflowQueues: (values.isOn("--repeat-steps") ? undefined : access.queuesWithSteps) ?? new Set(),
       pageBytes: budgets.copyPageBytes,
       clock: self.clock,
       progress,

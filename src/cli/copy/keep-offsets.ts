@@ -16,6 +16,8 @@ import { Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
 
 export class OffsetCopy {
+  /** Set by `run` if the target is the backup's own stream, and never lacked any of its records. */
+  isNeedless = false;
   /** The records that this run has given a new append time. */
   #retimedCount = 0;
 
@@ -28,7 +30,7 @@ export class OffsetCopy {
 
   /** Throws `Refusal`. */
   async run(): Promise<void> {
-    const { original, target, progress, report } = this.plan;
+    const { original, target, progress, problems, isBackup, report } = this.plan;
     await this.#checkShape();
     const starts = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, async (partition) => {
       const continuation = await this.#continuationOf(partition);
@@ -40,15 +42,18 @@ export class OffsetCopy {
       await this.#trim(partition);
     });
     report(`copied ${formatCount(progress.recordCount, "record")} to ${target.name}, at their offsets`);
-    if (this.plan.isBackup && progress.recordCount === 0 && isSameStream(original.layout, this.layout)) {
-      report(`this backup was taken of ${target.name} as it is now; for an earlier one of that name, choose its generation with --at`);
-    }
+    progress.isReported = true;
+    const hasRestoredNothing = isBackup && progress.recordCount === 0;
+    const lacksOldest = starts.some(({ partition, continuation }) => continuation.start > partition.start);
+    this.isNeedless = hasRestoredNothing && !lacksOldest && isSameStream(original.layout, this.layout) && !(await this.#hasEarlierRun());
     if (this.#retimedCount > 0) {
       report(`${formatCount(this.#retimedCount, "record")} got a new append time, because a payload cannot keep its own`);
     }
-    if (starts.some(({ partition, continuation }) => continuation.start > partition.start)) {
+    if (lacksOldest) {
       const cause = hasSizeLimit(this.config) ? "retention or a trim" : "retention";
-      report(`${cause} has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`);
+      const lack = `${cause} has removed the oldest records from ${target.name}; to get those, use --as and --no-retention`;
+      if (hasRestoredNothing) problems.push(lack);
+      else report(lack);
     }
   }
 
@@ -90,6 +95,7 @@ export class OffsetCopy {
       const isStored = otherTail === null || (otherTail === next && (await copy.positionOf(producer)) === next);
       if (!isStored) return false;
       this.#retimedCount += retimedCount;
+      progress.noteStored(copy, records);
       progress.advance(partition, next, records.length);
     }
     return true;
@@ -120,14 +126,18 @@ export class OffsetCopy {
     }
   }
 
+  /** Whether any copy of the original has stored records in the target, with or without `--append`. */
+  async #hasEarlierRun(): Promise<boolean> {
+    const { original, target } = this.plan;
+    return (await target.producers()).some(({ id }) => original.partitions.some(({ producer }) => id.startsWith(producer)));
+  }
+
   /** Offers only commands that store no record twice. */
   async #remediesForOtherRecords(): Promise<Remedy[]> {
     const { original } = this.plan;
     if (isSameStream(original.layout, this.layout)) return ["otherName"];
-    const shared = original.partitions.slice(0, this.layout.segments.length);
-    const positions = await mapConcurrently(shared, PARTITIONS_AT_ONCE, (each) => this.#targetOf(each).positionOf(each.producer));
     // The copy of a closed original is closed too, so nothing can follow it.
-    if (positions.every((position) => position === 0)) return original.isClosed ? ["otherName"] : ["otherName", "replace"];
+    if (!(await this.#hasEarlierRun())) return original.isClosed ? ["otherName"] : ["otherName", "replace"];
     return this.layout.segments.length === original.partitions.length ? ["otherName", "append"] : ["otherName"];
   }
 }

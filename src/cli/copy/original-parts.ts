@@ -16,15 +16,15 @@ export async function* readOriginalParts(
   for await (const part of readParts(remote, from, tail, plan.pageBytes)) {
     // This comes after the read, so a part that passes is the original's.
     if (!plan.isBackup) await requireSameOriginal(plan);
-    if (part.isTrimmed === true && hasEarlierRecords) {
-      const offsets = `the offsets ${part.from} to ${part.next - 1} of ${remote.label}`;
-      plan.problems.push(
-        `${offsets} were trimmed before they could be copied, and a repeat cannot add them; use --as to get them from a backup`,
-      );
-    }
+    if (part.isTrimmed === true && hasEarlierRecords) noteHole(plan, partition, part.from, part.next);
     hasEarlierRecords ||= part.records.length > 0;
     yield part;
   }
+}
+
+export function noteHole({ problems }: CopyPlan, { remote }: OriginalPartition, from: number, next: number): void {
+  const offsets = `the offsets ${from} to ${next - 1} of ${remote.label}`;
+  problems.push(`${offsets} were trimmed before they could be copied, and a repeat cannot add them; use --as to get them from a backup`);
 }
 
 async function requireSameOriginal({ source, original }: CopyPlan): Promise<void> {

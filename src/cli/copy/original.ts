@@ -52,6 +52,10 @@ export async function readOriginal(stream: RemoteStream, layout: TopicLayout, cl
   return { stream, layout, config, isClosed, partitions: partitions.flat() };
 }
 
+export function hasRecords({ partitions }: Pick<Original, "partitions">): boolean {
+  return partitions.some(({ start, tail }) => tail > start);
+}
+
 /** Whether both describe the same stream or topic, perhaps at different times. */
 export function isSameStream(left: TopicLayout, right: TopicLayout): boolean {
   const isShared = ({ id, createdAtMs }: TopicLayout["segments"][number]) =>

@@ -15,16 +15,18 @@ const FNV_OFFSET_BASIS = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
 
 export interface Partitioner {
+  /** It is stored in the ids of producers (`append-runs.ts`). */
+  readonly hash: string;
   /** The clients that use it by default. */
   readonly client: string;
   readonly partitionOf: (key: Uint8Array, count: number) => number;
 }
 
-const JAVA: Partitioner = { client: "Kafka's Java client", partitionOf: (key, count) => partitionOf(hashKey(key), count) };
-const PARTITIONERS: readonly Partitioner[] = [
+const JAVA: Partitioner = { hash: "murmur2", client: "Kafka's Java client", partitionOf: (key, count) => partitionOf(hashKey(key), count) };
+export const PARTITIONERS: readonly Partitioner[] = [
   JAVA,
-  { client: "librdkafka", partitionOf: (key, count) => Bun.hash.crc32(key) % count },
-  { client: "Sarama", partitionOf: (key, count) => Math.abs(fnv1a(key) % count) },
+  { hash: "crc32", client: "librdkafka", partitionOf: (key, count) => Bun.hash.crc32(key) % count },
+  { hash: "fnv1a", client: "Sarama", partitionOf: (key, count) => Math.abs(fnv1a(key) % count) },
 ];
 
 /**

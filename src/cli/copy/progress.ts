@@ -4,6 +4,7 @@ import { printNote } from "../framework/print-note.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
 import type { OriginalPartition } from "./original.ts";
+import type { JsonRecord, RemotePartition } from "./remote-partition.ts";
 
 /** How often the progress is printed if stderr is not a terminal. */
 const NOTE_INTERVAL_MS = 10_000;
@@ -11,6 +12,14 @@ const NOTE_INTERVAL_MS = 10_000;
 export class Progress {
   /** The records that this run has stored. */
   recordCount = 0;
+  /** Whether the report has that number, which it gets once all records are stored. */
+  isReported = false;
+  /** The records that it has left out because the backup's queue no longer held them. */
+  finishedJobCount = 0;
+  /** The offsets that it has left out because an earlier run has covered them. */
+  coveredCount = 0;
+  /** A lower bound of the bytes that it has stored, by the label of the target's partition. */
+  readonly storedBytes = new Map<string, number>();
   /** The offsets that each partition has left. */
   readonly #left = new Map<OriginalPartition, number>();
   #totalOffsets = 0;
@@ -37,6 +46,12 @@ export class Progress {
     if (this.self.isErrorsTerminal || nowMs - this.#notedAtMs < NOTE_INTERVAL_MS) return;
     this.#notedAtMs = nowMs;
     printNote(this.self, this.#describe());
+  }
+
+  noteStored({ label }: RemotePartition, records: readonly JsonRecord[]): void {
+    let bytes = this.storedBytes.get(label) ?? 0;
+    for (const { body, body_b64: base64 = "" } of records) bytes += body?.length ?? Buffer.byteLength(base64, "base64");
+    this.storedBytes.set(label, bytes);
   }
 
   #describe(): string {

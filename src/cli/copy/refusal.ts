@@ -8,7 +8,10 @@ import { RemoteStream } from "./remote-stream.ts";
 /** The flags that select the target's server. Tokens are never printed. */
 const SERVER_FLAGS = ["--endpoint", "--profile", "--tls-ca"];
 const SOURCE_FLAGS = ["--from", "--at", "--cluster-id"];
+const KEPT_SWITCHES = ["--no-retention", "--repeat-steps"];
 const TOKEN_FLAGS = ["--token", "--from-token"];
+
+export const EARLIER_GENERATION = "choose a generation from before the accident with --at (pico backup --list shows them)";
 
 export type Remedy =
   | "otherName"
@@ -17,6 +20,7 @@ export type Remedy =
   | "withoutRetention"
   | "withoutAppend"
   | "withoutQueues"
+  | "withoutQueuesByKey"
   | "replace"
   | "append"
   | "appendAsJobs"
@@ -57,7 +61,7 @@ async function commandsFor(
   const copyTo = (name: string, ...flags: string[]): string[] => [
     ...["pico", "copy", shellQuote(sourceName), ...givenFlags(values, SOURCE_FLAGS)],
     ...(name === sourceName ? [] : ["--as", shellQuote(name)]),
-    ...new Set([...flags, ...(values.isOn("--no-retention") ? ["--no-retention"] : [])]),
+    ...new Set([...flags, ...KEPT_SWITCHES.filter((flag) => values.isOn(flag))]),
     ...server,
   ];
   switch (remedy) {
@@ -71,7 +75,9 @@ async function commandsFor(
       return { purpose: "To copy it without its expiry", commands: [copyTo(target.name, "--no-retention")] };
     case "withoutAppend":
       return { purpose: "To add only the records that it lacks", commands: [copyTo(target.name)] };
-    case "withoutQueues": {
+    case "withoutQueues":
+    case "withoutQueuesByKey": {
+      const isByKey = remedy === "withoutQueuesByKey";
       const deletes = (await queuesOf(target)).map(({ queue }) => [
         "pico",
         "queue",
@@ -81,8 +87,8 @@ async function commandsFor(
         ...server,
       ]);
       return {
-        purpose: "To bring it back at its offsets, without the queue and its jobs, note the queue's settings, stop its workers and run",
-        commands: [...deletes, copyTo(target.name)],
+        purpose: `To bring it back ${isByKey ? "by key" : "at its offsets"}, without the queue and its jobs, note the queue's settings, stop its workers and run`,
+        commands: [...deletes, isByKey ? copyTo(target.name, "--append") : copyTo(target.name)],
       };
     }
     case "append":

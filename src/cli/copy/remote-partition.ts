@@ -23,6 +23,7 @@ export interface JsonRecord {
   readonly key?: string | null;
   readonly key_b64?: string;
   readonly body?: string | null;
+  readonly body_b64?: string;
   readonly headers?: readonly { readonly name: string; readonly value?: string | null }[];
   readonly payload?: PayloadReference;
 }
@@ -92,6 +93,16 @@ export class RemotePartition {
       if (start === undefined) throw error;
       return { records: [], next: Math.min(end, start), jsonBytes: 0, isTrimmed: true };
     }
+  }
+
+  /** Returns the first record in `[start, end)`, or null if there is none. */
+  async firstRecordIn(start: number, end: number): Promise<JsonRecord | null> {
+    for (let from = start; from < end; ) {
+      const { records, next } = await this.read(from, end, 1);
+      if (records[0] !== undefined) return records[0];
+      from = next;
+    }
+    return null;
   }
 
   /** Returns the last record in `[start, end)`, or null if there is none. */

@@ -3,6 +3,7 @@ import { isStreamError } from "../../client/core/stream-error.ts";
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../../client/http/transport.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { JsonObject } from "../../lib/json-value.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import { isLoopback } from "../../node/config/settings.ts";
@@ -28,10 +29,10 @@ export class RemoteStream {
     });
   }
 
-  /** The highest stamp that any active segment has of the producer, whose id must be one that the layout lists. */
-  async lastStampOf(producerId: string): Promise<{ readonly epoch: number; readonly lastSeq: number } | null> {
+  /** The producers of copies and imports, each with the highest stamp that any active segment has. */
+  async producers(): Promise<readonly ImportProducer[]> {
     const { imports } = await this.get<TopicLayout>(withQuery(`/_sys/topics${pathOf(this.name)}`, { state: "active", imports: "true" }));
-    return imports?.find(({ id }) => id === producerId) ?? null;
+    return imports ?? [];
   }
 
   config(): Promise<JsonObject> {

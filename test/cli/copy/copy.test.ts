@@ -364,6 +364,46 @@ describe("--append", () => {
     expect(byKey(bodies)).toEqual(byKey(["k1=own", ...MANY, "k1=new"]));
   });
 
+  test.each([1, 2])("stores nothing twice from %d partitions after the target has gained some", async (count) => {
+    const name = `/gaining-${count}`;
+    await fill(old, name, MANY.slice(0, 14), "--partitions", String(count));
+    await fill(here, name, [], "--partitions", "2");
+    await copied(name, "--append");
+    await here.json("PATCH", `/_streams${name}`, { partitions: 5 });
+    await old.append(name, ...MANY.slice(14, 21));
+    expect(await copied(name, "--append")).toStartWith("appended 7 records");
+    expect((await here.bodies(name)).sort()).toEqual(MANY.slice(0, 21).sort());
+  });
+
+  test("continues a run of 0.6.0, and stores its own under ids that a later release must find", async () => {
+    await fill(old, "/stamped", ["0", "1"]);
+    const [{ createdAtMs }] = (await old.json("GET", "/_sys/topics/stamped")).segments as { createdAtMs: number }[];
+    const producer = `pico-import-copy-${Bun.SHA256.hash(JSON.stringify(["/stamped", 0, createdAtMs]), "hex").slice(0, 32)}`;
+    const records = (await old.records("/stamped")).slice(0, 1);
+    await fill(here, "/stamped", [], "--partitions", "1");
+    await here.json("POST", "/_sys/copy/stamped?partition=0", { from: 0, next: 1, records, producer, append: true });
+    await copied("/stamped", "--append");
+    await here.json("PATCH", "/_streams/stamped", { partitions: 3 });
+    await old.append("/stamped", "2");
+    await copied("/stamped", "--append");
+    expect(await here.bodies("/stamped")).toEqual(["0", "1", "2"]);
+    const imports = (await here.json("GET", "/_sys/topics/stamped?imports=true")).imports as { id: string }[];
+    expect(imports.map(({ id }) => id).sort()).toEqual([producer, `${producer}-from-0-direct`, `${producer}-from-0-murmur2-3`]);
+
+    await fill(here, "/overtaken", []);
+    await here.json("POST", "/_sys/copy/overtaken", { from: 0, next: 9, records: [{ ...records[0], seq: 8 }], producer, append: true });
+    expect(await copy("/stamped", "--as", "/overtaken", "--append")).toMatchObject({
+      exitCode: 1,
+      errors: expect.stringContaining("may have begun after these"),
+    });
+  });
+
+  test("says that the target's own limit in bytes and TTL are about to remove the records", async () => {
+    await fill(old, "/tight", ["x".repeat(3000), "y".repeat(3000)]);
+    await fill(here, "/tight", [], "--retention-bytes", "2KiB", "--ttl", "500");
+    expect(await copied("/tight", "--append", "--no-retention")).toMatch(/retention is about to remove.*\nexpiry is about to delete/);
+  });
+
   test("completes a part that only one segment of an elastic topic has stored, although the original has grown", async () => {
     await fill(old, "/torn", MANY.slice(0, 21));
     await fill(here, "/torn", [], "--segments", "2..2");

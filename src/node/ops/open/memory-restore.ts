@@ -13,6 +13,8 @@ import { formatToken, generateToken, type Token } from "../../../lib/auth/token-
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { verifierOf } from "../../../services/auth/verifier.ts";
+import { queueStreamName } from "../../../services/queues/queue-service.ts";
+import { stepStreamPrefix } from "../../../services/queues/steps/step-format.ts";
 import type { Image } from "../backup/archive-format.ts";
 import { importDump } from "../backup/dump.ts";
 import type { CopyDeps } from "../backup/setup.ts";
@@ -37,6 +39,7 @@ export interface MemoryRestore {
   readonly token: string;
   /** No node has had this id. A known one may have been drained or removed. */
   readonly freeNodeId: number;
+  readonly queuesWithSteps: ReadonlySet<string>;
 }
 
 /** `opened` closes the database. Verifies the image's database as a node's start does. */
@@ -50,7 +53,13 @@ export async function restoreInMemory(deps: CopyDeps, image: Image, opened: Asyn
   try {
     const token = generateToken(TOKEN_ID, random);
     const recovered = await recoverNodes(deps, metadata, image.segments, null, () => replaceTokens(metadata, token));
-    return { sql, recovered, token: formatToken(token), freeNodeId: findFreeNodeId(metadata.view) };
+    return {
+      sql,
+      recovered,
+      token: formatToken(token),
+      freeNodeId: findFreeNodeId(metadata.view),
+      queuesWithSteps: findQueuesWithSteps(metadata.view),
+    };
   } finally {
     await metadata.stop();
   }
@@ -68,4 +77,11 @@ function findFreeNodeId(view: View): number {
   let nodeId = 1;
   while (view.node(nodeId) !== null) nodeId += 1;
   return nodeId;
+}
+
+function findQueuesWithSteps(view: View): Set<string> {
+  const prefix = queueStreamName("");
+  const queues = view.listStreams(prefix, null, Number.POSITIVE_INFINITY);
+  const withSteps = queues.filter(({ streamId }) => view.listStreams(stepStreamPrefix(streamId), null, 1).length > 0);
+  return new Set(withSteps.map(({ name }) => name.slice(prefix.length)));
 }

@@ -1,0 +1,141 @@
+/**
+ * What a target remembers of the earlier runs of `--append`, so that no record is appended twice, and none is taken for appended that is not.
+ *
+ * A *run* appends one partition of the original from one offset on, with one routing. Its producer's id says which, and that producer's
+ * position in each partition of the target says how far it has got. A repeated command continues its run.
+ *
+ * | id | routing |
+ * | --- | --- |
+ * | `<partition's producer>-from-<offset>-direct` | to the partition of the same number, or to an elastic topic as a whole |
+ * | `<partition's producer>-from-<offset>-<hash>-<partitions>` | by key |
+ * | `<partition's producer>[-from-<offset>]` | not recorded. These come from 0.6.0, or from a copy that kept its offsets |
+ */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { ImportProducer } from "../../lib/import-producer.ts";
+import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
+import type { CopyPlan } from "./copy-plan.ts";
+import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
+import { findPartitioner, keyOf, PARTITIONERS, type Partitioner } from "./partitioners.ts";
+import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
+
+const ID_SUFFIX = /^(?:-from-(?<start>\d+)(?:-(?<hash>\w+)(?:-(?<count>\d+))?)?)?$/;
+
+export type Routing = "direct" | { readonly partitioner: Partitioner; readonly count: number };
+
+/** A partition of the target, and the offset of the original up to which it has the run's records. */
+export interface Destination {
+  readonly remote: RemotePartition;
+  position: number;
+}
+
+export interface Run {
+  readonly producer: string;
+  /** Null if it is not recorded. The run then counts as having started at 0. */
+  readonly start: number | null;
+  readonly destinations: readonly Destination[];
+  readonly destinationOf: (record: JsonRecord) => Destination | undefined;
+}
+
+/** Returns the routing into the first `count` partitions of the target, whose layout this is. */
+export async function findRouting({ original, target }: CopyPlan, layout: TopicLayout, count: number): Promise<Routing> {
+  if (layout.kind === "elastic" || (original.layout.kind !== "elastic" && original.partitions.length === count)) return "direct";
+  const partitions = Array.from({ length: count }, (_, id) => RemotePartition.of(target, layout, id));
+  return { partitioner: await findPartitioner(partitions), count };
+}
+
+/** The runs of one partition of the original. */
+export class AppendRuns {
+  readonly all: Run[] = [];
+
+  private constructor(
+    private readonly plan: CopyPlan,
+    private readonly layout: TopicLayout,
+    private readonly partition: OriginalPartition,
+  ) {}
+
+  /** `layout` and `producers` are the target's. */
+  static async load(
+    plan: CopyPlan,
+    layout: TopicLayout,
+    partition: OriginalPartition,
+    producers: readonly ImportProducer[],
+  ): Promise<AppendRuns> {
+    const runs = new AppendRuns(plan, layout, partition);
+    for (const producer of producers) if (producer.id.startsWith(partition.producer)) await runs.#load(producer);
+    return runs;
+  }
+
+  /** Whether a run other than `ignored` has appended the record. */
+  has(record: JsonRecord, ignored?: Run): boolean {
+    const { seq } = record;
+    return this.all.some((run) => run !== ignored && seq >= (run.start ?? 0) && seq < (run.destinationOf(record)?.position ?? 0));
+  }
+
+  /** The first offset of the partition that the target may lack. */
+  get firstOpenOffset(): number {
+    let offset = this.partition.start;
+    for (const run of this.all.toSorted((left, right) => (left.start ?? 0) - (right.start ?? 0))) {
+      if ((run.start ?? 0) <= offset) offset = Math.max(offset, Math.min(...positionsOf(run)));
+    }
+    return Math.min(offset, this.partition.tail);
+  }
+
+  /** How far the runs have got that began at or before the partition's trim point, or 0 if there are none. */
+  get reachedOffset(): number {
+    return Math.max(0, ...this.all.filter(({ start }) => (start ?? 0) <= this.partition.start).flatMap(positionsOf));
+  }
+
+  /** Whether a run has got beyond the partition's tail, and may have started only after its records. */
+  get isInDoubt(): boolean {
+    const { start, tail } = this.partition;
+    return tail > start && this.all.some((run) => run.start === null && Math.max(...positionsOf(run)) > tail);
+  }
+
+  /** Returns the run to continue, or a new one. A run never goes on across trimmed offsets, which another backup may still have. */
+  runFor(routing: Routing): Run {
+    const { producer, start } = this.partition;
+    const suffix = routing === "direct" ? routing : `${routing.partitioner.hash}-${routing.count}`;
+    const fits = (run: Run): boolean =>
+      run.producer.endsWith(suffix) && (run.start ?? 0) <= start && Math.max(...positionsOf(run)) >= start;
+    return this.all.find(fits) ?? this.#add(`${producer}-from-${start}-${suffix}`, start, routing);
+  }
+
+  async #load({ id, epoch, lastUsedMs }: ImportProducer): Promise<void> {
+    const { start, hash, count } = ID_SUFFIX.exec(id.slice(this.partition.producer.length))?.groups ?? {};
+    const partitioner = PARTITIONERS.find((each) => each.hash === hash);
+    const recorded: Routing = partitioner === undefined ? "direct" : { partitioner, count: Number(count) };
+    const routing = hash === undefined ? await findRouting(this.plan, this.layout, this.#partitionCountAt(lastUsedMs)) : recorded;
+    const { destinations } = this.#add(id, start === undefined ? null : Number(start), routing);
+    await mapConcurrently(destinations, PARTITIONS_AT_ONCE, async (destination) => {
+      destination.position = this.layout.kind === "elastic" ? epoch : await destination.remote.positionOf(id);
+    });
+  }
+
+  /** The first partitions always count, because a producer's time comes from another clock than theirs. */
+  #partitionCountAt(atMs: number): number {
+    const times = this.layout.segments.map(({ createdAtMs }) => createdAtMs);
+    const untilMs = Math.max(atMs, Math.min(...times));
+    return times.filter((createdAtMs) => createdAtMs <= untilMs).length;
+  }
+
+  #add(producer: string, start: number | null, routing: Routing): Run {
+    const { plan, layout, partition } = this;
+    const ids = routing === "direct" ? [partition.id] : Array.from({ length: routing.count }, (_, id) => id);
+    const destinations = ids.map((id) => ({
+      remote: layout.kind === "elastic" ? new RemotePartition(plan.target, null) : RemotePartition.of(plan.target, layout, id),
+      position: 0,
+    }));
+    const destinationOf = (record: JsonRecord): Destination | undefined => {
+      if (routing === "direct") return destinations[0];
+      const key = keyOf(record);
+      return destinations[key === null ? partition.id % routing.count : routing.partitioner.partitionOf(key, routing.count)];
+    };
+    const run = { producer, start, destinations, destinationOf };
+    this.all.push(run);
+    return run;
+  }
+}
+
+function positionsOf({ destinations }: Run): number[] {
+  return destinations.map(({ position }) => position);
+}

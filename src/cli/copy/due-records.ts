@@ -1,0 +1,34 @@
+/** Says so if retention or expiry is about to remove what a copy has stored. */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { DUE_WITHIN_MS } from "../../node/ops/restore/due-streams.ts";
+import { PICO_HEADERS } from "../../wire/header-names.ts";
+import { parsePicoTimestamp } from "../../wire/rfc3339.ts";
+import type { CopyPlan } from "./copy-plan.ts";
+import { PARTITIONS_AT_ONCE } from "./original.ts";
+
+const REMEDY = "to keep them, copy again with --no-retention, under a new name with --as";
+
+/** Call it last. It goes by the target's settings, because a target that already existed keeps its own despite `--no-retention`. */
+export async function reportDueRecords(plan: CopyPlan): Promise<void> {
+  const { target, progress, clock, report } = plan;
+  if (progress.recordCount === 0) return;
+  const dueByMs = clock.nowMs() + DUE_WITHIN_MS;
+  const { retentionMs, retentionBytes } = await target.config();
+  const isTooOld = typeof retentionMs === "number" && (await oldestTimestampMs(plan)) + retentionMs < dueByMs;
+  const isTooLarge = typeof retentionBytes === "number" && progress.storedBytes.values().some((bytes) => bytes > retentionBytes);
+  if (isTooOld || isTooLarge) report(`retention is about to remove records of ${target.name}; ${REMEDY}`);
+
+  const state = await target.head();
+  const expiresAtMs = parsePicoTimestamp(state.get(PICO_HEADERS.expiresAt) ?? "") ?? Number.POSITIVE_INFINITY;
+  const ttlMs = 1000 * Number(state.get(PICO_HEADERS.ttl) ?? Number.POSITIVE_INFINITY);
+  if (expiresAtMs < dueByMs || ttlMs < DUE_WITHIN_MS) report(`expiry is about to delete ${target.name} with all records; ${REMEDY}`);
+}
+
+/** Asks the original, because the target may have trimmed its oldest records already. */
+async function oldestTimestampMs({ original, keepsOffsets, clock }: CopyPlan): Promise<number> {
+  if (!keepsOffsets) return clock.nowMs();
+  const records = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, ({ remote, start, tail }) =>
+    remote.firstRecordIn(start, tail),
+  );
+  return Math.min(...records.map((record) => record?.timestamp ?? Number.POSITIVE_INFINITY));
+}
