@@ -2,8 +2,8 @@
 
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
+import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/backends/copy-warnings.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
-import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/core/copy-warnings.ts";
 import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
 import type { RestoreReport } from "../../node/ops/restore/restore.ts";
