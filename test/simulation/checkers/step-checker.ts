@@ -9,7 +9,7 @@
  * Responses overtake each other, so each is compared with what was known when its request was sent.
  */
 import type { FoundJob, NewStep, StepPage } from "../../../src/services/queues/queue-service.ts";
-import type { JobOrigin, JobStep } from "../../../src/wire/jobs.ts";
+import { isSameOrigin, type JobOrigin, type JobStep } from "../../../src/wire/jobs.ts";
 import type { World } from "../world/world.ts";
 
 /** A run is far shorter than this wait, so only a signal or a retry ends it. It is the last wait of a job that has it. */
@@ -121,6 +121,8 @@ export class StepChecker {
       world.check(job.mayHaveEnded || hasRival, () => `the signal ${name} of ${job.label} is refused for no reason`);
       return;
     }
+    // A move that is interrupted leaves the dead letter beside its copy. Once the copy has ended, that letter takes signals afresh.
+    if (job.mayHaveEnded && job.origins !== null && !isSameOrigin(job.origins.first, job.origins.latest)) return;
     const earlier = job.accepted.get(name) ?? value;
     world.check(earlier === value, () => `the signal ${name} of ${job.label} is accepted with both ${earlier} and ${value}`);
     job.accepted.set(name, value);
