@@ -319,3 +319,14 @@ test("a signal for a duplicate deep in the backlog reaches the earlier job, whet
   const successor = await queue.post(taken[0]);
   expect([await signal(queue, successor, "go", 2), await queue.fates(successor)]).toEqual([true, ["ready"]]);
 });
+
+test("a signal wakes a job whose wait began before a restart, and which has stored a step since", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue: before, message } = await leasedJob(cluster);
+  await exchange(before, message, 0, WAIT);
+  const queue = await before.restart();
+  await exchange(queue, message, 1, CHARGE);
+  await queue.settle({ snooze: [{ receipt: message.receipt, delayMs: DAY_MS }] });
+  await signal(queue, message.ref, "approval", 1);
+  expect(await queue.refsReceived()).toEqual([message.ref]);
+});
