@@ -188,6 +188,13 @@ const LIMITS: readonly Scenario[] = [
   { name: "a value of 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB } }], expected: STORED },
   { name: "a value of more than 1 MiB", handler: [{ ...CHARGE, value: { kind: "text", bytes: MIB + 1 } }], expected: NOT_STORED },
   { name: "a value with a cycle", handler: [{ ...CHARGE, value: { kind: "cycle" } }], expected: NOT_STORED },
+  {
+    name: "a value of 256 levels is stored and replayed",
+    handler: [{ ...CHARGE, value: { kind: "nested", levels: 256 } }, SLEEP],
+    expected: { ...STORED, deliveries: 2 },
+  },
+  { name: "a value of 257 levels", handler: [{ ...CHARGE, value: { kind: "nested", levels: 257 } }], expected: NOT_STORED },
+  { name: "a value of 2,000 levels", handler: [{ ...CHARGE, value: { kind: "nested", levels: 2000 } }], expected: NOT_STORED },
   { name: "a list of nothings as a value", handler: [{ ...CHARGE, value: { kind: "nothings" } }], expected: STORED },
   {
     name: "of 1,200 concurrent steps, only the 1,000 that can be stored run",
