@@ -12,10 +12,11 @@
  * | `winner`  | a race has ended                                         | `name`, and the branch as `value`     |
  * | `end`     | the handler has returned or thrown                       |                                       |
  * | `warning` | the worker has reported something, to explain a failure  | `text`                                |
+ * | `stall`   | printing an event has held up a thread of the handler    | no `delivery`                         |
  * | `exit`    | an error would have ended the process                    | `text`; `job` only if it can be told  |
  */
 export interface HandlerEvent {
-  readonly type: "ready" | "begin" | "call" | "run" | "result" | "error" | "winner" | "end" | "warning" | "exit";
+  readonly type: "ready" | "begin" | "call" | "run" | "result" | "error" | "winner" | "end" | "warning" | "stall" | "exit";
   /** The job's reference. */
   readonly job?: string;
   /** The delivery's receipt. The handler also returns it as the job's result. */

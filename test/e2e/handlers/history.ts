@@ -54,7 +54,7 @@ export class History {
 
   /** True if a busy machine has stretched the handler's own work beyond the time for which the laws hold. */
   get wasStalled(): boolean {
-    if (this.#mayHaveLostHeadStart) return true;
+    if (ofType(this.events, "stall").length > 0 || this.#mayHaveLostHeadStart) return true;
     return this.deliveries.some((events) => {
       const namesOnPath = new Set(beforeFirstError(events).map(({ name }) => name));
       let recordedAtMs = events[0].atMs;

@@ -21,15 +21,18 @@ from picomq_client import Client, Job, Queue, Snooze
 
 SLOW_REPORT = "a slow report"
 REPORT_INTERVAL_SECONDS = 0.1
+STALL_SECONDS = 0.1
 IS_RELEASED = "sleep_after" not in inspect.signature(Queue.work).parameters
 
-output_lock = threading.Lock()
 failed_steps = set()
 
 
 def print_event(event_type, **members):
-    with output_lock:
-        print(json.dumps({"type": event_type, "atMs": round(time.time() * 1000), **members}), flush=True)
+    """A line is a single write, because threads that queue for a lock would lose the time that they have for their own work."""
+    started_at = time.time()
+    os.write(1, json.dumps({"type": event_type, "atMs": round(started_at * 1000), **members}).encode() + b"\n")
+    if event_type != "stall" and time.time() - started_at > STALL_SECONDS:
+        print_event("stall", job=members.get("job"))
 
 
 class Delivery:
