@@ -198,6 +198,17 @@ describe("--append to a queue", () => {
     expect(await site.copy(archive, "--append", "--repeat-steps")).toMatchObject(succeeds("appended 1 record"));
   });
 
+  test("brings back a backlog of several pages", async () => {
+    await using site = await setUp();
+    await site.createQueue({ ordered: true });
+    await site.server.append("/mail", ...Array.from({ length: 5000 }, (_, at) => `k${at % 50}=${at}`));
+    await site.server.json("POST", `${QUEUE}/settle`, { ack: (await site.receive(10)).slice(3).map(({ receipt }) => receipt) });
+    const archive = await site.backUp();
+    await site.purge();
+    await site.trim();
+    expect(await site.copy(archive, "--append")).toMatchObject(succeeds("appended 4993 records to /mail\nleft out 7 jobs"));
+  });
+
   test("names the other readers of the source", async () => {
     await using site = await setUp();
     await site.createQueue();

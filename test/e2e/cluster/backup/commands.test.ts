@@ -56,7 +56,7 @@ describeOnPostgres("the backup of a cluster", (server) => {
     const { memberId } = JSON.parse(joined.body.toString());
     expect(await pico("admin", "gc", "hold", "--admin-endpoint", `http://127.0.0.1:${node.ports.admin}`)).toStartWith("0 ");
     expect(await pico("backup", "--to", path, ...own)).toMatch(/, 0 \w+ copied/);
-    expect(filesIn(path, "**/manifest")).toHaveLength(1);
+    expect(filesIn(path, "**/manifest")).toHaveLength(2);
     const locations = await newLocations();
     expect(await pico("restore", "--from", path, ...locations)).toStartWith("0 restored");
     await using restored = await TestNode.create();
@@ -66,6 +66,17 @@ describeOnPostgres("the backup of a cluster", (server) => {
     const hasMember = async (each: TestNode) => (await each.send({ method: "GET", path: "/_groups/g" })).body.includes(memberId);
     expect(await hasMember(restored)).toBe(false);
     expect(JSON.parse((await restored.admin("/admin/gc")).body.toString())).toMatchObject({ heldUntilMs: null });
+  });
+
+  test("a rehearsal on Postgres starts with the original's --files, and can take neither those nor the archive", async () => {
+    const path = await backUp();
+    const locations = await newLocations({ files: ownPath("files") });
+    expect(await pico("restore", "--from", path, ...locations, "--rehearsal")).toStartWith("0 restored");
+    await using restored = await TestNode.create();
+    await restored.start(...locations);
+    expect((await restored.read("/s")).body.toString()).toStartWith("uploaded;");
+    expect(await pico("admin", "claim-files", "--admin-endpoint", `http://127.0.0.1:${restored.ports.admin}`)).toMatch(/^1 .*rehearsal/);
+    expect(await pico("backup", "--to", path, ...locations)).toMatch(/^1 .*is not its own archive/);
   });
 
   test("has a table whose version expires while it is copied", async () => {
