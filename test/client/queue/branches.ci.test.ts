@@ -40,6 +40,28 @@ describe("a race keeps its winner after a late signal", () => {
     expect([await scene.deliver((message) => handle(message, namesAfter)), scene.ran]).toEqual(["succeeded", ["ship"]]);
   });
 
+  test("if a step has been added to the winning branch", async () => {
+    await using scene = await Scene.withJob();
+    await scene.deliver((message) => handleOrder(scene, message).then(fail));
+    await scene.job.signal("cancel", "refund");
+    const changed = (message) => handleOrder(scene, message, () => message.step("check", () => {}));
+    await scene.deliver((message) => changed(message).then(fail));
+    expect([await scene.deliver(changed), scene.ran]).toEqual(["succeeded", ["ship"]]);
+  });
+
+  test("if it is awaited after a pause, and the signal came while its sequel ran", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const cancel = message.waitFor("cancel", DAY_MS);
+      const packed = await message.step("pack", () => "ship");
+      await pause(20);
+      const action = await Promise.race([cancel, packed]);
+      await message.step(action, () => scene.job.signal("cancel", "refund").then(scene.does(action)));
+    };
+    await scene.deliver((message) => handler(message).then(fail));
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["succeeded", ["ship"]]);
+  });
+
   test("if its pause takes much longer in the replay", async () => {
     await using scene = await Scene.withJob();
     await scene.deliver((message) => handleOrder(scene, message).then(fail));
@@ -116,6 +138,37 @@ describe("a race is won", () => {
   });
 });
 
+describe("a step that has lost a race against a signal", () => {
+  test("can be aborted, and later steps still run", async () => {
+    await using scene = await Scene.withJob();
+    await scene.job.signal("stop");
+    const handler = async (message) => {
+      const writing = new AbortController();
+      await Promise.race([message.step("write", () => pause(DAY_MS, null, { signal: writing.signal })), message.waitFor("stop", DAY_MS)]);
+      writing.abort();
+      for (const name of ["save", "notify"]) await message.step(name, scene.does(name));
+    };
+    expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["succeeded", ["save", "notify"], []]);
+  });
+
+  test("and hangs does not keep a failed attempt from ending", async () => {
+    await using scene = await Scene.withJob({ leaseMs: 1000 });
+    await scene.job.signal("stop");
+    const handler = async (message) => {
+      await Promise.race([message.step("write", () => new Promise(() => {})), message.waitFor("stop", DAY_MS)]);
+      await message.step("save", fail);
+    };
+    expect([await scene.deliver(handler), scene.errors]).toEqual(["ready", ["no luck"]]);
+  });
+});
+
+test("a step that is aborted without a race has failed", async () => {
+  await using scene = await Scene.withJob();
+  const ship = () => AbortSignal.abort().throwIfAborted();
+  const handler = (message) => message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")));
+  expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
+});
+
 describe("marks", () => {
   test("spare a replay the wait for the steps within a stored step", async () => {
     await using scene = await Scene.withJob();
@@ -127,7 +180,7 @@ describe("marks", () => {
   test("are left out if a node refuses them after another has announced them", async () => {
     await using scene = await Scene.withJob();
     const refusal = () => Response.json({ error: "bad_request" }, { status: 400, headers: { "cache-control": "no-store" } });
-    scene.intercept = (_url, body, send) => (body.includes('"ordered"') ? refusal() : send());
+    scene.intercept = (_url, body, send) => (body.includes('"seen"') ? refusal() : send());
     const handler = (message) => message.step("a", scene.does("a")).then(fail);
     expect([await scene.deliver(handler), await scene.records(), scene.ran]).toEqual(["ready", ["step a"], ["a"]]);
   });
@@ -166,8 +219,9 @@ describe("a job with an open wait", () => {
   });
 
   test.each([
-    ["calls a step later", (message) => untilAsleep(message).then(() => message.step("ask", fail))],
-    ["returns later", (message) => untilAsleep(message)],
+    ["awaits the wait only later", (message, approval) => untilAsleep(message).then(() => approval)],
+    ["calls a step later", (message, approval) => Promise.any([approval, untilAsleep(message).then(() => message.step("ask", fail))])],
+    ["returns later", (message, approval) => Promise.any([approval, untilAsleep(message)])],
     ["is aborted", (message, approval) => Promise.all([approval, pause(DAY_MS, null, { signal: message.signal })])],
     [
       "keeps reporting",
@@ -192,7 +246,7 @@ describe("a job with an open wait", () => {
 
   test("sleeps without a warning if the handler only cleans up", async () => {
     await using scene = await Scene.withJob();
-    const handler = (message) => message.waitFor("approval", DAY_MS).finally(() => pause(10).then(() => message.report("paused")));
+    const handler = (message) => message.waitFor("approval", DAY_MS).finally(() => pause(200).then(() => message.report("paused")));
     expect([await scene.deliver(handler), scene.errors]).toEqual(["delayed", []]);
   });
 

@@ -10,10 +10,11 @@ const entrypoints = [join(import.meta.dir, "../../../src/client/queue/core/excus
 for (const naming of ["first.mjs", "second.mjs"]) await Bun.build({ entrypoints, target: "node", outdir: folder.path, naming });
 
 /** The program loads two copies of the client, and each excuses an error. */
-async function run(command: string[], code: string) {
+async function run(command: string[], code: string, earlierCode = "") {
   const program = `
     import { excuseRejectionsWith, isJobInterruption } from "./first.mjs";
     import * as second from "./second.mjs";
+    ${earlierCode};
     const halt = new Error("halt");
     excuseRejectionsWith(new Error("earlier"));
     second.excuseRejectionsWith(halt);
@@ -44,6 +45,11 @@ describe.each([
   ])("the program's own rejection has its usual effect with the flags %j", async (flags, exitCode, stdout) => {
     const ended = await run([runtime, ...flags], 'Promise.reject(new Error("mistake"))');
     expect(ended).toEqual({ exitCode, stdout, stderr: expect.stringContaining("mistake") });
+  });
+
+  test("a listener that the program has added with once still decides", async () => {
+    const ended = await run([runtime], 'Promise.reject(new Error("mistake"))', 'process.once("unhandledRejection", () => {})');
+    expect(ended).toEqual({ exitCode: 0, stdout: "alive\n", stderr: "" });
   });
 
   test("the program's own listener decides alone, and can tell the two apart", async () => {

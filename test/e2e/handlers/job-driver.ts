@@ -79,11 +79,13 @@ export class JobDriver {
       this.#signal(unanswered[history.case.seed % unanswered.length]);
     } else if (events[0].isReleased) this.#signal(status.wait?.name);
     else if (this.#silentLookups < STUCK_LOOKUPS) return;
-    else if (needed.length > 0) this.#giveUp(6, "the job sleeps although it has a signal");
+    else if (needed.length > 0) this.#giveUp(9, "the job sleeps although it has a signal");
     else this.#giveUp(9, `the job sleeps for ${status.wait?.name}, which does not matter`);
   }
 
-  #checkShownWait({ wait }: JobStatus, records, lost: Set<string>, needed: string[]): void {
+  #checkShownWait({ wait, waits }: JobStatus, records, lost: Set<string>, needed: string[]): void {
+    const unlisted = needed.find((name) => waits?.every((listed) => listed.name !== name));
+    if (unlisted !== undefined) this.history.violations.push({ law: 8, text: `${unlisted} is not among the open waits` });
     const startOf = (name: string) => records.findIndex((record) => record.type === "wait" && record.name === name);
     const later = lost.has(wait?.name) ? needed.find((name) => startOf(name) > startOf(wait.name)) : undefined;
     if (later !== undefined) this.history.violations.push({ law: 8, text: `${wait.name} is shown instead of ${later}` });

@@ -1,4 +1,4 @@
-/** The laws that every handler can rely on. `job-driver.ts` checks the parts of laws 6, 8 and 9 that need a lookup of the sleeping job. */
+/** The laws that every handler can rely on. `job-driver.ts` checks the parts of laws 8 and 9 that need a lookup of the sleeping job. */
 import type { HandlerEvent } from "./events.ts";
 import { beforeFirstError, type History, ofType, type Violation } from "./history.ts";
 import { isRecorded } from "./program.ts";

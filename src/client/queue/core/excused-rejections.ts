@@ -17,7 +17,7 @@ interface NodeProcess {
   readonly execArgv?: readonly string[];
   readonly env?: Readonly<Record<string, string | undefined>>;
   exitCode?: unknown;
-  on(event: "unhandledRejection" | "rejectionHandled", listener: (reason: unknown) => void): unknown;
+  prependListener(event: "unhandledRejection" | "rejectionHandled", listener: (reason: unknown) => void): unknown;
   listenerCount?(event: "unhandledRejection"): number;
 }
 
@@ -48,12 +48,13 @@ function listen(runtime: Runtime): WeakSet<object> {
   const excused = new WeakSet<object>();
   const nodeProcess = runtime.process;
   if (nodeProcess?.listenerCount !== undefined) {
-    nodeProcess.on("unhandledRejection", (reason) => {
+    // It comes first, because a listener that was added with `once` can no longer be counted after its call.
+    nodeProcess.prependListener("unhandledRejection", (reason) => {
       const isOnlyListener = nodeProcess.listenerCount?.("unhandledRejection") === 1;
       if (isOnlyListener && !isExcused(reason, excused)) actAsWithoutListener(nodeProcess, reason);
     });
     // The handler may still get to await such a promise, of which Node would warn at every sleep.
-    nodeProcess.on("rejectionHandled", () => {});
+    nodeProcess.prependListener("rejectionHandled", () => {});
   } else {
     runtime.addEventListener?.("unhandledrejection", (event) => {
       if (isExcused(event.reason, excused)) event.preventDefault();

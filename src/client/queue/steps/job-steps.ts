@@ -21,18 +21,19 @@ import { QueueMessage, SnoozeError } from "../core/message.ts";
 import type { StepMethods } from "../core/step-methods.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
-import { StepCall } from "./step-call.ts";
+import { isWithinStepOf, StepCall } from "./step-call.ts";
 import { checkFunction, checkName, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
 import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
 import type { StepValues } from "./step-values.ts";
 import { failedStepWarning, interruptedWorkWarning, lateCallWarning } from "./step-warnings.ts";
+import { WatchedPromise } from "./watched-promise.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
 const CONFIRMED_MS = 100;
 /** After its job has gone to sleep, a handler has this long for its `finally` blocks before it counts as still working. */
-const CLEANUP_MS = 100;
+const CLEANUP_MS = 500;
 
 export interface JobStepsDeps extends StepLogDeps {
   readonly sleepAfterMs: number;
@@ -52,6 +53,8 @@ export class JobSteps implements StepMethods {
   readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
+  /** What the handler has got from its sleeps and waits, by their names. */
+  readonly #waitPromises = new Map<string, WatchedPromise<unknown>>();
   #loading: Promise<void> | null = null;
   #hasHandlerThrown = false;
   /** True while the worker waits for quiet, before a sleep or a skip. */
@@ -84,17 +87,21 @@ export class JobSteps implements StepMethods {
   }
 
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown> {
-    return this.#call(name, async (call) => {
+    const ending = this.#call(name, async (call) => {
       const wholeMs = toWaitMs(name, ms);
       const start = this.#records.find("start", name) ?? (await this.#storeStart(call, { type, name, ms: wholeMs }));
       if (this.#records.find("end", name) === undefined) await this.#park(call, start.atMs + (start.ms ?? 0));
       return resultOf(start, this.#records.find("end", name) ?? (await this.#store(call, { type: "elapsed", name })));
     });
+    const watched = WatchedPromise.following(ending);
+    this.#waitPromises.set(name, watched);
+    return watched;
   }
 
   trackReport(report: Promise<void>): Promise<void> {
     if (this.delivery.hasReached("draining")) this.#warnIfAsleep();
-    return this.#quiet.trackReport(report);
+    // A step keeps its job awake anyway, and its reports must not delay the other branches' results.
+    return isWithinStepOf(this.delivery) ? report : this.#quiet.trackReport(report);
   }
 
   /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
@@ -104,24 +111,27 @@ export class JobSteps implements StepMethods {
     this.#quiet.cancel();
     if (this.#calls.size === 0) return;
     this.#noteActivity();
-    if (this.delivery.halt !== null || this.#failures.size > 0) return this.#allCallsEnded();
+    // The next delivery needs the values of the steps that are running, unless they have lost a race.
+    const needsValue = (call: StepCall): boolean => !this.#waitPromises.has(call.name) && !(call.isRunning && call.isOvertaken);
+    if (this.delivery.halt !== null || this.#failures.size > 0) await this.#callsEnded(needsValue);
     // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
-    const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#allCallsEnded());
+    const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#callsEnded(() => true));
     if (!isDrained) this.#halt(handlerEndedBefore("wait"));
   }
 
-  async #allCallsEnded(): Promise<void> {
-    while (this.#calls.size > 0) await Promise.all(this.#calls.values());
+  async #callsEnded(isWanted: (call: StepCall) => boolean): Promise<void> {
+    // The loop also visits the calls that are added while it waits.
+    for (const [call, ending] of this.#calls) if (isWanted(call)) await ending;
   }
 
   // The life of one call.
 
   #call(name: string, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
     this.#warnIfAsleep();
-    const call = new StepCall(name, this.delivery, this.#calls.keys());
+    const call = new StepCall(name, this.#order.seen, this.delivery, this.#calls.keys());
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
-      // Of two waits that are started together and awaited in turn, the second is never awaited.
+      // Of two steps that are started together and awaited in turn, the second is never awaited.
       if (!this.#failures.has(name)) result.catch(() => {});
       throw error;
     });
@@ -136,15 +146,18 @@ export class JobSteps implements StepMethods {
     this.#noteActivity();
     try {
       this.#admit(call);
+      if (followsOwnWork && this.#order.wasSkipped(call.name)) this.delivery.warn(lateCallWarning(call.name));
+      this.#order.noteCall(call.name);
       this.#loading ??= permanentIfRefused(call.name, this.#log.read());
       await this.#loading;
       const result = await findOrStore(call);
-      if (followsOwnWork && this.#order.wasSkipped(result)) this.delivery.warn(lateCallWarning(call.name));
       call.hasResult = true;
       await this.#order.turnOf(result);
+      const canWinRace = result.start.type !== "step" && call.ancestors.length === 0;
+      if (canWinRace) for (const other of this.#calls.keys()) other.isOvertaken = true;
       return result.value;
     } catch (error) {
-      if (this.#failures.has(call.name) && this.#failures.get(call.name) === error) throw error;
+      if (call.hasThrown) throw error;
       call.cutAncestorsShort();
       this.#halt(error);
       throw error;
@@ -178,13 +191,17 @@ export class JobSteps implements StepMethods {
   }
 
   /** Returns the error. */
-  #noteFailure({ name, innerNames }: StepCall, error: unknown): unknown {
+  #noteFailure(call: StepCall, error: unknown): unknown {
+    const { name, innerNames } = call;
+    call.hasThrown = true;
     // If something else has thrown first, the handler may never get to await this step.
     const isInterrupted = this.delivery.halt !== null || this.delivery.abortReason !== null;
     if (isInterrupted || this.#hasHandlerThrown || this.#failures.size > 0) excuseRejectionsWith(error);
     // The handler may try the step again.
     for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
-    this.#failures.set(name, error);
+    // A handler that aborts the loser of a race does so in every delivery, so it may go on without that step.
+    const isAbortedLoser = call.isOvertaken && (error as Error | null)?.name === "AbortError";
+    if (!isAbortedLoser) this.#failures.set(name, error);
     return error;
   }
 
@@ -208,7 +225,7 @@ export class JobSteps implements StepMethods {
 
   /** Returns the record that counts. A value is stored even after the lease is lost, but the handler does not get it then. */
   async #store(call: StepCall, step: NewStep): Promise<KnownStep> {
-    const stored = await permanentIfRefused(step.name, this.#log.store({ ...step, outer: call.outerName }));
+    const stored = await permanentIfRefused(step.name, this.#log.store({ ...step, seen: call.seen, outer: call.outerName }));
     this.#requireLease();
     if (stored === null) throw this.#reasonToStop;
     return stored;
@@ -245,7 +262,10 @@ export class JobSteps implements StepMethods {
 
   #noteResponse(): void {
     for (const call of this.#reservations) {
-      if ((this.#records.find("value", call.name) ?? this.#records.find("start", call.name)) !== undefined) this.#reservations.delete(call);
+      const value = this.#records.find("value", call.name);
+      if (value !== undefined || this.#records.find("start", call.name) !== undefined) this.#reservations.delete(call);
+      // A delivery that had lost its lease may store a step that this one is still running. Its value counts, before any later result.
+      if (value !== undefined) call.abandon();
     }
     this.#parked.noteResponse();
     if (this.delivery.abortReason !== null) this.#noteActivity();
@@ -266,14 +286,14 @@ export class JobSteps implements StepMethods {
     const isBlocked = [...this.#calls.keys()].every((call) => blocked.has(call) || call.hasResult);
     if (delivery.abortReason !== null) this.#halt(delivery.abortReason);
     else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
-    else if (this.#order.isHolding) this.#awaitMissingResult();
+    else if (this.#order.isHolding) this.#awaitMissingCalls();
     else if (isBlocked) this.#afterQuiet(this.deps.sleepAfterMs, ({ isReporting }) => void this.#sleep(isReporting));
   }
 
-  #awaitMissingResult(): void {
-    // A delivery that had lost its lease may have stored a step that this one is still running. That value counts, and it comes first.
-    for (const call of this.#calls.keys()) if (this.#records.find("value", call.name) !== undefined) call.abandon();
-    this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => this.#order.skip());
+  #awaitMissingCalls(): void {
+    this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => {
+      this.#order.skip({ isStepRunning: this.#reservations.size > 0 });
+    });
   }
 
   #afterQuiet(quietMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
@@ -294,6 +314,7 @@ export class JobSteps implements StepMethods {
     const { delivery } = this;
     if (delivery.abortReason !== null || this.#failures.size > 0) return this.#halt(delivery.abortReason ?? this.#explainFailure());
     const parked = this.#parked.calls;
+    const awaitsNoWait = parked.every(({ name }) => this.#waitPromises.get(name)?.isAwaited === false);
     const snooze = new SnoozeError(this.#parked.leftMs);
     delivery.haltWith(snooze);
     for (const call of parked) call.cutAncestorsShort();
@@ -306,7 +327,7 @@ export class JobSteps implements StepMethods {
     await letPromisesSettle();
 
     this.#warningIfStillWorking = interruptedWorkWarning(parked, this.deps.sleepAfterMs);
-    if (isReporting || wasInterrupted) this.#warnIfAsleep();
+    if (isReporting || awaitsNoWait || wasInterrupted) this.#warnIfAsleep();
     else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#warnIfAsleep());
   }
 

@@ -5,6 +5,11 @@ import type { Delivery } from "../core/delivery.ts";
 /** Undefined until a step runs, because tracking calls slows down all promises in some runtimes. Null in a browser, which cannot. */
 let currentCall: CallContext<StepCall> | null | undefined;
 
+export function isWithinStepOf(delivery: Delivery): boolean {
+  const call = currentCall?.getStore();
+  return call?.delivery === delivery && call.isRunning;
+}
+
 export class StepCall {
   /** The steps within whose functions this call was made, outermost first, as far as the runtime can tell. */
   readonly ancestors: readonly StepCall[];
@@ -16,12 +21,18 @@ export class StepCall {
   isCutShort = false;
   /** Its result is known, and waits for its turn. */
   hasResult = false;
+  /** The handler has got the result of a wait since this call, so the call may have lost a race. */
+  isOvertaken = false;
+  /** Its own function has thrown, which does not halt the delivery. */
+  hasThrown = false;
   /** Set while its function runs. */
   #abandon: (() => void) | null = null;
 
   constructor(
     readonly name: string,
-    private readonly delivery: Delivery,
+    /** What `StepOrder.seen` was when the call was made. */
+    readonly seen: number,
+    readonly delivery: Delivery,
     openCalls: Iterable<StepCall>,
   ) {
     const outer = currentCall?.getStore();

@@ -19,6 +19,8 @@ export interface NewStep {
   /** JSON text. */
   readonly value?: string | undefined;
   readonly ms?: number;
+  /** What `StepOrder.seen` was when the call was made. */
+  readonly seen?: number;
   /** The name of the step within whose function the call was made. */
   readonly outer?: string | undefined;
 }
@@ -164,7 +166,7 @@ export class StepLog {
 }
 
 function formatMarked({ value, ...members }: NewStep): string {
-  return withValue({ ...members, ordered: true }, value);
+  return withValue(members, value);
 }
 
 function formatUnmarked({ type, name, ms, value }: NewStep): string {

@@ -1,13 +1,14 @@
 /**
- * Gives a handler the results of its steps and waits one at a time, in the order of their places. Each result's consequences run before the
- * next is given. So every delivery of a job sees the same order, and a `Promise.race` has the same winner each time.
+ * Makes a replay see what the earlier deliveries saw, so that a `Promise.race` has the same winner each time.
  *
- * A result is *held* while an earlier one is missing, because the branch that asks for that one may still be in a pause. But the code may
- * also have changed, so that nothing ever asks. After some quiet, the missing results are therefore *skipped*. If the handler comes back to
- * them, as it does after a step that was added at its top, they are given in order again.
+ * - The handler gets its results one at a time, in the order of their places. Each result's consequences run before the next is given.
+ * - A result is *held* while a call is *missing* that an earlier delivery had made before it got that result. The branch that makes the
+ *   call may still be in a pause.
+ * - The code may also have changed, so that the call never comes. After some quiet, the missing calls are therefore *skipped*. If the
+ *   handler comes back to one, as it does after a step that was added at its top, the later ones are expected again.
  */
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
-import type { StepRecords, StepResult } from "./step-records.ts";
+import { type KnownStep, type StepRecords, type StepResult, seenBy } from "./step-records.ts";
 
 /** A result may pass through many layers of a program's async functions before it reaches a race or the next step. */
 const SETTLE_ROUNDS = 8;
@@ -17,6 +18,8 @@ const SETTLE_ROUNDS = 8;
  */
 const FIRST_SKIP_QUIET_MS = 1000;
 const SKIP_QUIET_MS = 250;
+/** Steps go before a wait in at most this many skips of a delivery, so that a signal is still seen within a few seconds. */
+const DEFERRALS_MAX = 10;
 
 interface Waiting {
   readonly result: StepResult;
@@ -26,9 +29,13 @@ interface Waiting {
 
 export class StepOrder {
   readonly #waiting: Waiting[] = [];
+  readonly #calledNames = new Set<string>();
+  readonly #skippedCalls = new Map<string, KnownStep>();
   readonly #givenPlaces = new Set<number>();
   #lastGivenPlace = -1;
+  #seen = 0;
   #hasSkipped = false;
+  #deferralCount = 0;
   #isGiving = false;
 
   /** `onIdle` is called when the handler has had every result that is not held, and has made the calls that follow directly from them. */
@@ -36,6 +43,11 @@ export class StepOrder {
     private readonly records: StepRecords,
     private readonly onIdle: () => void,
   ) {}
+
+  /** The mark for a call that is made now: one more than the highest place that the handler has been given. */
+  get seen(): number {
+    return this.#seen;
+  }
 
   /** Meaningful while the order is idle. */
   get isHolding(): boolean {
@@ -48,7 +60,7 @@ export class StepOrder {
 
   /** Whether the records have results after the one that the handler got last. */
   get isReplaying(): boolean {
-    return this.records.resultAfter(this.#lastGivenPlace) !== undefined;
+    return this.records.lastPlace > this.#lastGivenPlace;
   }
 
   /** How long the handler must have been quiet before `skip`. */
@@ -56,9 +68,15 @@ export class StepOrder {
     return this.#hasSkipped ? SKIP_QUIET_MS : FIRST_SKIP_QUIET_MS;
   }
 
-  /** Whether the handler has been given a later result before this one. */
-  wasSkipped({ place }: StepResult): boolean {
-    return this.#hasSkipped && place < this.#lastGivenPlace && !this.#givenPlaces.has(place);
+  wasSkipped(name: string): boolean {
+    return this.#skippedCalls.has(name);
+  }
+
+  noteCall(name: string): void {
+    this.#calledNames.add(name);
+    const skipped = this.#skippedCalls.get(name);
+    if (skipped === undefined) return;
+    for (const other of this.#skippedCalls.values()) if (seenBy(other) >= seenBy(skipped)) this.#skippedCalls.delete(other.name);
   }
 
   /** Resolves when it is this result's turn. */
@@ -67,10 +85,22 @@ export class StepOrder {
     return new Promise((resolve, reject) => this.#waiting.push({ result, resolve, reject }));
   }
 
-  /** Gives the earliest result that is held. */
-  skip(): void {
+  /**
+   * Gives up on the calls that the earliest result is held for. But a wait that seems to have lost a race lets steps go first, because the
+   * missing calls may come after a step that has been added to the winning branch.
+   */
+  skip({ isStepRunning }: { readonly isStepRunning: boolean }): void {
+    const [earliest] = this.#waiting;
+    if (earliest === undefined) return;
+    const heldStep = this.#waiting.find(({ result }) => result.start.type === "step");
+    const mayDefer = (heldStep !== undefined || isStepRunning) && this.#deferralCount < DEFERRALS_MAX;
+    if (mayDefer && this.#isUnusedWait(earliest.result)) {
+      this.#deferralCount += 1;
+      if (heldStep !== undefined) this.#give(heldStep);
+    } else {
+      for (const call of this.#missingBefore(earliest.result)) this.#skippedCalls.set(call.name, call);
+    }
     this.#hasSkipped = true;
-    this.#giveEarliest();
     this.wake();
   }
 
@@ -89,26 +119,35 @@ export class StepOrder {
     for (;;) {
       await letPromisesSettle();
       const [earliest] = this.#waiting.sort((left, right) => left.result.place - right.result.place);
-      if (earliest === undefined || this.#mustHold(earliest.result)) break;
-      this.#giveEarliest();
+      if (earliest === undefined || this.#missingBefore(earliest.result).length > 0) break;
+      this.#give(earliest);
     }
     this.#isGiving = false;
     this.onIdle();
   }
 
-  /** Looks at the result just before this one, and at the one that is due next. They differ only after a skip. */
-  #mustHold({ place }: StepResult): boolean {
-    const isMissing = (other: StepResult | undefined): boolean =>
-      other !== undefined && other.place < place && !this.#givenPlaces.has(other.place);
-    return isMissing(this.records.resultBefore(place)) || isMissing(this.records.resultAfter(this.#lastGivenPlace));
+  /** The calls within a step's function matter only to each other. Once the step is stored, they are never made again. */
+  #missingBefore({ place, start }: StepResult): KnownStep[] {
+    return this.records.calls.filter((call) => {
+      const isExpected = seenBy(call) <= place && (call.outer === undefined || call.outer === start.outer);
+      return isExpected && !this.#calledNames.has(call.name) && !this.#skippedCalls.has(call.name);
+    });
   }
 
-  #giveEarliest(): void {
-    const earliest = this.#waiting.shift();
-    if (earliest === undefined) return;
-    this.#lastGivenPlace = earliest.result.place;
-    this.#givenPlaces.add(earliest.result.place);
-    earliest.resolve();
+  /** Whether the handler has reached this wait as it did before, and no earlier delivery has made a call because of its result. */
+  #isUnusedWait({ place, start }: StepResult): boolean {
+    if (start.type === "step" || start.seen === undefined) return false;
+    const isReachedAsBefore = start.seen === 0 || this.#givenPlaces.has(start.seen - 1);
+    return isReachedAsBefore && !this.records.calls.some(({ seen }) => seen === place + 1);
+  }
+
+  #give(waiting: Waiting): void {
+    const { place } = waiting.result;
+    this.#waiting.splice(this.#waiting.indexOf(waiting), 1);
+    this.#givenPlaces.add(place);
+    this.#lastGivenPlace = place;
+    this.#seen = Math.max(this.#seen, place + 1);
+    waiting.resolve();
   }
 }
 

@@ -12,7 +12,7 @@ export const KINDS: Readonly<Record<JobStep["type"], StepKind>> = {
   elapsed: "end",
 };
 
-/** `index` is the record's position among those that count. */
+/** `index` is the record's position in the job's records. */
 export type KnownStep = JobStep & StepMarks & { readonly index: number };
 
 /** What a step or a wait returns to the handler. */
@@ -27,44 +27,46 @@ export interface StepResult {
 export class StepRecords {
   /** The first record of each kind and name, which is the one that counts. */
   readonly #first = new Map<string, KnownStep>();
-  /** In the order of their places. */
-  readonly #results: StepResult[] = [];
+  readonly #calls: KnownStep[] = [];
+  #count = 0;
+  #lastPlace = -1;
   #lastUnmarkedIndex = -1;
+
+  /** The record of each call that any delivery has made: a step's value, or a wait's start. */
+  get calls(): readonly KnownStep[] {
+    return this.#calls;
+  }
+
+  /** The highest place of a result, or -1. */
+  get lastPlace(): number {
+    return this.#lastPlace;
+  }
 
   find(kind: StepKind, name: string): KnownStep | undefined {
     return this.#first.get(`${kind} ${name}`);
   }
 
+  /** Ignores a record of a type that a later release has added. */
   add(record: JobStep & StepMarks): void {
     const kind = KINDS[record.type];
-    if (this.find(kind, record.name) !== undefined) return;
-    const known = { ...record, index: this.#first.size };
+    const known = { ...record, index: this.#count++ };
+    if (kind === undefined || this.find(kind, record.name) !== undefined) return;
     this.#first.set(`${kind} ${record.name}`, known);
-    if (kind !== "end" && known.ordered !== true) this.#lastUnmarkedIndex = known.index;
-    const start = kind === "end" ? this.find("start", record.name) : known;
-    const end = kind === "start" ? this.find("end", record.name) : known;
-    if (start !== undefined && end !== undefined) this.#results.push(resultOf(start, end));
+    if (kind !== "end") this.#calls.push(known);
+    if (kind !== "end" && known.seen === undefined) this.#lastUnmarkedIndex = known.index;
+    const isWaitOver = this.find("start", record.name) !== undefined && this.find("end", record.name) !== undefined;
+    if (kind === "value" || isWaitOver) this.#lastPlace = known.index;
   }
 
   /** Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record. */
   hasUnmarkedAfter({ index }: KnownStep): boolean {
     return this.#lastUnmarkedIndex > index;
   }
+}
 
-  /** Returns the last result before this place that the handler is expected to ask for. */
-  resultBefore(place: number): StepResult | undefined {
-    return this.#results.findLast((result) => result.place < place && this.#isExpected(result));
-  }
-
-  /** Returns the first result after this place that the handler is expected to ask for. */
-  resultAfter(place: number): StepResult | undefined {
-    return this.#results.find((result) => result.place > place && this.#isExpected(result));
-  }
-
-  /** The function of a stored step does not run again, so nothing asks for the results within it. */
-  #isExpected({ start: { outer } }: StepResult): boolean {
-    return outer === undefined || this.find("value", outer) === undefined;
-  }
+/** Returns the first place that the handler had not been given when it made this call. Without a mark, only the record's position tells. */
+export function seenBy({ seen, index }: KnownStep): number {
+  return seen ?? index + 1;
 }
 
 /** A step has only one record, which is both its start and its end. */

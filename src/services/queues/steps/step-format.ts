@@ -49,7 +49,11 @@ export function toStepRecord(step: NewStep): NewRecord {
 export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep {
   const members = membersOf(utf8Decoder.decode(body ?? undefined));
   const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
-  const marks = { ...(members.has("ordered") && { ordered: parse("ordered") }), ...(members.has("outer") && { outer: parse("outer") }) };
+  const marks = {
+    ...(members.has("ordered") && { ordered: parse("ordered") }),
+    ...(members.has("seen") && { seen: parse("seen") }),
+    ...(members.has("outer") && { outer: parse("outer") }),
+  };
   return { type: parse("type"), name: parse("name"), value: members.get("value") ?? null, ms: parse("ms"), ...marks, atMs: timestampMs };
 }
 
@@ -62,11 +66,12 @@ export function formatStepWithoutMarks({ type, name, value, ms, atMs }: StoredSt
   return formatStep({ type, name, value, ms, atMs });
 }
 
-function formatMembers({ type, name, value, ms, ordered, outer }: NewStep): string {
+function formatMembers({ type, name, value, ms, ordered, seen, outer }: NewStep): string {
   const members = [`"type":"${type}"`, `"name":${JSON.stringify(name)}`];
   if (value !== null) members.push(`"value":${value}`);
   if (ms !== null) members.push(`"ms":${ms}`);
   if (ordered === true) members.push('"ordered":true');
+  if (seen !== undefined) members.push(`"seen":${seen}`);
   if (outer !== undefined) members.push(`"outer":${JSON.stringify(outer)}`);
   return members.join(",");
 }

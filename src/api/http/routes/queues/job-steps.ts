@@ -25,6 +25,13 @@ const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, descr
 const Value = t.Optional(t.Unknown({ description: "Any JSON value of at most 1 MiB and 256 levels, which is stored as it is written" }));
 const WaitMs = t.Optional(t.Integer({ minimum: 0, maximum: STEP_WAIT_MS_MAX, description: "How long a `wait` or a `sleep` lasts" }));
 const markFields = {
+  seen: t.Optional(
+    t.Integer({
+      minimum: 0,
+      maximum: 1_000_000,
+      description: "When the handler made this call, it had been given no result from this position on. Only workers get this back",
+    }),
+  ),
   ordered: t.Optional(t.Boolean({ description: "The writer gives results in the order of the records. Only workers get this back" })),
   outer: t.Optional(
     t.String({
@@ -216,13 +223,21 @@ function readBatchItem(item: unknown, text: string): [ref: string, request: Step
   }
 }
 
-function toNewStep({ type, name, ms, ordered, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
+function toNewStep({ type, name, ms, ordered, seen, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
   const value = valueTextOf(name, text);
   const isWait = type === "wait" || type === "sleep";
   if (value !== null && type !== "step") throw invalidStep(type, name, "has a value; leave it out, since only the type step has one");
   if (isWait && ms === undefined) throw invalidStep(type, name, "has no ms; say how many milliseconds it lasts");
   if (!isWait && ms !== undefined) throw invalidStep(type, name, "has ms; leave it out, since only the types wait and sleep have that");
-  return { type, name, value, ms: ms ?? null, ...(ordered === true && { ordered }), ...(outer !== undefined && { outer }) };
+  return {
+    type,
+    name,
+    value,
+    ms: ms ?? null,
+    ...(ordered === true && { ordered }),
+    ...(seen !== undefined && { seen }),
+    ...(outer !== undefined && { outer }),
+  };
 }
 
 function invalidStep(type: string, name: string, problem: string): PicoError {
