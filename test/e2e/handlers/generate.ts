@@ -30,10 +30,23 @@ class Generator {
   }
 
   generate(): Case {
-    const program = this.seed % 2 === 0 ? this.#replayedRace() : this.#block({ depth: 0, mayFail: true });
+    const program = this.#program();
     const kill = this.#chance(0.4) && { killAfterMs: this.#between(50, KILL_AFTER_MS_MAX), isBegunByRelease: this.#chance(0.4) };
     const release = this.#chance(0.2) && { releaseAfterMs: this.#between(20, 1500) };
     return { seed: this.seed, program, ...kill, ...release };
+  }
+
+  #program(): Block {
+    if (this.seed % 2 === 0) return this.#replayedRace();
+    return this.seed % 20 === 1 ? this.#stoppedStep() : this.#block({ depth: 0, mayFail: true });
+  }
+
+  /** The signal comes when no other request would bring it to the worker. Random programs seldom have that. */
+  #stoppedStep(): Block {
+    const work: Step = { op: "step", name: this.#name("step"), ms: LONG_STEP_MS, reports: this.#chance(0.5) };
+    const stop: Leaf = { op: "wait", name: this.#name("wait"), ms: HOUR_MS, signal: this.#between(500, 2000) };
+    this.#longStepsLeft = 0;
+    return [{ ...this.#race({ depth: GROUP_DEPTH_MAX, mayFail: false }), branches: [[work], [stop]] }];
   }
 
   /** A changed winner shows only if both branches have ended before a replay. The slow step lets them end, and the sleep causes one. */
