@@ -31,6 +31,8 @@ export class JobOperator extends ClientActor {
     const ref = formatRef(refPrefixOf(QUEUE), originOf(this.#job));
     const found = await requests.ask("find", ` ${sent.label}`, (queues) => queues.jobs(QUEUE).find(ref));
     if (found.kind === "value") requests.outcomes.sawLookup(sent, found.value);
+    // The sender may have repeated the message during the lookup.
+    if (sent.sendCount !== 1) return;
     const action = prng.pick(["cancel", "retry", "retry"] as const);
     const mayHaveBeenCancelled = sent.requested.has("cancel");
     sent.requested.add(action);
