@@ -26,7 +26,9 @@ export class Sender extends ClientActor {
     const delayMs = prng.chance(this.options.delayChance) ? Math.round(prng.magnitude(100, 30_000)) : null;
     if (prng.chance(0.15)) return requests.send(requests.checker.plan(null), delayMs, false, prng.pick(UNIQUE_NAMES));
     if (prng.chance(0.2)) return requests.send(requests.checker.plan(null), delayMs, false);
-    if (this.#current?.isStored === true && prng.chance(REPEAT_CHANCE)) this.stage.world.trace.count("queue gets a duplicate");
+    // A cancel frees the id, so a repeat after one would be a new job.
+    const mayRepeat = this.#current?.isStored === true && !this.#current.requested.has("cancel");
+    if (mayRepeat && prng.chance(REPEAT_CHANCE)) this.stage.world.trace.count("queue gets a duplicate");
     else if (this.#current?.isStored !== false) this.#current = requests.checker.plan(`${this.name} ${prng.below(KEYS)}`);
     if (this.#current !== null) await requests.send(this.#current, delayMs, true);
   }
