@@ -104,7 +104,8 @@ def test_a_signal_stops_a_step_that_hangs_which_then_neither_fails_the_job_nor_r
         runs.append(1)
         await asyncio.to_thread(wait_until, job.steps)
         await job.signal_async("stop", "stopped")
-        await asyncio.sleep(HOUR)
+        await asyncio.sleep(WAIT_SECONDS_MAX)
+        runs.append("not stopped")
 
     async def handler(job):
         attempts.append(job.attempt)
