@@ -49,7 +49,7 @@ def step(name, **marks):
 
 
 def wait(name, ms=HOUR * 1000):
-    return {"type": "wait", "name": name, "ms": ms, "ordered": True}
+    return {"type": "wait", "name": name, "ms": ms, "seen": 0}
 
 
 def signal(name):
@@ -75,11 +75,34 @@ def test_a_branch_with_a_pause_wins_its_race_again(queue, job, store):
         await asyncio.sleep(0.1)
         return await job.step_async("pack", int)
 
-    store(wait("cancel"), step("pack", ordered=True), signal("cancel"))
+    store(wait("cancel"), step("pack", seen=0), signal("cancel"))
     assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), prepare(job))) == "pack"
 
 
-@pytest.mark.parametrize(("marks", "winner"), [({}, "stop"), ({"ordered": True}, "pack")], ids=["begun by 0.6.0", "marked"])
+@pytest.mark.usefixtures("never_skips")
+def test_a_race_that_is_awaited_after_a_pause_keeps_its_winner(queue, job, store):
+    async def handler(job):
+        tasks = [asyncio.create_task(job.wait_for_async("cancel")), asyncio.create_task(job.step_async("pack", int))]
+        await asyncio.sleep(0.3)
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return await job.step_async("refund" if tasks[0] in done else "ship", int)
+
+    store(wait("cancel"), step("pack", seen=0), signal("cancel"), step("ship", seen=2))
+    assert result_of(queue, job, handler) == "ship"
+
+
+def test_a_step_that_is_added_to_the_winning_branch_keeps_the_winner(queue, job, store, monkeypatch):
+    monkeypatch.setattr(order, "DEFERRALS_MAX", 10_000)
+
+    async def prepare(job):
+        await job.step_async("added", int)
+        return await job.step_async("pack", int)
+
+    store(wait("cancel"), step("pack", seen=0), signal("cancel"))
+    assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), prepare(job))) == "pack"
+
+
+@pytest.mark.parametrize(("marks", "winner"), [({}, "stop"), ({"seen": 0}, "pack")], ids=["begun by 0.6.0", "marked"])
 def test_a_signal_without_a_start_keeps_its_place_only_before_unmarked_records(queue, job, store, marks, winner):
     store(signal("cancel"), step("pack", **marks))
     assert result_of(queue, job, lambda job: race(job.step_async("pack", int), job.wait_for_async("cancel"))) == winner
@@ -133,7 +156,7 @@ def test_no_step_starts_after_one_has_timed_out(queue, job):
 
 
 def test_a_result_that_the_code_no_longer_asks_for_is_skipped(queue, job, store):
-    store(step("removed", ordered=True), step("kept", ordered=True))
+    store(step("removed", seen=0), step("kept", seen=1))
     assert result_of(queue, job, lambda job: job.step("kept", int)) == "kept"
 
 
@@ -148,7 +171,7 @@ def test_a_replay_does_not_wait_for_the_steps_within_a_stored_step(start_proxy, 
     proxy = start_proxy()
     assert result_of(Client(proxy.url).queue(queue.name), job, handler) == 0
     records = [json.loads(request.body)["step"] for request in proxy.requests if '"step":' in request.body]
-    assert [(record["ordered"], record.get("outer")) for record in records] == [(True, "outer"), (True, None)]
+    assert [(record["seen"], record.get("outer")) for record in records] == [(0, "outer"), (0, None)]
 
 
 def test_a_job_stays_awake_for_its_handlers_own_work(queue, job):

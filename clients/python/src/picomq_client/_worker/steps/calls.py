@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Literal, get_args
 
 from ..._concurrency.loops import schedule_unless_closed
+from ..._json import Document
 
 #: A step goes through `reading`, `ready`, `running`, `storing` and `held`. A wait is `parked` between storing its start and its end.
 #: A call whose result an earlier delivery has stored goes straight to `held`, where it waits for its turn.
@@ -54,13 +55,18 @@ class Call:
         self.inner_names: list[str] = []
         #: A call within its function has been halted. If the function catches that, what it returns is only a part of its value.
         self.is_cut_short = False
+        #: What `Order.seen` was when the call was made.
+        self.seen = 0
+        #: The handler has got the result of a wait while this step was running, so the step may have lost a race.
+        self.is_overtaken = False
         #: How long a wait lasts.
         self.milliseconds = 0
         #: While it is parked, when its wait is over by the server's clock.
         self.parked_until = 0.0
-        #: While it is held, its result and the place of that in the records.
+        #: While it is held, its result, the place of that in the records, and the record of a step's value or a wait's start.
         self.result = Result(None)
         self.place = 0
+        self.start: Document = {}
         self._replies: queue.SimpleQueue[Reply] = queue.SimpleQueue()
         self._async_replies: asyncio.Queue[Reply] = asyncio.Queue()
 

@@ -98,12 +98,13 @@ class Delivery:
                 self._refuse(call, error)
                 return
             self._used_names.add(call.name)
-            self._order.cancelled_names.discard(call.name)
             for ancestor in call.ancestors:
                 ancestor.inner_names.append(call.name)
-            self._look_up(call)
-            if follows_own_work and call.phase == "held" and self._order.was_skipped(call.place):
+            if follows_own_work and self._order.was_skipped(call.name):
                 self._warnings.late_call(call.name)
+            call.seen = self._order.seen
+            self._order.note_call(call.name)
+            self._look_up(call)
 
     def store_value(self, call: Call, value: object) -> None:
         """Call it if a step's function has returned."""
@@ -138,7 +139,6 @@ class Delivery:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
         with self._event():
             self._give_up(call)
-            self._order.cancelled_names.add(call.name)
             self._turns.note_awake(call)
             # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
             if call.type == "step" and not self._turns.explains_cancel_of(call):
@@ -167,8 +167,11 @@ class Delivery:
             self._state = "draining"
             self._warnings.note_handler_end()
             self._advance()
+            # The next delivery needs the values of the steps that are running, unless they have lost a race.
+            if was_halted or self._failures:
+                self._changed.wait_for(lambda: not self._log.writes and all(step.is_overtaken for step in self._calls.that_are("running")))
             # A handler that has given up on a step, for example after a timeout of its own, must not keep its job while that hangs.
-            timeout = None if was_halted or self._failures else self._lease.milliseconds / 1000
+            timeout = self._lease.milliseconds / 1000
             if not self._changed.wait_for(lambda: not self._calls and not self._log.writes, timeout):
                 self._halt_with(checks.handler_ended())
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
@@ -236,6 +239,7 @@ class Delivery:
         self._log.store(call, record_type, **members)
 
     def _hold(self, call: Call, start: Document, end: Document) -> None:
+        call.start = start
         call.place = max(start["index"], end["index"])
         call.result = Result(call.default if end["type"] == "elapsed" else end.get("value"))
         self._calls.move(call, "held")
@@ -244,6 +248,9 @@ class Delivery:
         self._order.note_given(call.place)
         self._calls.move(call, None)
         self._quiet.note_activity()
+        if call.type != "step" and not call.ancestors:
+            for step in self._calls.that_are("running"):
+                step.is_overtaken = True
         call.reply(call.result)
         self._turns.begin(call, len(self._calls))
 
@@ -312,27 +319,35 @@ class Delivery:
         self._changed.notify_all()
 
     def _give_next_result(self) -> float:
-        while held := self._calls.that_are("held"):
-            call = min(held, key=lambda each: each.place)
+        while held := sorted(self._calls.that_are("held"), key=lambda each: each.place):
+            call = held[0]
+            is_step_running = self._calls.count("ready", "running", "storing") > 0
             if (seconds := self._turns.seconds_before(call)) > 0:
                 return seconds
-            if not self._order.must_hold(call.place) or self._may_skip_to(call):
+            if self._is_behind_running_step(call):
+                return math.inf
+            if not self._order.must_hold(call):
                 self._give(call)
-            elif self.halt is not None or (self._state == "draining" and self._calls.count("running") == 0):
+            elif self.halt is not None or (self._state == "draining" and not is_step_running):
                 # Out of its order, the result could let the wrong branch win a race.
                 self._refuse(call, self.halt or checks.handler_ended())
+            elif self._quiet.has_lasted(max(self._order.skip_quiet_seconds(), self._deps.sleep_after or 0)):
+                self._quiet.note_activity()
+                if (released := self._order.skip(held, is_step_running)) is not None:
+                    self._give(released)
             else:
                 return TICK_SECONDS
         return math.inf
 
-    def _may_skip_to(self, call: Call) -> bool:
-        if not self._quiet.has_lasted(max(self._order.skip_quiet_seconds(), self._deps.sleep_after or 0)):
-            return False
-        # A delivery that had lost its lease may have stored a step that this one is still running. That result comes first, unless the
-        # step's function is itself waiting.
-        waiting_steps = {ancestor for each in self._calls.that_are("held", "parked") for ancestor in each.ancestors}
-        values = (self._records.find("value", step.name) for step in self._calls.that_are("running") if step not in waiting_steps)
-        return not any(value is not None and value["index"] < call.place for value in values)
+    def _is_behind_running_step(self, call: Call) -> bool:
+        """A delivery that had lost its lease may have stored a step that this one is still running, and cannot abandon."""
+        for step in self._calls.that_are("running"):
+            value = self._records.find("value", step.name)
+            is_earlier = value is not None and value["index"] < call.place
+            # A function that is itself waiting could never end.
+            if is_earlier and not any(step in each.ancestors for each in self._calls.that_are("held", "parked")):
+                return True
+        return False
 
     def _begin_ready_calls(self) -> float:
         """After the last result's turn, all waits of a race have been called, and a task that has lost it has been cancelled."""

@@ -143,7 +143,7 @@ class StepLog:
         members = {"type": encode_json(write.record_type), "name": encode_json(write.call.name), **write.members}
         # A node of 0.6.0 rejects the marks.
         if self._takes_marks:
-            members["ordered"] = b"true"
+            members["seen"] = encode_json(write.call.seen)
             if write.call.ancestors:
                 members["outer"] = encode_json(write.call.ancestors[-1].name)
         return json_object(members)

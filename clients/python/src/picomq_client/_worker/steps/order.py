@@ -1,63 +1,85 @@
-"""Decides which result a handler may get next. Every delivery sees the order of the records, so a race has the same winner each time.
+"""Makes a replay see what the earlier deliveries saw, so that a race has the same winner each time.
 
-A result is *held* while an earlier one is missing, because the branch that asks for that one may still be in a pause. But the code may also
-have changed, so that nothing ever asks. After some quiet, the missing results are therefore *skipped*. If the handler comes back to them,
-as it does after a step that was added at its top, they are given in order again.
+- The handler gets its results in the order of their places.
+- A result is *held* while a call is *missing* that an earlier delivery had made before it got that result. The branch that makes the call
+  may still be in a pause.
+- The code may also have changed, so that the call never comes. After some quiet, the missing calls are therefore *skipped*. If the handler
+  comes back to one, as it does after a step that was added at its top, the later ones are expected again.
 """
 
 from __future__ import annotations
 
-import bisect
-
-from .records import Records, StoredResult
+from .calls import Call
+from .records import RecordedCall, Records
 
 #: A skip too early changes the winner of a race, and a late one costs only time. So the first allows for a pause that takes much longer
 #: than it did in the earlier delivery. After it the code is known to have changed.
 FIRST_SKIP_QUIET_SECONDS = 1.0
 SKIP_QUIET_SECONDS = 0.25
+#: Steps go before a wait in at most this many skips of a delivery, so that a signal is still seen within a few seconds.
+DEFERRALS_MAX = 10
 
 
 class Order:
     def __init__(self, records: Records) -> None:
-        #: The calls that the handler has cancelled. No result waits for theirs.
-        self.cancelled_names: set[str] = set()
+        #: The mark for a call that is made now: one more than the highest place that the handler has been given.
+        self.seen = 0
         self._records = records
+        self._called_names: set[str] = set()
+        self._skipped: dict[str, RecordedCall] = {}
         self._given_places: set[int] = set()
         self._last_given_place = -1
         self._has_skipped = False
+        self._deferral_count = 0
 
     def is_replaying(self) -> bool:
         """Whether the records have results after the one that the handler got last."""
-        return self._result_after(self._last_given_place) is not None
+        return self._records.last_place > self._last_given_place
 
     def skip_quiet_seconds(self) -> float:
         return SKIP_QUIET_SECONDS if self._has_skipped else FIRST_SKIP_QUIET_SECONDS
 
-    def must_hold(self, place: int) -> bool:
-        """Looks at the result just before this one, and at the one that is due next. They differ only after a skip."""
-        others = (self._result_before(place), self._result_after(self._last_given_place))
-        return any(other is not None and other.place < place and other.place not in self._given_places for other in others)
+    def was_skipped(self, name: str) -> bool:
+        return name in self._skipped
 
-    def was_skipped(self, place: int) -> bool:
-        return self._has_skipped and place < self._last_given_place and place not in self._given_places
+    def note_call(self, name: str) -> None:
+        self._called_names.add(name)
+        if (skipped := self._skipped.get(name)) is not None:
+            self._skipped = {other.name: other for other in self._skipped.values() if other.seen < skipped.seen}
 
     def note_given(self, place: int) -> None:
-        self._has_skipped = self._has_skipped or self.must_hold(place)
         self._given_places.add(place)
         self._last_given_place = place
+        self.seen = max(self.seen, place + 1)
 
-    def _result_before(self, place: int) -> StoredResult | None:
-        results = self._records.results
-        end = bisect.bisect_left(results, place, key=lambda result: result.place)
-        return next(filter(self._is_expected, reversed(results[:end])), None)
+    def must_hold(self, call: Call) -> bool:
+        return bool(self._missing_before(call))
 
-    def _result_after(self, place: int) -> StoredResult | None:
-        results = self._records.results
-        start = bisect.bisect_right(results, place, key=lambda result: result.place)
-        return next(filter(self._is_expected, results[start:]), None)
+    def skip(self, held: list[Call], is_step_running: bool) -> Call | None:
+        """Gives up on the calls that the first of `held` is held for. Returns the call that gets its result now, if any.
 
-    def _is_expected(self, result: StoredResult) -> bool:
-        """The function of a stored step does not run again, so nothing asks for the results within it."""
-        if result.name in self.cancelled_names or result.outer in self.cancelled_names:
+        A wait that seems to have lost a race lets steps go first, because the missing calls may come after a step that has been added to
+        the winning branch.
+        """
+        self._has_skipped = True
+        held_step = next((call for call in held if call.type == "step"), None)
+        may_defer = (held_step is not None or is_step_running) and self._deferral_count < DEFERRALS_MAX
+        if may_defer and self._is_unused_wait(held[0]):
+            self._deferral_count += 1
+            return held_step
+        self._skipped.update((missing.name, missing) for missing in self._missing_before(held[0]))
+        return held[0]
+
+    def _missing_before(self, call: Call) -> list[RecordedCall]:
+        """The calls within a step's function matter only to each other. Once the step is stored, they are never made again."""
+        outers = (None, call.start.get("outer"))
+        expected = (other for other in self._records.calls if other.seen <= call.place and other.name not in self._called_names)
+        return [other for other in expected if other.outer in outers and other.name not in self._skipped]
+
+    def _is_unused_wait(self, call: Call) -> bool:
+        """Whether the handler has reached this wait as it did before, and no earlier delivery has made a call because of its result."""
+        seen = call.start.get("seen")
+        if call.type == "step" or seen is None:
             return False
-        return result.outer is None or self._records.find("value", result.outer) is None
+        is_reached_as_before = seen == 0 or seen - 1 in self._given_places
+        return is_reached_as_before and not any(other.seen == call.place + 1 for other in self._records.calls)

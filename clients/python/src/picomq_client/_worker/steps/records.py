@@ -14,20 +14,24 @@ KINDS: dict[str, Kind] = {"step": "value", "wait": "start", "sleep": "start", "s
 
 
 @dataclass(frozen=True)
-class StoredResult:
+class RecordedCall:
+    """A call that some delivery has made, as a step's value or a wait's start shows."""
+
     name: str
-    #: The index of the record that has completed it: a step's value, or the later of a wait's start and end.
-    place: int
+    #: The first place that the handler had not been given when it made the call. Without a mark, only the record's position tells.
+    seen: int
     #: The step within whose function the call was made, if the record says so.
     outer: str | None
 
 
 class Records:
-    """Each record gets an `index`, which is its position among those that count."""
+    """Each record gets an `index`, which is its position in the job's records."""
 
     def __init__(self) -> None:
-        #: In the order of their places.
-        self.results: list[StoredResult] = []
+        self.calls: list[RecordedCall] = []
+        #: The highest place of a result. A place is the index of a step's value, or of the later of a wait's start and end.
+        self.last_place = -1
+        self._count = 0
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
         self._last_unmarked_index = -1
@@ -39,16 +43,17 @@ class Records:
         """Ignores a record of a type that a later release has added."""
         kind = KINDS.get(record["type"])
         name = record["name"]
+        index = self._count
+        self._count += 1
         if kind is None or (kind, name) in self._first:
             return
-        index = len(self._first)
         self._first[kind, name] = {**record, "index": index}
-        if kind != "end" and not record.get("ordered"):
-            self._last_unmarked_index = index
-        start = self.find("start", name) if kind == "end" else record
-        end = self.find("end", name) if kind == "start" else record
-        if start is not None and end is not None:
-            self.results.append(StoredResult(name, index, start.get("outer")))
+        if kind != "end":
+            self.calls.append(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
+            if "seen" not in record:
+                self._last_unmarked_index = index
+        if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
+            self.last_place = index
 
     def has_unmarked_after(self, record: Document) -> bool:
         """Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record."""

@@ -10,7 +10,9 @@ from .calls import Call, current_caller
 
 NAMES_SHOWN_MAX = 5
 #: After its job has gone to sleep, a handler has this long to notice before it counts as still working.
-CLEANUP_SECONDS = 0.1
+NOTICE_SECONDS = 0.1
+#: It has this long for its `finally` blocks.
+CLEANUP_SECONDS = 0.5
 
 
 class Warnings:
@@ -38,15 +40,15 @@ class Warnings:
     def note_call(self) -> None:
         """Call it at each step, wait and report. After a sleep, one from a branch that has not heard of it shows unfinished work."""
         is_cleanup = sys.exc_info()[1] is not None or any(wait.caller is current_caller() for wait in self._sleeping_for)
-        if not is_cleanup and (self._is_late() or not self._had_branches):
+        if not is_cleanup and (self._has_slept_for(NOTICE_SECONDS) or not self._had_branches):
             self._interrupted_work()
 
     def note_handler_end(self) -> None:
-        if self._had_branches and self._is_late():
+        if self._had_branches and self._has_slept_for(CLEANUP_SECONDS):
             self._interrupted_work()
 
-    def _is_late(self) -> bool:
-        return time.monotonic() - self._slept_at >= CLEANUP_SECONDS
+    def _has_slept_for(self, seconds: float) -> bool:
+        return time.monotonic() - self._slept_at >= seconds
 
     def _interrupted_work(self) -> None:
         if not self._sleeping_for:
