@@ -311,7 +311,7 @@ test("a signal for a duplicate deep in the backlog reaches the earlier job, whet
   for (const job of unread) originals.push(await queue.post(job));
   for (const [at, job] of [...taken, ...unread].entries()) {
     const duplicate = await queue.post(job);
-    expect(await queue.fates(duplicate)).toEqual(["ready"]);
+    expect(await queue.history()).not.toContain(duplicate);
     expect([await signal(queue, duplicate, "go", 1), await namesOf(queue, originals[at])]).toEqual([true, ["go"]]);
     expect(await queue.openOutput(await queue.post(job))).toBe(await queue.openOutput(originals[at]));
   }

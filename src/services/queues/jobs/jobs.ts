@@ -39,6 +39,7 @@ export class Jobs {
   ) {}
 
   async find(origin: JobOrigin): Promise<FoundJob> {
+    await this.dropIfDuplicate(origin);
     const found = await this.findLatest(origin);
     if (found !== null && (await this.#statusOf(found)) === "listed") return found.job;
     const { state } = this.context;
@@ -46,7 +47,7 @@ export class Jobs {
     return { state: "done", ended: state.history.find(origin), ...(duplicateOf !== null && { duplicateOf }) };
   }
 
-  /** Call it before giving a job something that would be lost if the queue later dropped that job as a duplicate. */
+  /** Call it before `state.originalOf`, which otherwise does not know a duplicate that lies deep in the backlog. */
   dropIfDuplicate(origin: JobOrigin): Promise<void> {
     return this.intake.duplicates.dropIfDuplicate(origin);
   }

@@ -22,6 +22,11 @@ export class Originals {
     return row === undefined ? null : originOfRow(row);
   }
 
+  /** Whether both the duplicate and its original are known to have output. */
+  isShared(duplicate: JobOrigin): boolean {
+    return this.#rows.has(formatRef("", duplicate));
+  }
+
   /** Whether the job that holds the id with this digest has output. */
   hasOutput(digest: string): boolean {
     const row = this.#rows.get(digest);
