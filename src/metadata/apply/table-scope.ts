@@ -35,6 +35,9 @@ export function changeTableExport(
 }
 
 /** Separates the columns and the table from the rest of an entry. */
-export function splitTableExport({ columns, table, backfill, ...rest }: StreamEntry): [TableExport, StreamEntry] {
-  return [{ ...(columns && { columns }), ...(table && { table }), ...(backfill && { backfill }) }, rest];
+export function splitTableExport({ columns, formerColumns, table, backfill, ...rest }: StreamEntry): [TableExport, StreamEntry] {
+  return [
+    { ...(columns && { columns }), ...(formerColumns && { formerColumns }), ...(table && { table }), ...(backfill && { backfill }) },
+    rest,
+  ];
 }

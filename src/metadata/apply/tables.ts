@@ -9,9 +9,18 @@
  * - A backfill's `remainingRecords` is at least the number of rows in stale files, whether those are in the table or waiting.
  */
 import type { Outcome } from "../commands/command.ts";
+import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isTableProgress, NO_PROGRESS, scopeIdOf } from "../state/file-export.ts";
-import { type Backfill, type ColumnSet, isStaleFile, NO_COLUMNS, type StoredColumn, type TablePointer } from "../state/table-export.ts";
+import {
+  type Backfill,
+  type ColumnSet,
+  type FormerColumns,
+  isStaleFile,
+  NO_COLUMNS,
+  type StoredColumn,
+  type TablePointer,
+} from "../state/table-export.ts";
 import type { ApplyContext } from "./context.ts";
 import { finishedFile, streamsOfScope } from "./files.ts";
 import { exportedStream, isRejection } from "./stream.ts";
@@ -20,6 +29,8 @@ import { changeTableExport, isDeletedScope, tableExportOf } from "./table-scope.
 /** A file waits for those of other segments for this share of the interval, so that they need only one snapshot. */
 const COMMIT_DELAY_SHARE = 1 / 5;
 const COMMIT_DELAY_MS_MAX = 60_000;
+/** For each column. More than one is needed only if its type changes again before a backfill has finished. */
+const FORMER_COLUMNS_MAX = 8;
 
 export function applySetColumns({ state }: ApplyContext, { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">): Outcome {
   const scope = tableExportOf(state, scopeId);
@@ -39,8 +50,19 @@ export function applySetColumns({ state }: ApplyContext, { type, scopeId, column
   if (isBackfill && scope.table !== undefined) {
     const backfill = { id: before.schemaId + 1, doneRecords: 0, remainingRecords: null, staleVersion: scope.table.version, error: null };
     changeTableExport(state, scopeId, { backfill, table: withFilesDue(scope.table) });
+    const formerColumns = list.flatMap((column) => formerColumnsOf(column, before, scope.formerColumns ?? []));
+    if (formerColumns.length > 0 && supports(state, "formerColumns")) changeTableExport(state, scopeId, { formerColumns });
   }
   return done();
+}
+
+/** A column that gets another field has none, because its values may have come from the wrong one. */
+function formerColumnsOf(column: StoredColumn, before: ColumnSet, known: FormerColumns): FormerColumns {
+  const previous = before.list.find(({ name, path }) => name === column.name && path === column.path);
+  if (previous === undefined) return [];
+  const older = known.filter(({ successorId }) => successorId === previous.id);
+  if (previous.id === column.id) return older;
+  return [previous, ...older].slice(0, FORMER_COLUMNS_MAX).map(({ id, type }) => ({ id, type, successorId: column.id }));
 }
 
 export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"finish_typed_file">): Outcome {

@@ -19,6 +19,10 @@ export type ColumnSet = ValueOf<typeof ColumnSet>;
 
 export const NO_COLUMNS: ColumnSet = { schemaId: 0, nextColumnId: FIRST_COLUMN_ID, list: [] };
 
+/** The columns that a backfill has replaced only to change their type, newest first. Its stale files may still have their values. */
+export const FormerColumns = list(struct({ id: varint, type: COLUMN_FIELDS.type, successorId: varint }));
+export type FormerColumns = ValueOf<typeof FormerColumns>;
+
 export const TablePointer = struct({
   /** The index of the command that started the table. It is part of the directory's name. */
   tableId: varint,
@@ -62,6 +66,8 @@ export function isStaleFile(key: string, backfill: Backfill): boolean {
 export interface TableExport {
   /** Absent until typed columns are first set. */
   readonly columns?: ColumnSet;
+  /** Absent until a backfill first changes the type of a column. */
+  readonly formerColumns?: FormerColumns;
   /** Absent until the format is first `iceberg`. It stays if the format changes. */
   readonly table?: TablePointer;
   /** The table's latest backfill, also after it has finished. */

@@ -124,12 +124,26 @@ export class Files implements FileService {
   async setColumns(name: string, columns: readonly TypedColumn[], isBackfill = false): Promise<void> {
     await this.checkTypePaths(name, { columns, isBackfill });
     const current = this.columnsOf(name);
+    if (isBackfill) await this.#prepareTypeChanges(name, current, columns);
     if (isBackfill) await this.#startBackfill(name, columns);
     else await this.#changeColumns(name, current, columns);
     const dropped = current.filter((known) => columns.every((column) => column.name !== known.name));
     if (dropped.length === 0) return;
     const fields = { stream: name, columns: formatColumns(dropped) };
     this.deps.log.warn("dropped the columns that the new list leaves out; if you need them, add them again and backfill the table", fields);
+  }
+
+  async #prepareTypeChanges(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
+    const { clock, log, metadata } = this.deps;
+    const changed = columns.filter((column) =>
+      current.some((known) => known.name === column.name && known.path === column.path && known.type !== column.type),
+    );
+    if (changed.length === 0) return;
+    if (hasFeature(metadata.view, "formerColumns")) await enableFeature(metadata, "formerColumns", clock);
+    else {
+      const problem = "a node runs an older version, so a column whose type changes loses the values that it took from an earlier field";
+      log.warn(`${problem}; if it had one, backfill a column for that field`, { stream: name, columns: formatColumns(changed) });
+    }
   }
 
   async #changeColumns(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {

@@ -306,7 +306,7 @@ export class TableCommitter {
 
   /** Returns null if a backfill finds no stale file in the table. */
   async #rewrite(
-    { scopeId, pointer: { version }, columns, backfill, framedParts, directory }: Table,
+    { scopeId, pointer: { version }, columns, formerColumns, backfill, framedParts, directory }: Table,
     watch: Watch,
   ): Promise<Rewrite | null> {
     const { deps } = this;
@@ -321,7 +321,12 @@ export class TableCommitter {
     if (remainingRecords !== backfill.remainingRecords) {
       await this.#propose({ type: "count_backfill", scopeId, backfillId: backfill.id, version, remainingRecords });
     }
-    return remainingRecords === 0 ? null : backfillFiles(deps, directory, plan, { ...options, backfill });
+    if (remainingRecords === 0) return null;
+    const withFormer = columns.list.map((column) => ({
+      ...column,
+      former: formerColumns.filter((each) => each.successorId === column.id),
+    }));
+    return backfillFiles(deps, directory, plan, { ...options, columns: withFormer, backfill });
   }
 
   #noteUpkeepFailure(message: string, { location }: TableDirectory, error: unknown): void {

@@ -3,7 +3,7 @@
 import { isDeletedScope, tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { originalName } from "../../metadata/state/final-export.ts";
-import { type Backfill, type ColumnSet, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
+import { type Backfill, type ColumnSet, type FormerColumns, NO_COLUMNS, type TablePointer } from "../../metadata/state/table-export.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { byName, type SettingValue, storedValue } from "../../wire/setting.ts";
 import { FORMAT_SETTINGS } from "../../wire/stream-settings.ts";
@@ -20,6 +20,7 @@ export interface Table {
   readonly isDeleted: boolean;
   readonly pointer: TablePointer;
   readonly columns: ColumnSet;
+  readonly formerColumns: FormerColumns;
   readonly backfill: Backfill | undefined;
   readonly framedParts: readonly RecordPart[];
   /** The settings that decide how its records are decoded, by name. */
@@ -36,7 +37,7 @@ export function findTable(
   const scope = tableExportOf(metadata.view, scopeId);
   if (scope?.table === undefined) return null;
   const name = originalName(scope.name);
-  const { table: pointer, columns = NO_COLUMNS, backfill, settings } = scope;
+  const { table: pointer, columns = NO_COLUMNS, formerColumns = [], backfill, settings } = scope;
   const directory = new TableDirectory(store, tableDirectory(name, metadata.clusterIdentity, pointer.tableId));
   const formats = byName(FORMAT_SETTINGS, (setting) => storedValue(setting, settings));
   return {
@@ -45,6 +46,7 @@ export function findTable(
     isDeleted: isDeletedScope(scope),
     pointer,
     columns,
+    formerColumns,
     backfill,
     framedParts: framedPartsOf(settings),
     formats,

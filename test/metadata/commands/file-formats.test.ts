@@ -38,4 +38,8 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   const withBackfill = { kind: "stream", entry: { ...withTable.entry, backfill } };
   expect(encodeRowValue(withBackfill).toHex()).toBe(`${tableHex.slice(0, -2)}2101040109020000`);
   expect(decodeRow("s7", encodeRowValue(withBackfill))).toEqual(withBackfill);
+
+  const withFormer = { kind: "stream", entry: { ...withTable.entry, formerColumns: [{ id: 101, type: "long", successorId: 102 }] } };
+  expect(encodeRowValue(withFormer).toHex()).toBe(`${tableHex.slice(0, -2)}230165026600`);
+  expect(decodeRow("s7", encodeRowValue(withFormer))).toEqual(withFormer);
 });

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
+import { noted } from "../../support/noted-log.ts";
 import { avroRecord, FakeRegistry, framed } from "../schemas/fake-registry.ts";
 import { startTableStage } from "./table-stage.ts";
 
@@ -138,6 +139,43 @@ test.each([
   await stage.setColumns("amount=net:long");
   await startHalfFilled(stage, { net: 10 });
   await stage.setColumns("amount=gross:long", isBackfill);
+  stage.store.fault = null;
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual(expected);
+});
+
+test.each([
+  ["long", "double", 10, 10],
+  ["decimal(6,2)", "double", -0.05, -0.05],
+  ["decimal(6,2)", "long", 7, 7n],
+  ["string", "long", "12", 12n],
+  ["json", "string", "tea", "tea"],
+  ["date", "string", "2030-01-02", "2030-01-02"],
+  ["timestamp", "string", "1969-12-31T23:59:59.000001Z", "1969-12-31T23:59:59.000001Z"],
+  ["double", "long", 1.5, null],
+])("a change from %s to %s converts the value %j of a renamed field, or counts a misfit", async (from, to, net, expected) => {
+  using stage = await startTableStage();
+  await stage.setColumns(`amount=net:${from}`);
+  await stage.append({ net }, {});
+  await stage.flush();
+  await stage.setColumns(`amount=gross:${from}`);
+  await stage.setColumns(`amount=gross:${to}`, true);
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual([expected, null]);
+  expect((await stage.status())?.misfits?.amount).toBe(expected === null ? 1 : 0);
+});
+
+test.each([
+  ["outlast two changes of type and a restart", "amount=gross:double", [10, 10]],
+  ["go if the field changes with the type", "amount=total:double", [null, null]],
+])("the values of a renamed field %s", async (_outcome, last, expected) => {
+  using stage = await startTableStage();
+  await stage.setColumns("amount=net:long");
+  await startHalfFilled(stage, { net: 10 });
+  await stage.setColumns("amount=gross:long");
+  await stage.setColumns("amount=gross:decimal(20,2)", true);
+  await stage.setColumns(last, true);
+  await stage.restart();
   stage.store.fault = null;
   await finish(stage);
   expect(await column(stage, "amount")).toEqual(expected);
@@ -297,12 +335,26 @@ test.each(["turned off", "lost"])("a row that keeps its JSON is a misfit in @typ
   expect(await stage.status()).toMatchObject({ misfits: { kind: 2, amount: 0, type: 2 } });
 });
 
-test("while a node of 0.4.0 is live, a column for @type is accepted only where it is a field of plain JSON", async () => {
-  using stage = await startTableStage();
+async function registerOlderNode(stage: Stage, commandVersion: number): Promise<void> {
   const node = { nodeId: 2, nodeEpoch: 1 };
   const terms = { addresses: NO_ADDRESSES, wal: { kind: "local", description: "older" }, slots: 0, failoverTimeoutMs: 600_000 } as const;
-  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion: 10, replaces: null })]);
+  const payload = encodeBatch([encodeCommand({ type: "register", node, ...terms, commandVersion, replaces: null })]);
   await settled(stage.sql.insertBatch({ rowId: "1".repeat(32), proposer: node, batch: 0, payload, fences: [] }));
+}
+
+test("while a node of 0.6.0 is live, a change of type stores no former column, and warns of that", async () => {
+  const { log, lines } = noted();
+  using stage = await startTableStage({ log });
+  await registerOlderNode(stage, 12);
+  await stage.setColumns("amount:long");
+  await stage.setColumns("amount:double", true);
+  expect(stage.table().formerColumns).toEqual([]);
+  expect(lines.filter(({ text }) => text.includes("loses the values"))).toMatchObject([{ fields: { columns: "amount:double" } }]);
+});
+
+test("while a node of 0.4.0 is live, a column for @type is accepted only where it is a field of plain JSON", async () => {
+  using stage = await startTableStage();
+  await registerOlderNode(stage, 10);
   await stage.setColumns("@type:string", true);
   expect(await stage.status()).toMatchObject({ backfill: { hasOlderNode: true } });
   await finish(stage);

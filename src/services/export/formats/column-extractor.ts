@@ -3,6 +3,7 @@ import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
+import { jsonOfValue } from "../../values/column-json.ts";
 import { type ColumnValue, type Converter, converterOf, isBlank } from "../../values/column-values.ts";
 import { commonValue } from "../../values/common-values.ts";
 import { FieldFinder, type FieldRange } from "../../values/field-finder.ts";
@@ -11,6 +12,8 @@ import type { FileRecord } from "./columns.ts";
 export interface FileColumn extends TypedColumn {
   /** The field id in Parquet and Iceberg. */
   readonly id: number;
+  /** For a backfill: the ids and types that the column had before its type changed. */
+  readonly former?: readonly Pick<FileColumn, "id" | "type">[];
 }
 
 export type ExtractedRecord = Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
@@ -85,7 +88,7 @@ export class ColumnExtractor {
       const isPresent = text !== null && hasValue(text, slot.field);
       const isAbsent = text !== null && slot.field.start >= slot.field.end;
       let value = isPresent ? valueIn(text, slot) : null;
-      if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id);
+      if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id) ?? convertFormerValue(slot, earlierValues);
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;
       this.#values[slot.position] = value;
     }
@@ -96,6 +99,19 @@ export class ColumnExtractor {
     const text = decodeUtf8(body);
     return text !== null && this.#finder.find(text) ? text : null;
   }
+}
+
+/** Converts the value that a row had before the column's type changed, and counts a misfit if the new type cannot hold it. */
+function convertFormerValue(slot: Slot, earlierValues: (columnId: number) => ColumnValue | null): ColumnValue | null {
+  for (const { id, type } of slot.column.former ?? []) {
+    const earlier = earlierValues(id);
+    if (earlier === null) continue;
+    const json = jsonOfValue(type, earlier);
+    const value = slot.convert(json);
+    if (value === null && !isBlank(json)) slot.misfitCount += 1;
+    return value;
+  }
+  return null;
 }
 
 function hasValue(text: string, { start, end }: FieldRange): boolean {
