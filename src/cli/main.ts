@@ -6,7 +6,7 @@ import { fileDescriptorDestination } from "../lib/telemetry/log.ts";
 import { type StartNode, startNode } from "../node/node.ts";
 import { formatError } from "./framework/format-error.ts";
 import { LogBuffer } from "./framework/log-buffer.ts";
-import { standardInput, standardOutput } from "./framework/standard-streams.ts";
+import { hasControllingTerminal, standardInput, standardOutput } from "./framework/standard-streams.ts";
 import { runProgram } from "./program.ts";
 
 /** Client commands write directly, and block if the reader is slow. */
@@ -47,6 +47,7 @@ void runProgram(process.argv.slice(2), {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => listener(signal));
   },
   onReloadSignal: (listener) => process.on("SIGHUP", listener),
+  hasControllingTerminal,
   exitImmediately: (code) => process.exit(code),
   startNode: startServer,
   readMemoryLimit,

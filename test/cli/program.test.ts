@@ -165,6 +165,23 @@ test("a signal during startup sets the stop timeout, and stops the node once it 
   expect(self.printed).toEqual(["shutting down"]);
 });
 
+test.each([
+  ["is logged and ignored by a service", false],
+  ["keeps its default on a terminal", true],
+])("without TLS, SIGHUP %s", async (_outcome, hasTerminal) => {
+  const listeners: (() => void)[] = [];
+  const self = Object.assign(new FakeProcess(async () => nodeThat()), {
+    onReloadSignal: (listener: () => void) => void listeners.push(listener),
+    hasControllingTerminal: () => hasTerminal,
+  });
+  const ended = runProgram(["serve"], self);
+  await self.whenStartIsRequested();
+  for (const listener of listeners) listener();
+  expect([listeners.length, self.errorText.includes("ignoring SIGHUP")]).toEqual(hasTerminal ? [0, false] : [1, true]);
+  self.signal("SIGTERM");
+  expect(await ended).toBe(0);
+});
+
 test("a signal during startup aborts it", async () => {
   const self = new FakeProcess(
     (_settings, _log, stopping) => new Promise((_, reject) => stopping.addEventListener("abort", () => reject(new Error("cut short")))),

@@ -18,6 +18,8 @@ export interface ServeProcess {
   onStopSignal(listener: (signal: string) => void): void;
   /** Calls `listener` at each SIGHUP, which then no longer ends the process. Absent if the process receives no such signal. */
   onReloadSignal?(listener: () => void): void;
+  /** Whether a SIGHUP may mean that the terminal has closed. Absent if it cannot. */
+  hasControllingTerminal?(): boolean;
   /** Ends the process without waiting for anything. */
   exitImmediately(exitCode: number): void;
   /** Times the gap between signals, and the deadline of a stop during startup. */

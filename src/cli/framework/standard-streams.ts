@@ -71,3 +71,13 @@ function writeSome(fileDescriptor: number, bytes: Uint8Array): Promise<number> {
     fs.write(fileDescriptor, bytes, 0, bytes.length, null, (error, count) => (error === null ? resolve(count) : reject(error)));
   });
 }
+
+/** Whether the process belongs to a terminal, even if its standard streams are redirected. */
+export function hasControllingTerminal(): boolean {
+  try {
+    fs.closeSync(fs.openSync("/dev/tty", "r"));
+    return true;
+  } catch {
+    return process.stdin.isTTY === true;
+  }
+}

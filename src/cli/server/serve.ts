@@ -3,7 +3,7 @@
  * for go to stdout; everything else is logged.
  *
  * The first SIGINT or SIGTERM stops the node gracefully. A second one exits immediately, which is safe because the next start
- * recovers as after a crash. SIGHUP reloads the TLS files; without any, it keeps its default of ending the process.
+ * recovers as after a crash. SIGHUP reloads the TLS files; without any, it ends only a node on a terminal, which may have closed.
  */
 
 import type { Logger } from "../../lib/telemetry/log.ts";
@@ -25,7 +25,7 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
   const stopping = new AbortController();
   const starting = start(settings, log, stopping.signal);
   starting.catch(() => {}); // Awaited below; a signal may come first.
-  if (settings.tls !== undefined)
+  if (settings.tls !== undefined) {
     self.onReloadSignal?.(
       () =>
         void starting.then(
@@ -33,6 +33,9 @@ export async function serve(settings: Settings, log: Logger, start: StartNode, s
           () => {},
         ),
     );
+  } else if (self.hasControllingTerminal?.() !== true) {
+    self.onReloadSignal?.(() => log.warn("ignoring SIGHUP, because there are no TLS files to reload; send SIGTERM to stop the node"));
+  }
   const first = await Promise.race([starting, stopSignal]);
   if (typeof first === "string") {
     stopping.abort();
