@@ -4,7 +4,7 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
-import { describeHold, printReply } from "./output.ts";
+import { describeHold, printReply, printWarning } from "./output.ts";
 
 const GC_HOLD_SECONDS_DEFAULT = 3600;
 
@@ -45,6 +45,7 @@ async function gc(call: CommandCall): Promise<number> {
   const wasHeld = isRelease && (await client.gcHold()).body.heldUntilMs !== null;
   const reply = await client.setGcHold(isRelease ? { release: true } : { holdSeconds });
   await printReply(call, reply, ({ heldUntilMs }) => [`held=${describeHold(heldUntilMs)}`]);
+  printWarning(call, reply);
   if (!isRelease || wasHeld) return 0;
   call.self.errors.write("pico: no GC hold was active; if a backup relied on one, repeat the backup with a longer hold\n");
   return 1;

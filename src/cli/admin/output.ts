@@ -1,7 +1,7 @@
 /** Output formatting for the admin commands. */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { CommandCall } from "../framework/command-definition.ts";
-import { toOutputLines } from "../framework/terminal-text.ts";
+import { toOutputLines, toPlainLine } from "../framework/terminal-text.ts";
 import type { AdminReply } from "./client.ts";
 
 /** Prints the response as JSON with `--json`, and as the lines from `toLines` otherwise. */
@@ -16,6 +16,10 @@ export async function printReply<Body>(
         .map((line) => `${line}\n`)
         .join("");
   await self.output.write(toOutputLines(utf8Encoder.encode(text), self.isOutputTerminal));
+}
+
+export function printWarning({ self }: CommandCall, { body }: AdminReply<{ readonly warning?: string }>): void {
+  if (body.warning !== undefined) self.errors.write(`pico: ${toPlainLine(body.warning)}\n`);
 }
 
 /** Returns "-" for missing or empty text. */

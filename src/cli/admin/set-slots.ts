@@ -4,7 +4,7 @@ import { type CommandDefinition, NODE_OPERAND, readNodeOperand } from "../framew
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";
 import { AdminClient } from "./client.ts";
-import { printReply } from "./output.ts";
+import { printReply, printWarning } from "./output.ts";
 
 export const ADMIN_SET_SLOTS_COMMAND: CommandDefinition = {
   name: "set-slots",
@@ -26,6 +26,7 @@ export const ADMIN_SET_SLOTS_COMMAND: CommandDefinition = {
     const slots = requireNumber(call.values, "--slots", 0, SLOTS_MAX);
     const reply = await (await AdminClient.of(call)).setSlots(nodeId, slots);
     call.self.errors.write(`node=${nodeId} slots=${reply.body.slots}\n`);
+    printWarning(call, reply);
     await printReply(call, reply, () => []);
     return 0;
   },

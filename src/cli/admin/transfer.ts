@@ -7,7 +7,7 @@ import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../fra
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";
 import { ADMIN_POLL_MS, AdminClient } from "./client.ts";
-import { printReply } from "./output.ts";
+import { printReply, printWarning } from "./output.ts";
 import { readSegment, SEGMENT_FLAG } from "./segment-flag.ts";
 
 export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
@@ -38,6 +38,7 @@ export const ADMIN_TRANSFER_COMMAND: CommandDefinition = {
     const reply = await client.transfer(segment === null ? { stream: name, toNode } : { stream: name, segment, toNode });
     const { stream, streamId } = reply.body;
     self.errors.write(`transfer accepted stream=${stream}${segment === null ? "" : ` segment=${segment}`} id=${streamId} to=${toNode}\n`);
+    printWarning(call, reply);
     if (values.isOn("--wait")) {
       const failure = await awaitTransfer(call, client, reply.body);
       const label = segment === null ? `stream ${stream}` : `segment ${segment} of ${stream}`;

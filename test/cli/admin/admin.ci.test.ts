@@ -582,3 +582,31 @@ const MOVED: Awaited<ReturnType<AdminService["stream"]>> & object = {
   objects: { coveringCount: 0, isComplete: true, items: [] },
   serving: null,
 };
+
+test("gc hold warns if it shortens the current hold", async () => {
+  await using node = await MemoryNode.start();
+  const hold = (time: string) => run(["admin", "gc", "hold", "--for", time, "--admin-endpoint", node.admin]);
+  for (const time of ["1h", "6h"]) expect(await hold(time)).toMatchObject({ exitCode: 0, errors: "" });
+  expect(await hold("1h")).toMatchObject({ exitCode: 0, errors: expect.stringContaining("replaces a longer one") });
+});
+
+test("transfer and set-slots print the node's warning", async () => {
+  const warning = "node 2 has no Pico listener";
+  const node = {
+    ...UNHEARD_NODE,
+    nodeId: 1,
+    nodeEpoch: 1,
+    advertisedAddress: null,
+    slots: 0,
+    local: true,
+    openingCount: 1,
+    placedCount: 0,
+  };
+  const source: Partial<AdminService> = {
+    transfer: async () => ({ stream: "/a", streamId: 1, toNode: 2, pending: true, warning }),
+    setSlots: async () => ({ ...node, state: "live", warning }),
+  };
+  for (const command of ["transfer /a --to-node 2", "set-slots 1 --slots 0"]) {
+    expect(await runAgainst(source, command.split(" "))).toMatchObject({ exitCode: 0, errors: expect.stringContaining(warning) });
+  }
+});

@@ -214,6 +214,9 @@ export const NodeResponse = t.Object(
       null,
     ),
     zone: Added(Nullable(t.String({ description: "Its `--zone`" }), `if it has none, or ${NO_HEARTBEAT}`), null),
+    warning: t.Optional(
+      t.String({ description: "Present in the response to a drain if the other nodes lack one of this node's HTTP listeners" }),
+    ),
   },
   { $id: "Node" },
 );

@@ -25,4 +25,7 @@ export const HeldUntil = Nullable(
   "if there is no hold",
 );
 
-export const GcResponse = t.Object({ heldUntilMs: HeldUntil }, { $id: "Gc" });
+export const GcResponse = t.Object(
+  { heldUntilMs: HeldUntil, warning: t.Optional(t.String({ description: "Present if the request has shortened a hold" })) },
+  { $id: "Gc" },
+);

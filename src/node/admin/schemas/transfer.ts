@@ -26,6 +26,7 @@ export const TransferResponse = t.Object(
     pending: t.Literal(true, {
       description: "The transfer is accepted. It is complete once the stream's `pendingTransfer` is null and its `nodeId` is the target",
     }),
+    warning: t.Optional(t.String({ description: "Present if the target lacks an HTTP listener of the stream's owner" })),
   },
   { $id: "Transfer" },
 );

@@ -99,10 +99,13 @@ export function createAdminService(deps: AdminServiceDeps) {
       const node = requireReady(core());
       const { metadata } = node;
       const untilMs = "holdSeconds" in request ? metadata.databaseNowMs() + request.holdSeconds * 1000 : null;
+      const previousMs = describeHold(node).heldUntilMs;
       const hold = metadata.propose({ type: "hold_removal", untilMs: untilMs === null ? null : Math.ceil(untilMs) });
       const outcome = await withTimeout(clock, hold.outcome);
       if (!outcome.applied) throw unavailable(`the GC hold was rejected (${outcome.code})`);
-      return describeHold(node);
+      if (untilMs === null || previousMs === null || previousMs <= Math.ceil(untilMs)) return describeHold(node);
+      const replaced = `this hold replaces a longer one, which lasted until ${new Date(previousMs).toISOString()}`;
+      return { ...describeHold(node), warning: `${replaced}; if a backup relies on that one, set it again, and do not release it` };
     },
     catalog: async (request: CatalogRequest) => describeCatalog(requireLoaded(core()), clock, request),
     space: async (request: SpaceRequest) => {

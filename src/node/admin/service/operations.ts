@@ -12,6 +12,7 @@ import type { OwnerLiveness } from "../../../services/ownership/owner-liveness.t
 import type { NodeCore } from "../../core/node-core.ts";
 import type { NodeResponse } from "../schemas/cluster.ts";
 import type { RemovedNodeResponse, TransferRequest, TransferResponse } from "../schemas/transfer.ts";
+import { drainWarning, transferWarning } from "./listener-warnings.ts";
 import { describeNode, type StatusLookup } from "./nodes.ts";
 import { findStream } from "./topic-segments.ts";
 
@@ -27,12 +28,14 @@ export async function requestTransfer(
   await metadata.catchUp();
   const entry = findStream(metadata.view, name, segment ?? null);
   if (entry === null || entry.isDeleted) throw new PicoError("not_found", `there is no stream ${name}`, { name });
+  const warning = transferWarning(metadata.view, entry, toNode);
   const response = {
     stream: name,
     ...(segment === undefined ? {} : { segment }),
     streamId: entry.streamId,
     toNode,
     pending: true as const,
+    ...(warning !== null && { warning }),
   };
   if (isAlreadyPending(metadata, entry, toNode)) return response;
   await assertTarget(metadata.view, liveness, clock, toNode);
@@ -111,7 +114,8 @@ export async function setNodeSlots(
   const node = metadata.view.node(nodeId);
   if (!outcome.applied && outcome.code !== "unknown_node") throw unavailable(`the change was rejected (${outcome.code})`);
   if (!outcome.applied || node === null) throw unknownNode(nodeId);
-  return describeNode(metadata, node, localId, statusOf);
+  const warning = slots === 0 ? drainWarning(metadata.view, nodeId) : null;
+  return { ...describeNode(metadata, node, localId, statusOf), ...(warning !== null && { warning }) };
 }
 
 /** Rejects with `not_found`, with `conflict` if the node is live or in recovery, or with any error of proposing a command. */

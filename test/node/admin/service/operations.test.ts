@@ -163,3 +163,21 @@ test(
   },
   TEST_MS,
 );
+
+test(
+  "a transfer and a drain warn if the other node lacks a listener",
+  async () => {
+    using group = new NodeGroup();
+    const first = await group.startReachable(1);
+    await create(first, "/a");
+    await group.start(2);
+    await group.clock.advance(2000);
+    const drain = () => settled(setNodeSlots(first.metadata, 1, 0, 1));
+    expect((await drain()).warning).toContain("cannot move, because node 2 has no Pico listener");
+    const { warning } = await settled(requestTransfer(first, group.clock, { stream: "/a", toNode: 2 }));
+    expect(warning).toContain("node 2 has no Pico listener");
+    await group.startReachable(3);
+    expect(await drain()).not.toHaveProperty("warning");
+  },
+  TEST_MS,
+);
