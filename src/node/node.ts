@@ -499,7 +499,7 @@ class Node implements RunningNode {
     core?.holds.stop();
     if (core?.hasPeers !== true) {
       await stopListeners();
-      await core?.stop();
+      await core?.stop(timeoutMs);
       return;
     }
     // No peer sends SQS clients here, and they retry too briefly to outlast the stop. A refused connection makes their load balancer
@@ -507,7 +507,7 @@ class Node implements RunningNode {
     await this.#sqs?.stop(Math.min(SQS_STOP_MS_MAX, deadlineMs));
     // Peers redirect clients here until they read the end of the registration. A refused connection gives those clients no hint,
     // whereas a 503 makes them retry, and by then another node serves the stream.
-    await core.stop();
+    await core.stop(timeoutMs);
     await sleep(systemClock, Math.min(END_NOTICE_MS, deadlineMs));
     await stopListeners();
   }

@@ -9,10 +9,18 @@ import type { NodeContext } from "./components.ts";
 
 /** How long a stopping cluster node responds with `503` after its registration ends. Peers redirect here until they read the end. */
 export const END_NOTICE_MS = 1000;
+/** The share of the stop's timeout for storing deadlines. The listeners may take half of it, and the upload needs time too. */
+const DEADLINES_SHARE = 1 / 4;
 
 /** `lastNumber` is the WAL's last segment. Rejects with the reason of `signal` if it aborts first. */
-export async function endRegistration(context: NodeContext, streams: Streams, lastNumber: number, signal: AbortSignal): Promise<void> {
-  await storeDeadlines(context, streams);
+export async function endRegistration(
+  context: NodeContext,
+  streams: Streams,
+  lastNumber: number,
+  stopTimeoutMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  await storeDeadlines(context, streams, stopTimeoutMs * DEADLINES_SHARE);
   const outcome = await proposeEnd(context, lastNumber, signal);
   if (!outcome.applied) throw new PicoError("internal", `the command to end the registration was rejected (${outcome.code})`);
   const self = context.metadata.registration;
@@ -21,12 +29,12 @@ export async function endRegistration(context: NodeContext, streams: Streams, la
 }
 
 /** A failure only delays expiry, so the stop continues. */
-async function storeDeadlines({ metadata, log }: NodeContext, streams: Streams): Promise<void> {
+async function storeDeadlines({ metadata, log }: NodeContext, streams: Streams, withinMs: number): Promise<void> {
   if (streams.watchedCount === 0) return;
   try {
     // A step of the database's clock that went unnoticed would make the deadlines too early.
     await metadata.readDatabaseClock();
-    await streams.storeDeadlines();
+    await streams.storeDeadlines(withinMs);
   } catch (error) {
     if (!isPicoError(error)) throw error;
     log.warn("failed to store the deadlines of TTL streams; they expire one TTL after this stop", { error });

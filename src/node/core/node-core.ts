@@ -479,8 +479,8 @@ export class NodeCore {
     startOutageMarker(this.#context);
   }
 
-  /** Uploads everything and ends the registration. If this rejects, the caller must call `abandon`. */
-  async stop(): Promise<void> {
+  /** Uploads everything and ends the registration. If this rejects or outlasts `timeoutMs`, the caller must call `abandon`. */
+  async stop(timeoutMs: number = Number.POSITIVE_INFINITY): Promise<void> {
     const { reason } = this.#stopping.signal;
     if (reason != null) throw reason;
     const wasServing = this.#isServing;
@@ -488,7 +488,7 @@ export class NodeCore {
     // Transfers keep running during the final upload, because their clients are waiting at the target node. The fence notice watch
     // does too, because the WAL is still being written.
     this.#stopLoops(wasServing ? [...this.#transfers.loops, this.#fenceNoticeWatch] : []);
-    if (wasServing) await this.#end();
+    if (wasServing) await this.#end(timeoutMs);
     this.streams.stop();
     this.#stopping.abort(null);
     await this.metadata.stop();
@@ -497,7 +497,7 @@ export class NodeCore {
   }
 
   /** Leaves nothing for a successor to recover. */
-  async #end(): Promise<void> {
+  async #end(timeoutMs: number): Promise<void> {
     // Upload most of the backlog while still accepting appends, so that they are rejected only briefly.
     await this.engine.uploadNow();
     await this.topics.drain();
@@ -505,7 +505,7 @@ export class NodeCore {
     const lastNumber = await this.engine.stop();
     // This node is giving up ownership, so it must not serve streams from here on.
     this.streams.abandon();
-    await endRegistration(this.#context, this.streams, lastNumber, this.#stopping.signal);
+    await endRegistration(this.#context, this.streams, lastNumber, timeoutMs, this.#stopping.signal);
   }
 
   /** Stops immediately: nothing is acknowledged or uploaded from here on. */

@@ -125,6 +125,18 @@ describe("a graceful stop", () => {
     await expectExpiry(group, restarted, "/599", 96_000, 97_000);
   });
 
+  test("stops storing deadlines in time for a short stop timeout", async () => {
+    using group = new NodeGroup();
+    const node = await group.start(1);
+    await Promise.all(Array.from({ length: 600 }, (_, at) => create(node, `/${at}`, [], 60n)));
+    node.metadata.onApplied((commands) => {
+      if (commands.some(({ type }) => type === "release_stream")) group.clock.stall(1000);
+    });
+    const startedMs = group.clock.monotonicMs();
+    await settled(node.stop(2000));
+    expect(group.clock.monotonicMs() - startedMs).toBeLessThan(2000);
+  });
+
   test("allows for a step of the database's clock that the node has not seen yet", async () => {
     using group = new NodeGroup();
     const node = await group.start(1);

@@ -83,9 +83,9 @@ export class StreamReleaser {
    * Streams that are left when time runs out expire one TTL after the registration ends, as they would after a crash. Rejects
    * if a proposal does.
    */
-  async storeDeadlines(): Promise<void> {
+  async storeDeadlines(withinMs: number): Promise<void> {
     const { clock, metadata, engine, log } = this.#deps;
-    const giveUpAtMs = clock.monotonicMs() + STORE_DEADLINES_MS_MAX;
+    const giveUpAtMs = clock.monotonicMs() + Math.min(withinMs, STORE_DEADLINES_MS_MAX);
     const slices = new TimeSlicer(clock);
     let batch: Promise<Outcome>[] = [];
     for (const { streamId, settings } of metadata.view.expiringStreams()) {

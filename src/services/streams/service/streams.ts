@@ -321,8 +321,8 @@ export class Streams implements StreamService {
   }
 
   /** Stores the deadlines of TTL streams in a bounded time. Call it after `abandon` in a graceful stop. Rejects if a proposal does. */
-  storeDeadlines(): Promise<void> {
-    return this.#releaser.storeDeadlines();
+  storeDeadlines(withinMs: number): Promise<void> {
+    return this.#releaser.storeDeadlines(withinMs);
   }
 
   create(request: CreateRequest): Promise<CreateResult> {
