@@ -196,6 +196,18 @@ describe("JSON Lines", () => {
     expect((await importFile("a.json", content, flags)).records).toEqual(bodies.map((body) => `null ${body}`));
   });
 
+  test.each([
+    ["split", '{"columns":["a"],"index":[0,1],"data":[[1],[2]]}'],
+    ["table", '{"schema":{"fields":[{"name":"a","type":"integer"}]},"data":[{"a":1},{"a":2}]}'],
+    ["values", "[[1],[2]]"],
+    ["index", '{"0":{"a":1},"1":{"a":2}}'],
+    ["of a series", '{"0":1,"1":2}'],
+  ])("the pandas layout %s is one record with a note, which lines of that form do not get", async (_, content) => {
+    const errors = expect.stringContaining('orient="records"');
+    expect(await importFile("a.json", content)).toEqual({ exitCode: 0, records: [`null ${content}`], errors });
+    expect((await importFile("a.json", `${content}\n${content}`)).errors).not.toContain("pandas");
+  });
+
   const EXPORTED = '{"key":null,"key_binary":null,"headers":[],"value":{"id":1},"value_binary":null';
 
   test("--key-column replaces the keys of an export", async () => {

@@ -22,6 +22,10 @@ const STRING_OR_SPACE = /("[^"\\]*(?:\\.[^"\\]*)*")|[ \t\r\n]+/g;
 const INDEX_LABEL = /^"(0|-?[1-9]\d*)"\s*:\s*$/;
 /** The name that pandas gives the index in Parquet. */
 const INDEX_COLUMN = '"__index_level_0__":';
+/** The start of what pandas writes with the `orient` "split", "table" or "values", or for a series, without white space. */
+const OTHER_LAYOUT = /^(?:\{"columns":\[|\{"name":[^,]*,"(?:index|data)":\[|\{"schema":\{"fields":\[|\[\[|\{"\d+":[^{])/;
+const LAYOUT_SAMPLE_BYTES = 256;
+const PANDAS_ADVICE = 'if it is a table from pandas, save it with orient="records"';
 /** Each column is read through a buffer of its own. */
 const COLUMNS_MAX = 4096;
 
@@ -34,9 +38,23 @@ export function readJsonTable(file: InputFile, context: ReadContext): Iterable<J
   const start = findToken(file, 0);
   if (start === null) return null;
   const [opening] = file.read(start, 1);
-  if (opening === OPEN_BRACKET) return readArray(file, start, context);
   const isLines = context.options.format !== null || /\.(?:jsonl|ndjson)(?:\.\w+)?$/i.test(context.name);
-  return opening === OPEN_BRACE && !isLines && !context.isLegacy ? readColumns(file, start, context) : null;
+  let table: Iterable<JsonValue> | null = null;
+  if (opening === OPEN_BRACKET) table = readArray(file, start, context);
+  else if (opening === OPEN_BRACE && !isLines && !context.isLegacy) table = readColumns(file, start, context);
+  if (table === null && !isLines && hasOtherLayout(file, start))
+    context.note(`the file is one value, so it is one record; ${PANDAS_ADVICE}`);
+  return table;
+}
+
+/** Such a file is not read as rows, because it could as well be a document that is meant to be one record. */
+function hasOtherLayout(file: InputFile, start: number): boolean {
+  const sample = file.read(start, Math.min(LAYOUT_SAMPLE_BYTES, file.sizeBytes - start));
+  if (!OTHER_LAYOUT.test(compact(decodeWindows1252(sample)))) return false;
+  const items = new JsonItems(file, start);
+  let item = items.next();
+  while (item !== null) item = items.next();
+  return items.isClosed && findToken(file, items.position) === null;
 }
 
 /** A file that fails the scan is left to the reader of lines, which takes it as one value or names the error, unless it is too large. */
@@ -96,7 +114,7 @@ function readColumns(file: InputFile, start: number, context: ReadContext): Iter
   }
   if (rowCount === 0 || cursors.some(({ isClosed }) => !isClosed)) return null;
   if (hasOtherLabels) {
-    context.note('the file is one object, so it is one record; if it is a table from pandas, save it with orient="records"');
+    context.note(`the file is one object, so it is one record; ${PANDAS_ADVICE}`);
     return null;
   }
   context.note(`read as ${formatCount(rowCount, "row")} in the layout of pandas' to_json; with --format jsonl, it is one record`);
