@@ -18,6 +18,7 @@ import { Heartbeats } from "./heartbeats.ts";
 import type { HeldUnit } from "./held-unit.ts";
 import type { ConsumerSettings } from "./options.ts";
 import { type GroupRoutes, isMembershipLost } from "./routes.ts";
+import { UncommittedEnds } from "./uncommitted-ends.ts";
 import { parseUnit, type UnitLocation } from "./unit-name.ts";
 
 /** How long a member that stops waits for its last commit. */
@@ -53,6 +54,7 @@ export class Member<Item> {
   readonly #heartbeats: Heartbeats;
   readonly #committer: Committer;
   readonly #fetcher: Fetcher<Item>;
+  readonly #uncommittedEnds: UncommittedEnds;
   /** Stops all background work. Its reason says why the membership ended. */
   readonly #ended = new AbortController();
   /** By id, including the revoked units. */
@@ -73,6 +75,7 @@ export class Member<Item> {
   readonly #end = (reason: unknown): void => {
     this.#ended.abort(reason);
     this.#fetcher.stopAll();
+    this.#uncommittedEnds.forgetAll();
     this.#leaseTimer?.cancel();
     if (this.#current !== null && !this.#isLeaving) this.#current.loss?.abort(lost(this.#current.unit, reason));
     this.#notify();
@@ -83,6 +86,7 @@ export class Member<Item> {
     this.#deps = deps;
     this.#settings = settings;
     this.#claim = claim;
+    this.#uncommittedEnds = new UncommittedEnds(deps.transport.seams.clock);
     const { signal } = this.#ended;
     const shared = { ...deps, claim, onFailure: this.#end };
     this.#heartbeats = new Heartbeats(
@@ -130,7 +134,9 @@ export class Member<Item> {
       await this.#until(() => this.#committer.isIdle, signal);
       this.#heartbeats.refresh();
       await this.#until(() => !this.#heartbeats.isRefreshing, signal);
-      if (isDone()) return null;
+      if (!isDone()) continue;
+      this.#uncommittedEnds.checkAll();
+      return null;
     }
   }
 
@@ -175,6 +181,8 @@ export class Member<Item> {
     this.#current = null;
     this.#leaseTimer?.cancel();
     this.noteDone(delivery, delivery.end);
+    const needsOwnCommit = delivery.page.isEnd && !this.#settings.autoCommit && !this.#ended.signal.aborted;
+    if (needsOwnCommit) this.#uncommittedEnds.watch(unit, delivery.page.next);
     // Releasing the unit discards what was read ahead. If it is still assigned, it is then read again from the last commit.
     if (delivery.end < delivery.page.next && this.#held.get(unit.id) === unit) this.#revoke(unit);
     if (this.#revoked.has(unit) || !this.#fetcher.isReading(unit)) this.#committer.flush();
@@ -270,6 +278,7 @@ export class Member<Item> {
       if (unit === this.#current?.unit || this.#committer.isPending(unit)) continue;
       this.#revoked.delete(unit);
       this.#held.delete(unit.id);
+      this.#uncommittedEnds.forget(unit);
       this.#heartbeats.refresh();
     }
     this.#notify();
