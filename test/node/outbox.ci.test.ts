@@ -79,7 +79,7 @@ describeOnPostgres("a node with an outbox", (server) => {
 
     expect(await bodiesOf(node, "/events")).toEqual(["one", "two"]);
     expect(outboxLines()).toEqual([
-      expect.stringMatching(/^warn: .*"pico_outbox" does not exist; create the tables with the SQL that pico outbox sql prints/),
+      expect.stringMatching(/^warn: .*"pico_outbox" does not exist; create the tables with the SQL that pico outbox sql prints.*ORM/),
       "info: the outbox works again",
       expect.stringMatching(/^warn: .*check that the database is running/),
       "info: the outbox works again",

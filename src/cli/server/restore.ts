@@ -3,6 +3,7 @@
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/backends/copy-warnings.ts";
+import { ORPHANS_ADVICE } from "../../node/backends/obstacles.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
 import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
@@ -157,6 +158,7 @@ export function describeReport(report: RestoreReport): readonly string[] {
           `in the store but not in the metadata: ${formatCount(report.orphanCount, "object")} (${formatBytes(report.orphanBytes)}); run pico admin scrub for details`,
         ]),
     ...report.problems.map((problem) => `skipped: ${problem}`),
+    ...(report.problems.length > 0 ? [ORPHANS_ADVICE] : []),
     "start the node with the same flags: pico serve",
   ];
 }

@@ -3,7 +3,7 @@ import { isPicoError } from "../../lib/errors.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { findStoreObstacles, hasWalLocation, startRefusal } from "../backends/consistency-check.ts";
 import { acceptMissingObjects } from "../backends/missing-objects.ts";
-import { describeAccepted, type Obstacle } from "../backends/obstacles.ts";
+import { describeAccepted, type Obstacle, ORPHANS_ADVICE } from "../backends/obstacles.ts";
 import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../backends/wal-holes.ts";
 import { findPossibleClone } from "./moved-database.ts";
 import { awaitPredecessor, type RegistrationDeps } from "./registration.ts";
@@ -39,6 +39,7 @@ export async function checkStart(deps: RegistrationDeps): Promise<Obstacle[]> {
     log.warn("if the missing WAL turns up again, copy it elsewhere before a node starts on it, because that node deletes it");
   }
   await acceptMissingObjects({ ...deps, clusterId }, log);
+  if (obstacles.length > 0) log.warn(ORPHANS_ADVICE);
   return obstacles;
 }
 

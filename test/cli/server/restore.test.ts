@@ -33,3 +33,8 @@ test("the report notes that empty streams cannot be detected, and counts the mis
   expect(lines).toContain("  stream id 7: 1 record");
   expect(lines).toContain("  and 2 more");
 });
+
+test("a restore that has accepted a loss advises keeping the orphans", () => {
+  expect(describeReport({ ...REPORT, problems: [] }).join()).not.toContain("--delete-orphans");
+  expect(describeReport({ ...REPORT, problems: ["the mirror lacks commands"] }).join()).toContain("--delete-orphans");
+});

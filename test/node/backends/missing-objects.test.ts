@@ -6,6 +6,7 @@ import { create } from "../../services/ownership/node-group.ts";
 import { coreSettings } from "../../support/core-settings.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";
 import { memoryBackends, startMemoryCore } from "../../support/memory-core.ts";
+import { noted } from "../../support/noted-log.ts";
 
 const { clusterId } = coreSettings();
 
@@ -28,8 +29,10 @@ test.each(["newest", "only"])(
     await settled(first.stop());
     await store.delete([lostKey]);
 
-    const accepting = { ...backends, settings: { ...coreSettings(), acceptsMissing: true } };
+    const { log, lines } = noted();
+    const accepting = { ...backends, log, settings: { ...coreSettings(), acceptsMissing: true } };
     await settled((await startMemoryCore(clock, accepting)).stop());
+    expect(lines.filter(({ text }) => text.includes("--delete-orphans"))).toHaveLength(1);
     const later = await startMemoryCore(clock, backends);
     expect(later.isReady).toBe(true);
 

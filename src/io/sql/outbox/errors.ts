@@ -31,7 +31,8 @@ const REMEDIES: readonly { readonly state: RegExp; readonly remedy: string }[] =
   {
     state: /^42P01/,
     remedy:
-      "create the tables with the SQL that pico outbox sql prints, in a schema on the role's search_path, or add ?schema=NAME to --outbox",
+      "create the tables with the SQL that pico outbox sql prints, in a schema on the role's search_path, or add ?schema=NAME to --outbox; " +
+      "if a migration by an ORM has dropped them, also make it ignore pico_outbox*",
   },
   { state: /^(42703|42883|42804)/, remedy: "give the tables the columns that pico outbox sql prints" },
   {
