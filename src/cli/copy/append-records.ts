@@ -10,21 +10,24 @@ import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { AppendRuns, type Destination, findRouting, type Routing } from "./append-runs.ts";
 import { withCreationTime } from "./as-jobs.ts";
 import type { CopyPlan } from "./copy-plan.ts";
+import { checkCoveredJobs, mayHaveBegunLater } from "./earlier-runs.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
-import { noteHole, readOriginalParts } from "./original-parts.ts";
+import { readOriginalParts } from "./original-parts.ts";
 import { type Part, readParts, withEventTime, withTickets } from "./parts.ts";
 import type { JsonRecord } from "./remote-partition.ts";
-
-const REPEAT_REMEDY = "to add them regardless, copy them under a new name with --as, and append that copy";
 
 /** `layout` is the target's. */
 export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promise<void> {
   const { original, target, progress, report } = plan;
   const routing = await findRouting(plan, layout, layout.segments.length);
   const producers = await target.producers();
+  const partitions = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, (partition) =>
+    AppendRuns.load(plan, layout, partition, producers),
+  );
+  await checkCoveredJobs(plan, partitions);
   // A key stays in order only if a segment is copied after its parents.
-  await mapConcurrently(original.partitions, original.layout.kind === "elastic" ? 1 : PARTITIONS_AT_ONCE, async (partition) => {
-    const runs = await AppendRuns.load(plan, layout, partition, producers);
+  await mapConcurrently(partitions, original.layout.kind === "elastic" ? 1 : PARTITIONS_AT_ONCE, async (runs) => {
+    const { partition } = runs;
     if (layout.kind === "elastic") await completeLastParts(plan, partition, runs, producers);
     await appendPartition(plan, layout, partition, runs, routing);
   });
@@ -34,7 +37,13 @@ export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promis
   if (finishedJobCount > 0) report(`left out ${formatCount(finishedJobCount, "job")} that had ended before the backup`);
   if (coveredCount === 0) return;
   report(`left out ${formatCount(coveredCount, "offset")} that an earlier run has covered`);
-  if (recordCount === 0 && plan.problems.length === 0) report(`an earlier run has appended them all; ${REPEAT_REMEDY}`);
+  if (recordCount === 0 && plan.problems.length === 0) report(`an earlier run has appended them all; ${repeatRemedy(plan)}`);
+}
+
+/** A plain copy no longer shows which jobs had ended or have steps, so jobs must go straight to a queue. */
+function repeatRemedy({ isAppendingJobs }: CopyPlan): string {
+  if (isAppendingJobs) return "to run them regardless, create another queue, and pass its source as --as";
+  return "to add them regardless, copy them under a new name with --as, and append that copy";
 }
 
 function describeRouting({ kind }: TopicLayout, routing: Routing): string {
@@ -52,12 +61,15 @@ async function appendPartition(
   const { jobs, progress, problems } = plan;
   const { start, remote } = partition;
   const { firstOpenOffset, reachedOffset } = runs;
-  if (runs.isInDoubt) {
-    problems.push(`an earlier copy has stored later records of ${remote.label}, and may have begun after these; ${REPEAT_REMEDY}`);
+  if (await mayHaveBegunLater(plan, layout, runs)) {
+    problems.push(`an earlier copy has stored later records of ${remote.label}, and may have begun after these; ${repeatRemedy(plan)}`);
   }
   // Between two backups, a queue trims the jobs that it has finished.
   const expectsHoles = plan.isBackup && plan.isAppendingJobs;
-  if (reachedOffset > 0 && reachedOffset < start && !expectsHoles) noteHole(plan, partition, reachedOffset, start);
+  for (const { from, next } of expectsHoles ? [] : runs.holes) {
+    const offsets = `the offsets ${from} to ${next - 1} of ${remote.label}`;
+    problems.push(`${offsets} were trimmed before they could be copied; append a backup that has them`);
+  }
   progress.coveredCount += firstOpenOffset - start;
 
   const run = runs.runFor(routing);

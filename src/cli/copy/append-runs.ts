@@ -9,6 +9,9 @@
  * | `<partition's producer>-from-<offset>-direct` | to the partition of the same number, or to an elastic topic as a whole |
  * | `<partition's producer>-from-<offset>-<hash>-<partitions>` | by key |
  * | `<partition's producer>[-from-<offset>]` | not recorded. These come from 0.6.0, or from a copy that kept its offsets |
+ *
+ * A run also covers the jobs that it leaves out because they had ended. Its id then ends with `-skips-<first such offset>-at-<the backup's
+ * time>`, because those jobs may be unfinished in an earlier backup.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { ImportProducer } from "../../lib/import-producer.ts";
@@ -18,7 +21,7 @@ import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { findPartitioner, keyOf, PARTITIONERS, type Partitioner } from "./partitioners.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
 
-const ID_SUFFIX = /^(?:-from-(?<start>\d+)(?:-(?<hash>\w+)(?:-(?<count>\d+))?)?)?$/;
+const ID_SUFFIX = /^(?:-from-(?<start>\d+)(?:-(?<hash>\w+)(?:-(?<count>\d+))?)?)?(?:-skips-(?<skipped>\d+)-at-(?<atMs>\d+))?$/;
 
 export type Routing = "direct" | { readonly partitioner: Partitioner; readonly count: number };
 
@@ -32,6 +35,9 @@ export interface Run {
   readonly producer: string;
   /** Null if it is not recorded. The run then counts as having started at 0. */
   readonly start: number | null;
+  readonly skip: { readonly firstOffset: number; readonly backupAtMs: number } | null;
+  /** Null for a new run. */
+  readonly lastUsedMs: number | null;
   readonly destinations: readonly Destination[];
   readonly destinationOf: (record: JsonRecord) => Destination | undefined;
 }
@@ -50,7 +56,7 @@ export class AppendRuns {
   private constructor(
     private readonly plan: CopyPlan,
     private readonly layout: TopicLayout,
-    private readonly partition: OriginalPartition,
+    readonly partition: OriginalPartition,
   ) {}
 
   /** `layout` and `producers` are the target's. */
@@ -67,8 +73,18 @@ export class AppendRuns {
 
   /** Whether a run other than `ignored` has appended the record. */
   has(record: JsonRecord, ignored?: Run): boolean {
+    return this.covering(record).some((run) => run !== ignored);
+  }
+
+  covering(record: JsonRecord): Run[] {
     const { seq } = record;
-    return this.all.some((run) => run !== ignored && seq >= (run.start ?? 0) && seq < (run.destinationOf(record)?.position ?? 0));
+    return this.all.filter((run) => seq >= (run.start ?? 0) && seq < (run.destinationOf(record)?.position ?? 0));
+  }
+
+  /** The runs that cover any offset of the partition. */
+  get overlapping(): Run[] {
+    const { start, tail } = this.partition;
+    return this.all.filter((run) => Math.max(start, run.start ?? 0) < Math.min(tail, endOf(run)));
   }
 
   /** The first offset of the partition that the target may lack. */
@@ -85,27 +101,35 @@ export class AppendRuns {
     return Math.max(0, ...this.all.filter(({ start }) => (start ?? 0) <= this.partition.start).flatMap(positionsOf));
   }
 
-  /** Whether a run has got beyond the partition's tail, and may have started only after its records. */
-  get isInDoubt(): boolean {
+  /** The offsets between the partition and the nearest runs before and after it. A partition that adds nothing opens no hole after it. */
+  get holes(): { readonly from: number; readonly next: number }[] {
     const { start, tail } = this.partition;
-    return tail > start && this.all.some((run) => run.start === null && Math.max(...positionsOf(run)) > tail);
+    const { reachedOffset } = this;
+    const holes = reachedOffset > 0 && reachedOffset < start ? [{ from: reachedOffset, next: start }] : [];
+    const laterStarts = this.all.filter((run) => endOf(run) > tail).map((run) => run.start ?? 0);
+    const next = laterStarts.length === 0 ? tail : Math.min(...laterStarts);
+    if (next > tail && this.firstOpenOffset < tail) holes.push({ from: tail, next });
+    return holes;
   }
 
   /** Returns the run to continue, or a new one. A run never goes on across trimmed offsets, which another backup may still have. */
   runFor(routing: Routing): Run {
-    const { producer, start } = this.partition;
-    const suffix = routing === "direct" ? routing : `${routing.partitioner.hash}-${routing.count}`;
-    const fits = (run: Run): boolean =>
-      run.producer.endsWith(suffix) && (run.start ?? 0) <= start && Math.max(...positionsOf(run)) >= start;
-    return this.all.find(fits) ?? this.#add(`${producer}-from-${start}-${suffix}`, start, routing);
+    const { producer, start, firstSkippedOffset: firstOffset } = this.partition;
+    const { backupAtMs } = this.plan;
+    const skip = firstOffset === undefined || backupAtMs === null ? null : { firstOffset, backupAtMs };
+    const route = routing === "direct" ? routing : `${routing.partitioner.hash}-${routing.count}`;
+    const suffix = skip === null ? route : `${route}-skips-${firstOffset}-at-${backupAtMs}`;
+    const fits = (run: Run): boolean => run.producer.endsWith(suffix) && (run.start ?? 0) <= start && endOf(run) >= start;
+    return this.all.find(fits) ?? this.#add({ producer: `${producer}-from-${start}-${suffix}`, start, skip, lastUsedMs: null }, routing);
   }
 
   async #load({ id, epoch, lastUsedMs }: ImportProducer): Promise<void> {
-    const { start, hash, count } = ID_SUFFIX.exec(id.slice(this.partition.producer.length))?.groups ?? {};
+    const { start, hash, count, skipped, atMs } = ID_SUFFIX.exec(id.slice(this.partition.producer.length))?.groups ?? {};
     const partitioner = PARTITIONERS.find((each) => each.hash === hash);
     const recorded: Routing = partitioner === undefined ? "direct" : { partitioner, count: Number(count) };
     const routing = hash === undefined ? await findRouting(this.plan, this.layout, this.#partitionCountAt(lastUsedMs)) : recorded;
-    const { destinations } = this.#add(id, start === undefined ? null : Number(start), routing);
+    const skip = skipped === undefined ? null : { firstOffset: Number(skipped), backupAtMs: Number(atMs) };
+    const { destinations } = this.#add({ producer: id, start: start === undefined ? null : Number(start), skip, lastUsedMs }, routing);
     await mapConcurrently(destinations, PARTITIONS_AT_ONCE, async (destination) => {
       destination.position = this.layout.kind === "elastic" ? epoch : await destination.remote.positionOf(id);
     });
@@ -118,7 +142,7 @@ export class AppendRuns {
     return times.filter((createdAtMs) => createdAtMs <= untilMs).length;
   }
 
-  #add(producer: string, start: number | null, routing: Routing): Run {
+  #add(facts: Omit<Run, "destinations" | "destinationOf">, routing: Routing): Run {
     const { plan, layout, partition } = this;
     const ids = routing === "direct" ? [partition.id] : Array.from({ length: routing.count }, (_, id) => id);
     const destinations = ids.map((id) => ({
@@ -130,7 +154,7 @@ export class AppendRuns {
       const key = keyOf(record);
       return destinations[key === null ? partition.id % routing.count : routing.partitioner.partitionOf(key, routing.count)];
     };
-    const run = { producer, start, destinations, destinationOf };
+    const run = { ...facts, destinations, destinationOf };
     this.all.push(run);
     return run;
   }
@@ -138,4 +162,9 @@ export class AppendRuns {
 
 function positionsOf({ destinations }: Run): number[] {
   return destinations.map(({ position }) => position);
+}
+
+/** The offset up to which the run has got in any destination. */
+export function endOf(run: Run): number {
+  return Math.max(...positionsOf(run));
 }

@@ -10,6 +10,7 @@ import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
 import { readGroups } from "./groups.ts";
 import { hasRecords, type Original, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { readParts } from "./parts.ts";
+import { noteLettersSince, noteWhatStaysBehind } from "./queue-notes.ts";
 import { queuePath, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
 import { EARLIER_GENERATION, Refusal } from "./refusal.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
@@ -25,17 +26,18 @@ const PURGE_SAMPLE_JOBS = 100;
  */
 export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ownLayout: TopicLayout | null): Promise<CopyPlan> {
   const { source, target, isBackup, report } = plan;
-  const there = isBackup ? await queuesWithJobsIn(source) : [];
-  if (here.length === 0) {
-    const owner = there.find((queue) => queue.trim && queue.source === target.name);
-    if (owner === undefined) return plan;
-    const remedy = `delete ${target.name}, create the queue, and repeat the command`;
-    report(`there is no queue ${owner.queue} here, so its finished jobs are appended too; to leave them out, ${remedy}`);
-    return plan;
+  const there = isBackup ? await queuesWithJobsIn(source, target.name) : [];
+  // The records become jobs just as well if the queue is created after the copy.
+  const missing = here.length === 0 ? there.filter((queue) => queue.source === target.name) : [];
+  for (const { queue, trim } of missing) {
+    const flag = trim ? "--trim on" : "--start now, or it runs every record as a job";
+    report(`there is no queue ${queue} here; create it with ${flag}`);
   }
+  const isTrimmed = [...here, ...missing].some(({ trim }) => trim);
+  if (here.length === 0 && !isTrimmed) return plan;
   const workflows = describeWorkflows(plan, there);
   if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);
-  const jobs = here.some(({ trim }) => trim) ? await findUnfinishedJobs(source, there) : null;
+  const jobs = isTrimmed ? await findUnfinishedJobs(source, there, target.name) : null;
   const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan.original, target, ownLayout);
   if (jobs === null) {
     for (const { queue } of here) report(`queue ${queue} runs every appended record as a job, even one that has run before`);
@@ -43,13 +45,14 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   }
   noteJobsWithoutRecords(plan, jobs);
   await noteUntrimmedJobs(plan, original, jobs, here);
+  await (ownLayout === null ? noteWhatStaysBehind(plan, here, there) : noteLettersSince({ ...plan, original }, here, jobs));
   const partitions = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, (partition) => fromFirstJob(plan, partition, jobs));
-  if (!hasRecords({ partitions }) && plan.problems.length === 0) {
+  if (here.length > 0 && !hasRecords({ partitions }) && plan.problems.length === 0) {
     throw new Refusal(`this backup of ${source.name} has no unfinished job that ${target.name} lacks; ${EARLIER_GENERATION}`, []);
   }
   const readers = [...here.map(({ queue }) => `queue ${queue}`), ...(await readGroups(target)).map(({ group }) => `group ${group}`)];
   if (readers.length > 1) report(`each reader of ${target.name} gets the appended records, even if it has had them: ${readers.join(", ")}`);
-  return { ...plan, jobs, original: { ...original, partitions } };
+  return { ...plan, jobs, isAppendingJobs: true, original: { ...original, partitions } };
 }
 
 /** Returns why the jobs of these queues of the original must not be appended, or null if they may be. */
@@ -99,13 +102,15 @@ async function fromFirstJob(
   partition: OriginalPartition,
   jobs: UnfinishedJobs,
 ): Promise<OriginalPartition> {
+  let start: number | null = null;
   for await (const { records } of readParts(partition.remote, partition.start, partition.tail, pageBytes)) {
     for (const record of records) {
-      if (jobs.includes(partition, record)) return { ...partition, start: record.seq };
-      progress.finishedJobCount += 1;
+      if (jobs.includes(partition, record)) start ??= record.seq;
+      else if (start === null) progress.finishedJobCount += 1;
+      else return { ...partition, start, firstSkippedOffset: record.seq };
     }
   }
-  return { ...partition, start: partition.tail };
+  return { ...partition, start: start ?? partition.tail };
 }
 
 /**

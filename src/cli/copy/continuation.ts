@@ -85,7 +85,7 @@ export function hasSizeLimit(config: JsonObject): boolean {
   return RETENTION_SETTINGS.some(({ name, type }) => type.kind === "size" && typeof config[name] === "number");
 }
 
-function hasSameContent(left: JsonRecord, right: JsonRecord): boolean {
+export function hasSameContent(left: JsonRecord, right: JsonRecord): boolean {
   return Bun.deepEquals(contentOf(left), contentOf(right));
 }
 
@@ -94,6 +94,6 @@ function contentOf({ timestamp: _timestamp, event_time: _eventTime, payload, ...
   return payload === undefined ? content : { ...content, body: payload.sha256 };
 }
 
-function timeOf(record: JsonRecord): number {
+export function timeOf(record: JsonRecord): number {
   return record.event_time ?? record.timestamp;
 }

@@ -9,6 +9,8 @@ export interface CopyOptions {
   readonly source: RemoteStream;
   readonly target: RemoteStream;
   readonly isBackup: boolean;
+  /** Null for a server. */
+  readonly backupAtMs: number | null;
   readonly keepsOffsets: boolean;
   readonly keepsRetention: boolean;
   /** The queues of the backup whose jobs must not be appended, because they would repeat their steps. */

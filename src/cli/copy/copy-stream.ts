@@ -22,8 +22,8 @@ import { hasRecords, isSameStream, PARTITIONS_AT_ONCE, readOriginal } from "./or
 import { queuesOf, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
 import { EARLIER_GENERATION, Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
-import type { RemoteStream } from "./remote-stream.ts";
-import { copySettings, createTarget, differingSettings, requireCopyRoute } from "./target.ts";
+import { RemoteStream } from "./remote-stream.ts";
+import { copySettings, createTarget, differingSettings, removingSettings, requireCopyRoute } from "./target.ts";
 
 /** Throws `Refusal` if another command would work. */
 export async function copyStream(options: CopyOptions): Promise<void> {
@@ -40,14 +40,14 @@ export async function copyStream(options: CopyOptions): Promise<void> {
   const groups = keepsOffsets && source.name === target.name ? await unlessDenied(readGroups(source)) : [];
   const problems: string[] = [];
   const whole: CopyPlan = { ...options, problems, original: await readOriginal(source, layout, clock), isAppendingJobs, jobs: null };
-  if (options.isBackup) checkBackupHasRecords(whole, existing);
+  if (options.isBackup) await checkBackupHasRecords(whole, existing);
   const plan = keepsOffsets ? whole : await planJobs(whole, queues, isOriginal ? existing : null);
   progress.begin(plan.original.partitions);
 
   const created = existing ?? (await createTarget(plan));
   const config = await target.config();
   await (keepsOffsets ? copyAll(plan, created, config, groups) : appendAll(plan, created, config, isOriginal));
-  await reportDueRecords(plan);
+  await reportDueRecords(plan, config);
   if (plan.original.config.files !== undefined && config.files === undefined) {
     report("files and columns stay off, because they would export every record again; pico topic set turns them on");
   }
@@ -60,20 +60,32 @@ export async function copyStream(options: CopyOptions): Promise<void> {
 }
 
 /** A backup from after the accident has nothing to bring back. But a topic that was empty still gets its name, settings and groups back. */
-function checkBackupHasRecords(
-  { source, target, original, keepsOffsets, isAppendingJobs, report }: CopyPlan,
-  existing: TopicLayout | null,
-): void {
+async function checkBackupHasRecords(plan: CopyPlan, existing: TopicLayout | null): Promise<void> {
+  const { source, target, original, keepsOffsets, isAppendingJobs, report } = plan;
   const isRenamed = source.name !== target.name;
-  if (hasRecords(original)) {
-    const trimmedCount = original.partitions.reduce((sum, { start }) => sum + start, 0);
-    if (!isRenamed || isAppendingJobs || trimmedCount === 0) return;
-    report(`${source.name} had trimmed ${formatCount(trimmedCount, "offset")} before this backup; to get those, use an earlier --at`);
-    return;
+  const trimmedCount = original.partitions.reduce((sum, { start }) => sum + start, 0);
+  if (!hasRecords(original)) {
+    const problem = `this backup has no records of ${source.name}`;
+    const wantsRecords = isRenamed || (!keepsOffsets && existing !== null);
+    if (isAppendingJobs || (wantsRecords && trimmedCount > 0 && !(await isTrimmedRoutinely(plan)))) {
+      throw new Refusal(`${problem}; ${EARLIER_GENERATION}`, []);
+    }
+    report(problem);
   }
-  const problem = `this backup has no records of ${source.name}`;
-  if (isRenamed || isAppendingJobs || (!keepsOffsets && existing !== null)) throw new Refusal(`${problem}; ${EARLIER_GENERATION}`, []);
-  report(problem);
+  if (!isRenamed || isAppendingJobs || trimmedCount === 0) return;
+  report(`${source.name} had trimmed ${formatCount(trimmedCount, "offset")} before this backup; to get those, use an earlier --at`);
+}
+
+/** Whether a queue trims the original, or a retention that nobody has relaxed since the backup. Being empty is then no sign of an accident. */
+async function isTrimmedRoutinely({ source, target, original }: CopyPlan): Promise<boolean> {
+  const queues = await queuesWithJobsIn(source, target.name);
+  if (queues.some(({ trim, deadLetters }) => trim || deadLetters === source.name)) return true;
+  if (removingSettings(original.config, {}).length === 0) return false;
+  const current = await new RemoteStream(target.transport, source.name).config().catch((error: unknown) => {
+    if (isStreamError(error, "not_found") || isStreamError(error, "gone")) return null;
+    throw error;
+  });
+  return current === null || removingSettings(original.config, current).length === 0;
 }
 
 async function findTarget(target: RemoteStream): Promise<TopicLayout | null> {
@@ -108,8 +120,17 @@ async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, 
   let hasMovedGroups = false;
   for (const offsets of groups ?? []) if (await advanceGroup(plan, offsets)) hasMovedGroups = true;
   const isHeldBack = original.partitions.some((partition) => partition.isHeldBack);
+  const changes = differingSettings(plan, layout, config);
+  const removing = removingSettings(changes, config);
+  const hasCopiedNothing = plan.progress.recordCount === 0;
+  // Such a setting may be the accident itself.
+  if (plan.isBackup && hasCopiedNothing && isSameStream(original.layout, layout) && removing.length > 0) {
+    const problem = `this backup restores no records, and its ${removing.join(", ")} would remove some, so the settings stay as they are`;
+    problems.push(`${problem}; ${EARLIER_GENERATION}, or change them with pico topic set`);
+    return;
+  }
   // A backup of the same stream can still undo a change of its settings, or the delete of a group.
-  if (records.isNeedless && !hasMovedGroups && Object.keys(differingSettings(plan, layout, config)).length === 0) {
+  if (records.isNeedless && !hasMovedGroups && Object.keys(changes).length === 0) {
     problems.push(`this backup was taken of ${target.name} as it is now, so it restores nothing; ${EARLIER_GENERATION}`);
     return;
   }
@@ -117,6 +138,9 @@ async function copyAll(plan: CopyPlan, layout: TopicLayout, config: JsonObject, 
   // Until the right backup is copied in full, the tail may still reach a position that is beyond it now.
   else if (!isHeldBack) await rewindGroups(plan, layout);
   await copySettings(plan, layout, config);
+  const changed = Object.entries(changes).map(([name, value]) => `${name}=${value}`);
+  if (hasCopiedNothing && hasRecords(original) && changed.length > 0)
+    report(`changed the settings of ${target.name}: ${changed.join(", ")}`);
   const type = String(config.contentType);
   if (!isDefaultType(type) && mimeOf(type) !== mimeOf(String(original.config.contentType))) {
     report(`${target.name} keeps its content type ${type}; the original has ${original.config.contentType}`);
@@ -159,7 +183,8 @@ async function checkOffsetsCanStay(
 ): Promise<void> {
   const { source, target, isBackup, report } = options;
   const isElastic = layout.kind === "elastic";
-  const ofSource = source.name === target.name || here.length > 0 ? ((await unlessDenied(queuesWithJobsIn(source))) ?? []) : [];
+  const ofSource =
+    source.name === target.name || here.length > 0 ? ((await unlessDenied(queuesWithJobsIn(source, target.name))) ?? []) : [];
   const there = ofSource.filter((queue) => queue.source === target.name);
   const queues = [...here, ...there];
   // A stream that no queue trims is a log in its own right, whose other readers need their offsets.

@@ -78,7 +78,7 @@ async function copy(call: CommandCall): Promise<number> {
   };
   await using opened = new AsyncDisposableStack();
   const server = readSourceServer(call, settings);
-  const access: ServerAccess & Partial<Pick<OpenedGeneration, "queuesWithSteps">> =
+  const access: ServerAccess & Partial<Pick<OpenedGeneration, "queuesWithSteps" | "atMs">> =
     server ?? opened.use(await openArchive(call, memoryLimit));
   const source = connect(access, sourceName);
   const target = connect(settings, targetName);
@@ -95,6 +95,7 @@ async function copy(call: CommandCall): Promise<number> {
       source,
       target,
       isBackup: server === null,
+      backupAtMs: access.atMs ?? null,
       keepsOffsets: !values.isOn("--append"),
       keepsRetention: !values.isOn("--no-retention"),
       workflowQueues: (values.isOn("--repeat-steps") ? undefined : access.queuesWithSteps) ?? new Set(),

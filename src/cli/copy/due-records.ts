@@ -1,19 +1,22 @@
 /** Says so if retention or expiry is about to remove what a copy has stored. */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { JsonObject } from "../../lib/json-value.ts";
 import { DUE_WITHIN_MS } from "../../node/ops/restore/due-streams.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../wire/rfc3339.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { PARTITIONS_AT_ONCE } from "./original.ts";
+import { removingSettings } from "./target.ts";
 
 const REMEDY = "to keep them, copy again with --no-retention, under a new name with --as";
 
 /** Call it last. It goes by the target's settings, because a target that already existed keeps its own despite `--no-retention`. */
-export async function reportDueRecords(plan: CopyPlan): Promise<void> {
+export async function reportDueRecords(plan: CopyPlan, configBefore: JsonObject): Promise<void> {
   const { target, progress, clock, report } = plan;
-  if (progress.recordCount === 0) return;
+  const config = await target.config();
+  if (progress.recordCount === 0 && removingSettings(config, configBefore).length === 0) return;
   const dueByMs = clock.nowMs() + DUE_WITHIN_MS;
-  const { retentionMs, retentionBytes } = await target.config();
+  const { retentionMs, retentionBytes } = config;
   const isTooOld = typeof retentionMs === "number" && (await oldestTimestampMs(plan)) + retentionMs < dueByMs;
   const isTooLarge = typeof retentionBytes === "number" && progress.storedBytes.values().some((bytes) => bytes > retentionBytes);
   if (isTooOld || isTooLarge) report(`retention is about to remove records of ${target.name}; ${REMEDY}`);

@@ -22,7 +22,7 @@ export async function* readOriginalParts(
   }
 }
 
-export function noteHole({ problems }: CopyPlan, { remote }: OriginalPartition, from: number, next: number): void {
+function noteHole({ problems }: CopyPlan, { remote }: OriginalPartition, from: number, next: number): void {
   const offsets = `the offsets ${from} to ${next - 1} of ${remote.label}`;
   problems.push(`${offsets} were trimmed before they could be copied, and a repeat cannot add them; use --as to get them from a backup`);
 }

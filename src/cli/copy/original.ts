@@ -32,6 +32,8 @@ export interface OriginalPartition extends Extent {
   readonly producer: string;
   /** An open transaction starts at `tail`, and may hide acknowledged records. */
   readonly isHeldBack: boolean;
+  /** The first record after `start` that is left out because its job had ended, if there is one. */
+  readonly firstSkippedOffset?: number;
 }
 
 export async function readOriginal(stream: RemoteStream, layout: TopicLayout, clock: Clock): Promise<Original> {

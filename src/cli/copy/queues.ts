@@ -2,26 +2,25 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { listNames } from "../../client/group/routes.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { QueueSettings } from "../../wire/queue-settings.ts";
 import type { RemoteStream } from "./remote-stream.ts";
 
 const CONCURRENT_QUEUES_MAX = 8;
 
-export interface ReadingQueue {
+export interface ReadingQueue extends QueueSettings {
   readonly queue: string;
-  readonly source: string;
-  readonly deadLetters: string;
-  readonly trim: boolean;
 }
 
 export async function queuesOf(stream: RemoteStream): Promise<ReadingQueue[]> {
   return (await allQueues(stream)).filter(({ source }) => source === stream.name);
 }
 
-/** Returns the queues that read the stream, or if there are none, those whose dead letters it holds. */
-export async function queuesWithJobsIn(stream: RemoteStream): Promise<ReadingQueue[]> {
+/** Returns the queues that read the stream, and those whose dead letters it holds, unless the letters only go back to their readers. */
+export async function queuesWithJobsIn(stream: RemoteStream, targetName: string): Promise<ReadingQueue[]> {
   const queues = await allQueues(stream);
   const readers = queues.filter(({ source }) => source === stream.name);
-  return readers.length > 0 ? readers : queues.filter(({ deadLetters }) => deadLetters === stream.name);
+  if (readers.length > 0 && targetName === stream.name) return readers;
+  return [...readers, ...queues.filter(({ deadLetters }) => deadLetters === stream.name)];
 }
 
 export function queuePath(queue: string): string {

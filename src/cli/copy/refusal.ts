@@ -17,6 +17,7 @@ export type Remedy =
   | "otherName"
   | "otherNameByKey"
   | "otherNameWithoutRetention"
+  | "otherQueue"
   | "withoutRetention"
   | "withoutAppend"
   | "withoutQueues"
@@ -71,6 +72,17 @@ async function commandsFor(
       return { purpose: "To copy it under another name", commands: [copyTo(await freeName(target, "copy"), "--append")] };
     case "otherNameWithoutRetention":
       return { purpose: "To copy it under another name", commands: [copyTo(await freeName(target, "copy"), "--no-retention")] };
+    case "otherQueue": {
+      const name = await freeName(target, "again");
+      const queue = name.slice(1).replaceAll("/", "-");
+      return {
+        purpose: "To put the backup's unfinished jobs into a new queue, where you can cancel some before you start a worker",
+        commands: [
+          ["pico", "queue", "create", shellQuote(queue), "--source", shellQuote(name), "--trim", "on", ...server],
+          copyTo(name, "--append"),
+        ],
+      };
+    }
     case "withoutRetention":
       return { purpose: "To copy it without its expiry", commands: [copyTo(target.name, "--no-retention")] };
     case "withoutAppend":

@@ -6,7 +6,7 @@ import { isDefaultType } from "../../lib/mime.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../wire/rfc3339.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
-import { COMMON_SETTINGS, SCALING_SETTINGS } from "../../wire/stream-settings.ts";
+import { COMMON_SETTINGS, RETENTION_SETTINGS, SCALING_SETTINGS } from "../../wire/stream-settings.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { Refusal } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
@@ -57,4 +57,16 @@ export function differingSettings(plan: CopyPlan, layout: TopicLayout, config: J
 
 export async function copySettings(plan: CopyPlan, layout: TopicLayout, config: JsonObject): Promise<void> {
   await plan.target.configure(differingSettings(plan, layout, config));
+}
+
+/** Returns those of the settings that would remove records which `current` keeps, as `name=value`. */
+export function removingSettings(settings: JsonObject, current: JsonObject): string[] {
+  const names = RETENTION_SETTINGS.map(({ name }): string => name).filter((name) => {
+    const limit = settings[name];
+    return typeof limit === "number" && limit < Number(current[name] ?? Number.POSITIVE_INFINITY);
+  });
+  if (settings.compact === true && current.compact !== true) names.push("compact");
+  const endsExemption = current.compactRetention === "ignore" && "compactRetention" in settings && settings.compactRetention !== "ignore";
+  if (endsExemption) names.push("compactRetention");
+  return names.map((name) => `${name}=${settings[name]}`);
 }

@@ -23,11 +23,17 @@ interface JobPage {
 }
 
 /** `queues` is the result of `queuesWithJobsIn`. Returns null if the stream is a log in its own right, which no queue trims. */
-export async function findUnfinishedJobs(stream: RemoteStream, queues: readonly ReadingQueue[]): Promise<UnfinishedJobs | null> {
-  if (queues.some(({ source }) => source !== stream.name)) return findLetters(stream, queues);
-  if (!queues.some(({ trim }) => trim)) return null;
+export async function findUnfinishedJobs(
+  stream: RemoteStream,
+  queues: readonly ReadingQueue[],
+  targetName: string,
+): Promise<UnfinishedJobs | null> {
+  const readers = queues.filter(({ source }) => source === stream.name);
+  const owners = queues.filter(({ source }) => source !== stream.name);
+  const goesToOwner = owners.some(({ source }) => source === targetName);
+  if (goesToOwner || !readers.some(({ trim }) => trim)) return owners.length > 0 ? findLetters(stream, owners) : null;
   const sentAtMs = new Map<number, Map<number, number>>();
-  for (const { queue } of queues) {
+  for (const { queue } of readers) {
     for (const state of UNFINISHED_STATES) {
       for await (const { segmentId, offset, timestampMs } of listJobs(stream, queue, state)) {
         sentAtMs.set(segmentId, (sentAtMs.get(segmentId) ?? new Map<number, number>()).set(offset, timestampMs));
@@ -59,7 +65,7 @@ async function findLetters(stream: RemoteStream, queues: readonly ReadingQueue[]
   return { sentAtMs: new Map(), includes };
 }
 
-async function* listJobs(
+export async function* listJobs(
   stream: RemoteStream,
   queue: string,
   state: ListedState,

@@ -214,6 +214,8 @@ export interface EndedJob {
 }
 
 export interface EndedPage {
+  /** The time of the last purge, whose jobs are not listed. */
+  readonly purgedAtMs?: number;
   readonly jobs: readonly EndedJob[];
   readonly next: string | null;
 }

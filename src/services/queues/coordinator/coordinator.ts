@@ -120,6 +120,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       cluster,
       records: new Records(cluster),
       outputTurns: new TurnsByName(),
+      isUnlisted: (streamId, record) => deps.isOpenedBackup === true && this.#intake.duplicates.repeatsTakenJob(streamId, record),
       ended: this.ended,
       nowMs: () => time.nowMs(),
       store: () => this.#store(),

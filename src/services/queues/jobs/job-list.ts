@@ -84,7 +84,7 @@ export async function listJobs(context: QueueContext, wanted: ListedState, pageC
       for (const [offset, record] of await readRecords(context, streamId, offsets)) {
         if (isFull()) break;
         const job = jobAt(context, { streamId, offset, record });
-        if (job?.state === wanted) messages.push(job);
+        if (job?.state === wanted && !context.isUnlisted(streamId, job.record)) messages.push(job);
         else misses += 1;
         sizeBytes += record === null ? 0 : sizeOf(record);
         from = offset + 1;
@@ -99,7 +99,8 @@ export function listEnded({ state }: QueueContext, cursor: string | null, limit:
     throw invalidField("parameter", "cursor", "the next field of the previous response", cursor);
   }
   const { jobs, next } = state.history.list(cursor === null ? Number.POSITIVE_INFINITY : Number(cursor), limit);
-  return { jobs, next: next === null ? null : String(next) };
+  const { purgedAtMs } = state.history;
+  return { jobs, next: next === null ? null : String(next), ...(purgedAtMs !== undefined && { purgedAtMs }) };
 }
 
 /** Returns the first of the records, up to the size of a page. One that no longer exists is null. */

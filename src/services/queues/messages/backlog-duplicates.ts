@@ -92,6 +92,16 @@ export class BacklogDuplicates {
     if (firstRecord !== null) await this.dropOf(first.origin, firstRecord);
   }
 
+  /** Whether the record is in the backlog, and within the window of an id that a taken job holds. */
+  repeatsTakenJob(streamId: number, record: StoredRecord): boolean {
+    const { state } = this.context;
+    const { offset, timestampMs } = record;
+    if (!state.isSource(streamId) || !this.#isUnread(streamId, offset)) return false;
+    const origin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset, timestampMs };
+    const job = this.#describe(streamId, origin, record);
+    return job.id !== null && !state.ids.isHeldBy(job.id, origin) && this.#isWithinWindow(job, state.ids.timesOf(job.id));
+  }
+
   /** Returns the jobs that the queue has taken, and that hold this job's id or unique name. */
   #takenHoldersOf({ id, name }: KeyedJob, record: StoredRecord): KeyedJob[] {
     const { ids, uniques, originals } = this.context.state;

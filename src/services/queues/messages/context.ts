@@ -47,6 +47,8 @@ export interface QueueContext {
   readonly records: Records;
   /** The reports of a job, and the reads that look for its result, take turns under the name of its output stream. */
   readonly outputTurns: TurnsByName;
+  /** An opened backup never takes its backlog, so its lists leave out the duplicates there. `pico copy` would bring them back as jobs. */
+  readonly isUnlisted: (streamId: number, record: StoredRecord) => boolean;
   /** Aborts when the coordinator ends. */
   readonly ended: AbortSignal;
   /** The cluster's time, by which records get their timestamps too. */

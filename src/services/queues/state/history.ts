@@ -66,6 +66,11 @@ export class History {
     return this.#changedEnds.length;
   }
 
+  /** The time of the last purge that is remembered. */
+  get purgedAtMs(): number | undefined {
+    return this.#purges.at(-1)?.endedAtMs;
+  }
+
   /** The number of the oldest end that is remembered. */
   get #firstNumber(): number {
     return this.#nextNumber - this.limit();

@@ -133,7 +133,14 @@ const list = route({
     ...OF_QUEUE,
     200: {
       description: "A page",
-      schema: t.Object({ messages: t.Array(JobDocument), next: t.Optional(t.String()) }, { $id: "JobList" }),
+      schema: t.Object(
+        {
+          messages: t.Array(JobDocument),
+          next: t.Optional(t.String()),
+          purgedAt: t.Optional(t.Integer({ description: "With `done`: the time of the last purge, whose jobs are not listed" })),
+        },
+        { $id: "JobList" },
+      ),
       example: { messages: [JOB] },
     },
   },
@@ -142,7 +149,11 @@ const list = route({
     const page = [cursor || null, limit] as const;
     if (state === "done") {
       const ended = await jobsOf(call).listEnded(...page);
-      return { messages: ended.jobs.map((job) => endedDocument(call.params.queue, job)), ...(ended.next !== null && { next: ended.next }) };
+      return {
+        messages: ended.jobs.map((job) => endedDocument(call.params.queue, job)),
+        ...(ended.next !== null && { next: ended.next }),
+        ...(ended.purgedAtMs !== undefined && { purgedAt: ended.purgedAtMs }),
+      };
     }
     const { messages, next } = await (state === "dead"
       ? queuesOf(call).deadLetters(call.params.queue, ...page)
