@@ -3,14 +3,17 @@
  *
  * - `eventsPath()` returns the path of an event stream that starts at the cursor.
  * - `read(limits)` returns the page at the cursor.
+ * - `restartIfReplaced(tag)` takes the stream's tag from a response. If that is another stream's, it moves to the start and returns the gap.
  * - `advance(records, position)` moves past the records, and returns those that were not delivered before.
  * - `skip(error, signal)` moves past records that no longer exist, and returns the gap. It returns null for any other error.
  */
 import { headOfStream, readRecords, streamPath } from "./streams-api.js";
 import { readTopic } from "./topic/api.js";
 
-/** Its gaps are `{ from, to }`, where `to` is below `from` if the stream was recreated. */
+/** Its gaps are `{ from, to, isRecreated }`. */
 export class StreamCursor {
+  #tag = null;
+
   /** `next` is the offset after the last delivered record. */
   constructor(name, segment, next) {
     this.name = name;
@@ -24,6 +27,12 @@ export class StreamCursor {
 
   read(limits) {
     return readRecords({ name: this.name, segment: this.segment, from: this.next, ...limits });
+  }
+
+  restartIfReplaced(tag) {
+    const known = this.#tag;
+    this.#tag = tag ?? known;
+    return known === null || known === this.#tag ? null : this.#restartAt(0);
   }
 
   /** `position` is a number after a poll, and may then be past a gap that follows the records. */
@@ -40,17 +49,22 @@ export class StreamCursor {
     try {
       // If the offset is beyond the tail, the stream was recreated.
       const { startOffset, nextOffset } = await headOfStream(this.name, this.segment, signal);
-      return signal.aborted || nextOffset >= this.next ? null : this.#skipTo(startOffset);
+      return signal.aborted || nextOffset >= this.next ? null : this.#restartAt(startOffset);
     } catch {
       // The next attempt reports the error.
       return null;
     }
   }
 
+  #restartAt(offset) {
+    this.#tag = null;
+    return { ...this.#skipTo(offset), isRecreated: true };
+  }
+
   #skipTo(to) {
     const from = this.next;
     this.next = to;
-    return { from, to };
+    return { from, to, isRecreated: false };
   }
 }
 
@@ -67,6 +81,11 @@ export class TopicCursor {
 
   read(limits) {
     return readTopic({ name: this.name, start: this.start, ...limits });
+  }
+
+  /** A position identifies its topic, so the server rejects that of an earlier one. */
+  restartIfReplaced() {
+    return null;
   }
 
   advance(records, position) {

@@ -92,6 +92,7 @@ export class LiveTail {
     const signal = AbortSignal.any([outer, abort.signal]);
     const response = await send(path, { signal, timeoutMs: EVENTS_TIMEOUT_MS });
     if (!response.ok) throw responseError(response, await response.text());
+    if (this.#restartIfReplaced(response.headers.get("pico-stream-tag"))) return abort.abort();
     let hasEvents = false;
     for await (const { event, data, id } of readEvents(response, abort)) {
       if (outer.aborted) return;
@@ -109,10 +110,18 @@ export class LiveTail {
 
   async #poll(signal) {
     const page = await this.cursor.read({ count: PAGE_RECORDS, bytes: PAGE_BYTES, signal });
+    if (this.#restartIfReplaced(page.streamTag)) return;
     this.#succeeded("polling");
     this.#deliver(page.records, page.position ?? page.next, signal);
     if (page.isUpToDate && page.isClosed) this.stop("closed");
     else if (page.isUpToDate) await pause(POLL_MS, signal);
+  }
+
+  /** Returns true if the response comes from another stream of the same name, and must be dropped. */
+  #restartIfReplaced(tag) {
+    const gap = this.cursor.restartIfReplaced(tag);
+    if (gap !== null) this.onGap(gap);
+    return gap !== null;
   }
 
   #deliver(records, position, signal) {

@@ -80,6 +80,7 @@ export async function readRecords({ name, segment, from, count, bytes, signal })
   const { value, headers } = await readDecoded(name, { segment, seq: from, count, bytes }, signal);
   return {
     records: value,
+    streamTag: headers.get("etag")?.match(/"([^:]+):/)?.[1] ?? null,
     next: Number(headers.get("pico-next-seq")),
     isUpToDate: headers.get("pico-up-to-date") === "true",
     isClosed: headers.get("pico-closed") === "true",

@@ -95,13 +95,12 @@ export async function showLiveView(container, { name, segment, stream, filter, s
   tail.start();
 }
 
-function gapRow(name, segment, { from, to }) {
+function gapRow(name, segment, { from, to, isRecreated }) {
   if (to === null) return element("p", { class: "gap-row" }, "Records were trimmed before they could be shown");
-  const isNew = to < from;
   return element(
     "p",
     { class: "gap-row" },
-    isNew ? "The stream was deleted and recreated; " : `Offsets ${formatCount(from)} to ${formatCount(to - 1)} were trimmed; `,
+    isRecreated ? "The stream was deleted and recreated; " : `Offsets ${formatCount(from)} to ${formatCount(to - 1)} were trimmed; `,
     element("a", { href: streamHref(name, { segment, from: to }) }, `continuing at ${formatCount(to)}`),
   );
 }
