@@ -3,11 +3,12 @@ import fs from "node:fs/promises";
 import { join } from "node:path";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
-import { compareNames } from "./sources.ts";
+import { compareNames, HIDDEN_NAME } from "./sources.ts";
 
 export const ICEBERG_METADATA = "metadata";
+export const ICEBERG_DATA = "data";
 
 /** A table without a catalog has `v3.metadata.json`, and any other `00003-UUID.metadata.json`. */
 const METADATA_NAME = /^(?:v\d+|\d+-[\da-f-]{36})(?:\.gz)?\.metadata\.json(?:\.gz)?$/;
@@ -22,14 +23,38 @@ export function newestMetadata(names: readonly string[]): string | null {
   );
 }
 
-/** Whether every retained snapshot has only added rows. Throws `InvalidFile`. */
-export async function isAppendOnly(root: string, metadataName: string): Promise<boolean> {
+/** Whether the table's data directory holds only rows of its current snapshot. Throws `InvalidFile`. */
+export async function hasOnlyCurrentRows(root: string, metadataName: string): Promise<boolean> {
   const metadata = await readMetadata(join(root, ICEBERG_METADATA, metadataName), metadataName.includes(".gz"));
-  const snapshots: unknown[] = isObject(metadata) && Array.isArray(metadata.snapshots) ? metadata.snapshots : [];
-  return snapshots.every((snapshot) => {
-    const summary = isObject(snapshot) ? snapshot.summary : null;
-    return isObject(summary) && summary.operation === "append" && Number(summary["total-delete-files"] ?? 0) === 0;
-  });
+  if (!isObject(metadata) || !Array.isArray(metadata.snapshots)) return false;
+  const snapshots = new Map(metadata.snapshots.filter(isObject).map((snapshot) => [snapshot["snapshot-id"], snapshot]));
+  const current = snapshots.get(metadata["current-snapshot-id"]);
+  if (current === undefined) return false;
+  const totals = summaryOf(current);
+  if (Number(totals["total-delete-files"] ?? 0) > 0) return false;
+  if (totals["total-data-files"] !== undefined) {
+    const extraCount = (await countFiles(join(root, ICEBERG_DATA))) - Number(totals["total-data-files"]);
+    if (extraCount >= 0) return extraCount === 0;
+  }
+  // The totals are optional, and say nothing about a part of the files. Every snapshot must then be an append that led to the current one.
+  for (let snapshot: JsonObject | undefined = current; snapshot !== undefined; snapshot = snapshots.get(snapshot["parent-snapshot-id"])) {
+    if (summaryOf(snapshot).operation !== "append") return false;
+    snapshots.delete(snapshot["snapshot-id"]);
+  }
+  return snapshots.size === 0;
+}
+
+function summaryOf({ summary }: JsonObject): JsonObject {
+  return isObject(summary) ? summary : {};
+}
+
+async function countFiles(directory: string): Promise<number> {
+  try {
+    const entries = await fs.readdir(directory, { recursive: true, withFileTypes: true });
+    return entries.filter((entry) => !entry.isDirectory() && !HIDDEN_NAME.test(entry.name)).length;
+  } catch (error) {
+    throw new InvalidFile(`${directory}: cannot list the table's files (${messageOf(error)}); check its permissions`, { cause: error });
+  }
 }
 
 async function readMetadata(path: string, isCompressed: boolean): Promise<unknown> {

@@ -6,7 +6,7 @@ import { dirname, join, relative, sep } from "node:path";
 import { listDirectory } from "../../io/storage/file/path-info.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { DELTA_LOG, readDeltaLog } from "./delta-log.ts";
-import { ICEBERG_METADATA, isAppendOnly, newestMetadata } from "./iceberg-metadata.ts";
+import { hasOnlyCurrentRows, ICEBERG_DATA, ICEBERG_METADATA, newestMetadata } from "./iceberg-metadata.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { RecordScannerDeps } from "./record-scanner.ts";
 import { HIDDEN_NAME, type Source } from "./sources.ts";
@@ -77,10 +77,10 @@ async function checkDelta(table: DeltaTable, files: readonly Source[], deps: Tab
 }
 
 async function checkIceberg(table: IcebergTable, files: readonly Source[], deps: TableCheckDeps): Promise<void> {
-  const data = files.filter((file) => topNameOf(table, file) === "data");
+  const data = files.filter((file) => topNameOf(table, file) === ICEBERG_DATA);
   const metadata = files.filter((file) => topNameOf(table, file) === ICEBERG_METADATA);
-  if (data.length > 0 && !(await isAppendOnly(table.root, table.metadataName))) {
-    report(table, data, "belongs to an Iceberg table that has deleted or rewritten rows, which its files still hold", deps);
+  if (data.length > 0 && !(await hasOnlyCurrentRows(table.root, table.metadataName))) {
+    report(table, data, "belongs to an Iceberg table whose files also hold deleted, rewritten or uncommitted rows", deps);
   }
   report(table, metadata, "is the metadata of an Iceberg table, and has none of its rows", deps);
 }

@@ -52,8 +52,28 @@ describe("a Delta table", () => {
   });
 });
 
+function snapshotOf(id: number, operation: string, fileCount?: number) {
+  return { "snapshot-id": id, "parent-snapshot-id": id - 1, summary: { operation, "total-data-files": fileCount?.toString() } };
+}
+
+test.each([
+  { name: "rollback", current: 1, snapshots: [snapshotOf(1, "append", 1), snapshotOf(2, "append", 2)], ids: [] },
+  { name: "rollback-without-totals", current: 1, snapshots: [snapshotOf(1, "append"), snapshotOf(2, "append")], ids: [] },
+  { name: "failed-write", current: 1, snapshots: [snapshotOf(1, "append", 1)], ids: [] },
+  { name: "cleaned-overwrite", current: 5, snapshots: [snapshotOf(5, "overwrite", 2)], ids: [1, 2] },
+  { name: "partial-download", current: 1, snapshots: [snapshotOf(1, "append", 3)], ids: [1, 2] },
+])("the two data files of an Iceberg table after a $name give the rows $ids", async ({ name, current, snapshots, ids }) => {
+  await succeed(`create /${name}`);
+  for (const id of [1, 2]) write(`${name}/data/day=${id}/rows.jsonl`, linesOf({ id }));
+  write(`${name}/data/day=1/.rows.jsonl.crc`, "checksum");
+  write(`${name}/metadata/v1.metadata.json`, linesOf({ "current-snapshot-id": current, snapshots }));
+  expect(await pico(`import /${name} ${name}/data`)).toMatchObject({ exitCode: ids.length > 0 ? 0 : 1 });
+  expect(await idsOf(`/${name}`)).toEqual([...ids]);
+});
+
 test("an Iceberg table's metadata is refused, and so are its data files after a delete", async () => {
-  const metadataOf = (...operations: string[]) => linesOf({ snapshots: operations.map((operation) => ({ summary: { operation } })) });
+  const metadataOf = (...operations: string[]) =>
+    linesOf({ "current-snapshot-id": operations.length, snapshots: operations.map((operation, at) => snapshotOf(at + 1, operation)) });
   const refused = { exitCode: 1, errors: expect.stringContaining("iceberg_scan") };
   await succeed("create /iceberg");
   write("iceberg/data/1.jsonl", linesOf({ id: 1 }));
