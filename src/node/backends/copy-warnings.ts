@@ -4,7 +4,8 @@ import type { View } from "../../metadata/state/view.ts";
 import { SUBSCRIPTION_STREAM_PREFIX } from "../../services/subscriptions/subscription-service.ts";
 
 export const REHEARSAL_NOTE =
-  "this copy is a rehearsal: it calls no webhooks, ignores --outbox, writes nothing to --files, and cannot back up to its original's archive";
+  "this copy is a rehearsal: it calls no webhooks, ignores --outbox, does not use --files, and cannot back up to its original's archive; " +
+  "its schedules still send jobs, so remove them with pico queue unschedule before you start real workers";
 
 export const RECOVERY_NOTE =
   "this copy will call its subscriptions' webhooks, and take the rows of any --outbox; if the original still runs, use pico restore --rehearsal instead";

@@ -5,7 +5,7 @@
  * A root cannot show that no other cluster uses it, because the original may not have written anything yet. So a copy writes only to the
  * default root, which belongs to its own store, and to a root that it has *claimed*. A claim is a notice that names the restore and the
  * root. `pico restore` posts it for a root that it has filled, and `pico admin claim-files` for that of a running node. A rehearsal can
- * claim none.
+ * claim none, and reads none either, because a check of its tables would pass on the original's files.
  */
 import { PicoError } from "../../lib/errors.ts";
 import { formatRegistration } from "../../lib/identity/registration.ts";
@@ -35,12 +35,13 @@ export function describeUnclaimedRoot(root: string): string {
 /** Throws `conflict` in a rehearsal. */
 export function assertMayClaim(view: View, root: string): void {
   if (!isRehearsal(view)) return;
-  const problem = `this cluster is a rehearsal of a restore, so it writes no files to ${root}`;
+  const problem = `this cluster is a rehearsal of a restore, so it uses no files in ${root}`;
   throw new PicoError("conflict", `${problem}. Start it without --files, and it exports to its own store`);
 }
 
 /** For a root that `--files` names. Its writes throw `conflict` until it is claimed. */
 export function withRootGuard(store: FileStore, view: View): FileStore {
+  const isInRehearsal = isRehearsal(view);
   let isWritable = false;
   const assertWritable = (): void => {
     isWritable ||= missingClaim(view, store.description) === null;
@@ -52,8 +53,14 @@ export function withRootGuard(store: FileStore, view: View): FileStore {
     assertWritable();
     return run();
   };
+  const read = async <Result>(run: () => Promise<Result>): Promise<Result> => {
+    if (isInRehearsal) assertMayClaim(view, store.description);
+    return run();
+  };
   return {
     ...store,
+    read: (key, range) => read(() => store.read(key, range)),
+    size: (key) => read(() => store.size(key)),
     assertWritable,
     createStreamed: (key, chunks, digest) => write(() => store.createStreamed(key, chunks, digest)),
     create: (key, bytes) => write(() => store.create(key, bytes)),

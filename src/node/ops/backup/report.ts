@@ -33,6 +33,17 @@ export function noteExportedFiles({ filesRoot }: Image, view: View): string[] {
   return [];
 }
 
+/** For a restore whose files root may be the original's. An export goes back to the time of the backup, but its plain files do not. */
+export function noteLaterFiles({ atMs }: Image, view: View, root: string): string[] {
+  for (const streamId of view.streamIdsWithFiles()) {
+    const entry = view.streamById(streamId);
+    if (entry?.files === undefined || entry.files.format === null || isTableProgress(entry)) continue;
+    const remedy = `before a node exports to ${root}, move away the files written there after ${formatMoment(atMs)}, except those of tables`;
+    return [`exports go back to the backup, and would repeat records or stop at a name that is taken; ${remedy}`];
+  }
+  return [];
+}
+
 /** Gives the first of several problems, and the number of the others. */
 export function summarize(problems: readonly string[]): string {
   const [first = ""] = problems;

@@ -26,6 +26,7 @@ import { listSizes } from "../backup/contents.ts";
 import { type DiskRoom, takeRoom } from "../backup/disk-room.ts";
 import { importDump, type LoadedDump } from "../backup/dump.ts";
 import { type Address, checkStoredSize, copyItem, type Fault, forEachItem, type ItemTask } from "../backup/item-copy.ts";
+import { noteLaterFiles } from "../backup/report.ts";
 import type { Destination } from "../backup/rounds.ts";
 import { type CopyDeps, filesRootOf, inMemory, openRemoteWal, openStore, type Setup, unusableLocation } from "../backup/setup.ts";
 import { NewDatabaseFile } from "./database-file.ts";
@@ -172,8 +173,10 @@ export class EmptySetup implements Destination {
     await this.#deleteUnused([...image.items, ...recoveredItems]).catch((error: unknown) => {
       deps.log.warn(`the copy is complete, but has unused objects: ${messageOf(error)}`);
     });
-    const dueWarnings = purpose === "backup" ? [] : await describeDueStreams(deps, copy.metadata, stores.objects);
-    return isInDoubt ? [describeUnclaimedRoot(root), ...dueWarnings] : dueWarnings;
+    const warnings = purpose === "backup" ? [] : await describeDueStreams(deps, copy.metadata, stores.objects);
+    const mayHaveLaterFiles = purpose === "recovery" && (isGiven || root === image.filesRoot);
+    if (mayHaveLaterFiles) warnings.push(...noteLaterFiles(image, copy.metadata.view, root));
+    return isInDoubt ? [describeUnclaimedRoot(root), ...warnings] : warnings;
   }
 
   /** These come from an interrupted copy, or were replaced in the source during this one. */

@@ -123,3 +123,21 @@ test("a rehearsal restores its tables into its own store despite --files, and go
   await node.flush("/t");
   expect([filesIn(root, "**"), filesIn(rehearsal, "**/*.parquet").length]).toEqual([before, 2]);
 });
+
+test("a rehearsal with the original's --files does not serve the original's tables", async () => {
+  await using site = await makeSite();
+  await site.run((node) => node.makeTable("/t"));
+  await site.backUp("--keep", "1");
+  const rehearsal = site.newPath();
+  const report = await site.restore(rehearsal, "--rehearsal");
+  await using node = await FileNode.start(rehearsal, { files: { kind: "file", directory: `${site.data}/files` } });
+  const response = await fetch(`${node.url}/_sys/iceberg/v1/namespaces/default/tables/t`);
+  expect(await response.text()).toContain("Start it without --files");
+  expect(report).toContain("pico queue unschedule");
+});
+
+test("a recovery says that plain files from after the backup are in the way, even if there were none before it", async () => {
+  await using world = await World.create();
+  await backUpOriginal(world);
+  expect(await world.pico("restore", ...world.cluster("copy").flags, "--from", ARCHIVE)).toContain("move away the files");
+});
