@@ -28,7 +28,14 @@ const STEP_TEXTS = {
 } as const;
 
 export function readSetup({ values, self }: CommandCall): Setup {
-  return { ...readStorageLocations(values, self.workingDirectory), files: readStoreRoot(values, "--files", self.workingDirectory) };
+  const setup = { ...readStorageLocations(values, self.workingDirectory), files: readStoreRoot(values, "--files", self.workingDirectory) };
+  warnOfIgnoredParameters(self, [setup.storage, setup.wal, setup.files]);
+  return setup;
+}
+
+export function warnOfIgnoredParameters(self: ProgramProcess, places: readonly (StorageSettings | Setup["wal"] | undefined)[]): void {
+  const warnings = places.flatMap((place) => (place?.kind === "s3" ? ignoredParameterWarnings(place.config) : []));
+  printWarnings(self, [...new Set(warnings)]);
 }
 
 /** Returns undefined if the flag is not set. A mistyped bucket must not become a directory on the disk that is being backed up. */
@@ -38,7 +45,7 @@ export function readPlace({ values, self }: CommandCall, flag: "--to" | "--from"
     throw invalidFlagAddress(given, "looks like a mistyped bucket; write s3://BUCKET/PREFIX, or start a directory with ./");
   }
   const place = readStoreRoot(values, flag, self.workingDirectory);
-  if (place?.kind === "s3") printWarnings(self, ignoredParameterWarnings(place.config));
+  warnOfIgnoredParameters(self, [place]);
   return place;
 }
 

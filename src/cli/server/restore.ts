@@ -13,7 +13,16 @@ import type { CommandCall, CommandDefinition } from "../framework/command-defini
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
 import { parseTime } from "../streams/read-flags.ts";
-import { describeCopy, logToStderr, printLines, printWarnings, readPlace, readSetup, withProgress } from "./copy-command.ts";
+import {
+  describeCopy,
+  logToStderr,
+  printLines,
+  printWarnings,
+  readPlace,
+  readSetup,
+  warnOfIgnoredParameters,
+  withProgress,
+} from "./copy-command.ts";
 import { LOCATION_FLAGS, NODE_ID_FLAG } from "./serve-flags.ts";
 import { MEMORY_LIMIT_FLAG } from "./serve-memory.ts";
 import { readNodeId, readStorageLocations } from "./serve-settings.ts";
@@ -108,6 +117,7 @@ export function readMoment({ values, self }: CommandCall): number | null {
 async function rebuildDatabase({ values, self }: CommandCall): Promise<number> {
   const nodeId = readNodeId(values);
   const locations = readStorageLocations(values, self.workingDirectory);
+  warnOfIgnoredParameters(self, [locations.storage, locations.wal]);
   const log = logToStderr(self);
   const progress = new ProgressLine(self);
   try {

@@ -19,7 +19,9 @@ export function intendedParameter(name: string): string | null {
   const given = name.toLowerCase().replace(/^amp;|[^a-z0-9]/g, "");
   // Other tools have names such as `sse-kms-key-id` and `ServerSideEncryption`.
   if (given.includes("kmskey")) return "kmsKeyId";
-  if (given.endsWith("encryption")) return "sse";
+  if (given.startsWith("sse") || given.includes("encrypt")) return "sse";
+  if (given.startsWith("kms")) return "kmsKeyId";
+  if (given.startsWith("endpoint")) return "endpoint";
   return PARAMETERS.find((known) => resembles(given, known.toLowerCase())) ?? null;
 }
 

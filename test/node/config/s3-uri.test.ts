@@ -91,6 +91,11 @@ test("rejects an endpoint with a password without revealing it", () => {
 test.each([
   ["kmsKeyID", "kmsKeyId"],
   ["sse-kms-key-id", "kmsKeyId"],
+  ["sseAlgorithm", "sse"],
+  ["sse-kms", "sse"],
+  ["kms", "kmsKeyId"],
+  ["encrypt", "sse"],
+  ["endpoint_url", "endpoint"],
   ["SSE", "sse"],
   ["ServerSideEncryption", "sse"],
   ["path_style", "pathStyle"],
