@@ -105,6 +105,16 @@ export async function writeImage(
   index: number,
   image: Image,
 ): Promise<void> {
+  await verifyMirroredSnapshot(store, backupRoot(clusterId), await createImage(create, clusterId, index, image));
+}
+
+/** Passes each object of the image to `create`, the manifest last. */
+export async function createImage(
+  create: (key: string, bytes: Uint8Array) => Promise<unknown>,
+  clusterId: string,
+  index: number,
+  image: Image,
+): Promise<SnapshotManifest> {
   const { atMs, filesRoot, database, keep, isKeepDefault, losses, restoredAtMs, siblings } = image;
   const { clusterIdentity, snapshotHead, logRows } = database;
   const cluster = { clusterId: backupRoot(clusterId), clusterIdentity };
@@ -134,7 +144,7 @@ export async function writeImage(
   }
   const manifest = { head: { index, rowId: clusterIdentity, rowCount: sum.rowCount, rowSum: sum.rowSum }, parts };
   await create(manifestKey(cluster.clusterId, index), encodeSnapshotManifest(cluster, manifest));
-  await verifyMirroredSnapshot(store, cluster.clusterId, manifest);
+  return manifest;
 }
 
 /** Throws `corrupt` or `incompatible` if the image cannot be read. */

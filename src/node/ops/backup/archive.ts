@@ -135,7 +135,7 @@ export class Archive {
 
   /** Deletes all but the newest generations and the siblings, and then whatever those do not name. Returns why it deleted nothing, or null. */
   async prune(keep: number, siblings: readonly Sibling[]): Promise<string | null> {
-    const kept = this.generations.filter(({ index }, at) => at < keep || siblings.some((sibling) => sibling.index === index));
+    const kept = this.#kept(keep, siblings);
     const keptIndexes = new Set<number | null>(kept.map(({ index }) => index));
     if (!kept.every(isReadable)) return "a generation that must be kept is unreadable";
     const known = new Set(this.generations.map(({ index }) => index));
@@ -150,6 +150,23 @@ export class Archive {
     const unusedKeys = [...unused].filter((key) => !keptIndexes.has(this.#imageIndexOf(key)));
     await deleteAll(this.store, unusedKeys);
     return null;
+  }
+
+  /** The size of what only the generations have that `prune` would delete. */
+  prunableBytes(keep: number, siblings: readonly Sibling[]): number {
+    return this.#bytesOf(this.generations) - this.#bytesOf(this.#kept(keep, siblings));
+  }
+
+  #kept(keep: number, siblings: readonly Sibling[]): (Generation | UnreadableGeneration)[] {
+    return this.generations.filter(({ index }, at) => at < keep || siblings.some((sibling) => sibling.index === index));
+  }
+
+  #bytesOf(generations: readonly (Generation | UnreadableGeneration)[]): number {
+    const indexes = new Set<number | null>(generations.map(({ index }) => index));
+    const copies = new Set(itemsOf(generations).map((item) => this.addressOf(item).key));
+    let bytes = 0;
+    for (const [key, sizeBytes] of this.sizes) if (copies.has(key) || indexes.has(this.#imageIndexOf(key))) bytes += sizeBytes;
+    return bytes;
   }
 
   #imageIndexOf(key: string): number | null {

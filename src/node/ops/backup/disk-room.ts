@@ -32,7 +32,7 @@ export class DiskRoom {
       // Taken first, because a write that ends during the measurement may be missing from it.
       const neededBytes = this.#bytesInFlight;
       const usage = await this.disk.measure();
-      const roomBytes = Math.min(ROOM_BYTES, (usage?.totalBytes ?? 0) * ROOM_SHARE_MAX);
+      const roomBytes = roomBytesOf(usage?.totalBytes ?? 0);
       if (usage === null || usage.freeBytes - neededBytes >= roomBytes) return await write();
       const problem = `the backup does not fit: ${this.disk.path} is on a disk of the node, which must keep ${formatBytes(Math.floor(roomBytes))} free`;
       throw new PicoError("storage_full", problem, { path: this.disk.path });
@@ -40,6 +40,19 @@ export class DiskRoom {
       this.#bytesInFlight -= bytes;
     }
   }
+}
+
+function roomBytesOf(totalBytes: number): number {
+  return Math.min(ROOM_BYTES, totalBytes * ROOM_SHARE_MAX);
+}
+
+/** Returns how much a backup may still write to the place, or null if that is unknown. It is negative if the node has too little already. */
+export async function measureSpareBytes(random: Random, place: StorageSettings, room: DiskRoom | null): Promise<number | null> {
+  if (place.kind !== "file") return null;
+  const [disk] = await findDisks([{ content: "files", path: place.directory }], "", random);
+  const usage = (await disk?.measure()) ?? null;
+  if (usage === null) return null;
+  return usage.freeBytes - (room === null ? 0 : roomBytesOf(usage.totalBytes));
 }
 
 /** Without a `room`, it runs the write without checking the disk. */

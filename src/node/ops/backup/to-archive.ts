@@ -5,13 +5,15 @@
  * found no loss, or whose losses the operator has accepted.
  */
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
+import { formatCount } from "../../../lib/format-count.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { copyRefusal, describeAccepted, describeRefusal, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
 import { Archive, type Generation, itemsOf } from "./archive.ts";
 import { findHarmfulRules } from "./archive-bucket.ts";
 import type { Sibling } from "./archive-format.ts";
-import { DiskRoom } from "./disk-room.ts";
+import { DiskRoom, measureSpareBytes } from "./disk-room.ts";
+import { findKeepThatFits } from "./early-prune.ts";
 import { type Address, checkItem, checkStoredSize, compareTableFile, forEachItem } from "./item-copy.ts";
 import { describeSibling, findLineage, type Lineage } from "./lineage.ts";
 import { statusOf } from "./list.ts";
@@ -80,7 +82,7 @@ export async function backUpToArchive(
   await assertOwnsArchive(deps, setup, place);
   const store = await openStore(deps, place, { isReadOnly: false, isUnconditional: true }, opened);
   const room = await DiskRoom.find(deps.random, setup, place);
-  for (let hasPruned = false; ; hasPruned = true) {
+  for (let pruneCount = 0; ; pruneCount++) {
     const archive = await Archive.open(store, deps.clusterId, room);
     try {
       return await addGeneration(backup, archive);
@@ -88,7 +90,7 @@ export async function backUpToArchive(
       if (!isPicoError(error, "storage_full")) throw error;
       // Elsewhere, the next backup can go on from what is there.
       if (room !== null) await archive.removeUnfinished();
-      const hindrance = await makeRoom(backup, await Archive.open(store, deps.clusterId), { hasPruned });
+      const hindrance = await makeRoom(backup, await Archive.open(store, deps.clusterId), room, pruneCount);
       if (hindrance === null) continue;
       const leftovers = room === null ? "" : " The unfinished copy was removed.";
       throw new PicoError("storage_full", `not backed up: ${error.message}.${leftovers} ${hindrance}`, error.details, error);
@@ -98,21 +100,29 @@ export async function backUpToArchive(
 
 /**
  * Deletes generations ahead of the copy, after the same checks as a backup. The first call deletes those beyond `keep`. If nobody has chosen
- * that number, each later call deletes the oldest one, but never the newest. Returns why it deleted nothing, or null.
+ * that number, the second deletes as many more as make the backup fit, but never the newest. Returns why it deleted nothing, or null.
  */
-async function makeRoom(backup: Backup, archive: Archive, { hasPruned }: { readonly hasPruned: boolean }): Promise<string | null> {
+async function makeRoom(backup: Backup, archive: Archive, room: DiskRoom | null, pruneCount: number): Promise<string | null> {
   await using opened = new AsyncDisposableStack();
-  if (archive.generations.length === 0) return FREE_SPACE;
-  const { obstacles, chosenKeep, siblings } = await compare(backup, archive, checkItem, opened);
+  const { deps, place } = backup;
+  const countBefore = archive.generations.length;
+  if (countBefore === 0 || pruneCount > 1) return FREE_SPACE;
+  const hasPruned = pruneCount > 0;
+  const { copied, obstacles, chosenKeep, siblings } = await compare(backup, archive, checkItem, opened);
   if (hasPruned && chosenKeep !== null) return NOTHING_TO_DELETE;
   if (obstacles.length > 0 && !backup.options.isForced) {
     return `No generation was deleted to make room, because the cluster lacks data: ${describeRefusal(obstacles, "--force")}`;
   }
-  const oldestAt = archive.generations.findLastIndex(({ index }) => !siblings.some((sibling) => sibling.index === index));
-  if (hasPruned && oldestAt < 1) return FREE_SPACE;
-  const hindrance = await tryPrune(archive, hasPruned ? oldestAt : (chosenKeep ?? KEEP_DEFAULT), siblings);
+  const spareBytes = await measureSpareBytes(deps.random, place, room);
+  const { image } = copied;
+  const keep = hasPruned
+    ? await findKeepThatFits(archive, { clusterId: deps.clusterId, image, siblings, spareBytes })
+    : (chosenKeep ?? KEEP_DEFAULT);
+  if (keep === null) return `Deleting old generations would not make it fit. ${FREE_SPACE}`;
+  const hindrance = await tryPrune(archive, keep, siblings);
   if (hindrance !== null) return `Old generations could not be deleted to make room: ${hindrance}`;
-  if (hasPruned) backup.deps.log.warn("deleted the oldest generation early to make room; free space, or pass --keep to forbid that");
+  const deleted = formatCount(countBefore - archive.generations.length, "generation");
+  if (hasPruned) deps.log.warn(`deleted the oldest ${deleted} early to make room; free space, or pass --keep to forbid that`);
   return null;
 }
 
