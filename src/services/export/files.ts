@@ -27,7 +27,7 @@ import type { StreamIdAllocator } from "../streams/service/id-allocator.ts";
 import { notFound } from "../streams/stream-service.ts";
 import { ViewWatch } from "../topics/view-watch.ts";
 import type { ColumnsChange, FileService, FileStore, FilesStatus, MetadataFile } from "./file-service.ts";
-import { formatColumns } from "./formats/column-list.ts";
+import { describeReplacedValues, formatColumns } from "./formats/column-list.ts";
 import { streamDirectory } from "./formats/paths.ts";
 import { decodeTableMetadata } from "./iceberg/table-metadata.ts";
 import { needsMove } from "./iceberg/table-move.ts";
@@ -127,6 +127,8 @@ export class Files implements FileService {
     if (isBackfill) await this.#prepareTypeChanges(name, current, columns);
     if (isBackfill) await this.#startBackfill(name, columns);
     else await this.#changeColumns(name, current, columns);
+    const replaced = isBackfill ? describeReplacedValues(current, columns) : null;
+    if (replaced !== null) this.deps.log.warn(replaced, { stream: name });
     const dropped = current.filter((known) => columns.every((column) => column.name !== known.name));
     if (dropped.length === 0) return;
     const fields = { stream: name, columns: formatColumns(dropped) };

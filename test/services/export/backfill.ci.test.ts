@@ -123,11 +123,11 @@ test("a backfill for a new column keeps the values that another column took from
   await stage.setColumns("amount=gross:decimal(12,2)");
   await stage.append({ gross: 12, item: "rum" });
   await stage.flush();
-  const [first, , last] = await column(stage, "amount");
-  expect([first, last]).not.toContain(null);
+  const [first, second, last] = await column(stage, "amount");
+  expect([first, second, last]).not.toContain(null);
   await stage.setColumns("amount=gross:decimal(12,2),item:string", true);
   await finish(stage);
-  expect(await column(stage, "amount")).toEqual([first, null, last]);
+  expect(await column(stage, "amount")).toEqual([first, second, last]);
   expect(await column(stage, "item")).toEqual(["tea", null, "rum"]);
 });
 
@@ -142,6 +142,21 @@ test.each([
   stage.store.fault = null;
   await finish(stage);
   expect(await column(stage, "amount")).toEqual(expected);
+});
+
+test("the remedy for a field that was renamed along with a backfill brings the old values back", async () => {
+  using stage = await startTableStage();
+  await stage.setColumns("amount:long");
+  await stage.append({ amount: 5 }, { gross: 7 });
+  await stage.flush();
+  for (const list of ["amount=gross:long", "amount:long"]) {
+    await stage.setColumns(list, true);
+    await finish(stage);
+  }
+  await stage.setColumns("amount=gross:long");
+  await stage.setColumns("amount=gross:long", true);
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual([5n, 7n]);
 });
 
 test.each([

@@ -73,7 +73,7 @@ export class ColumnExtractor {
   }
 
   /**
-   * `json` is null if the body cannot be decoded. A row that is backfilled keeps its earlier value if its body lacks the field, because the
+   * `json` is null if the body cannot be decoded. A row that is backfilled keeps its earlier value if the field is absent or null, because the
    * column may have taken that value from the field's previous name.
    */
   #takeValues(
@@ -86,7 +86,7 @@ export class ColumnExtractor {
     const text = hasBody && json !== null ? this.#findFields(json) : null;
     for (const slot of slots) {
       const isPresent = text !== null && hasValue(text, slot.field);
-      const isAbsent = text !== null && slot.field.start >= slot.field.end;
+      const isAbsent = text !== null && !isPresent;
       let value = isPresent ? valueIn(text, slot) : null;
       if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id) ?? convertFormerValue(slot, earlierValues);
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;

@@ -68,3 +68,11 @@ function readColumn(item: unknown): TypedColumn {
 function invalid(message: string): PicoError {
   return new PicoError("bad_request", message, { what: "columns" });
 }
+
+/** For a change that comes with a backfill. Returns a warning if it gives a column another field, and otherwise null. */
+export function describeReplacedValues(current: readonly TypedColumn[], columns: readonly TypedColumn[]): string | null {
+  const replaced = current.filter((known) => columns.some(({ name, path }) => name === known.name && path !== known.path));
+  if (replaced.length === 0) return null;
+  const problem = `this backfill replaces all values of ${formatColumns(replaced)}, with null in rows that lack the new field`;
+  return `${problem}; if the field was renamed, complete a backfill with the old one, set the new one without a backfill, and backfill again`;
+}
