@@ -31,10 +31,10 @@ describe("the stored form", () => {
     [{ type: "step", name: "a", value: null, ms: null }, '{"type":"step","name":"a"}'],
     [{ type: "sleep", name: "a", value: null, ms: 0 }, '{"type":"sleep","name":"a","ms":0}'],
     [{ type: "signal", name: "a", value: "null", ms: null }, '{"type":"signal","name":"a","value":null}'],
-    [{ type: "wait", name: "a", value: null, ms: 5, ordered: true }, '{"type":"wait","name":"a","ms":5,"ordered":true}'],
+    [{ type: "wait", name: "a", value: null, ms: 5, seen: 0 }, '{"type":"wait","name":"a","ms":5,"seen":0}'],
     [
-      { type: "step", name: "a", value: "1", ms: null, ordered: true, outer: '"b"' },
-      '{"type":"step","name":"a","value":1,"ordered":true,"outer":"\\"b\\""}',
+      { type: "step", name: "a", value: "1", ms: null, seen: 0, outer: '"b"' },
+      '{"type":"step","name":"a","value":1,"seen":0,"outer":"\\"b\\""}',
     ],
   ])("of %j is pinned", (step, text) => {
     expect(Buffer.from(toStepRecord(step).body).toString()).toBe(text);
@@ -84,8 +84,8 @@ test("workers get the marks of records back, alone and in a batch, and the list 
   const batch = async (from, step) => (await queue.call("POST", "/steps", { requests: [{ ref, receipt, from, step }] })).responses[0];
   const withTimes = (steps) => steps.map((step) => ({ ...step, atMs: expect.any(Number) }));
   const marked = [
-    { ...CHARGE, ordered: true, outer: "pay" },
-    { ...WAIT, ordered: true },
+    { ...CHARGE, seen: 0, outer: "pay" },
+    { ...WAIT, seen: 0 },
   ];
   expect(await batch(0, marked[0])).toMatchObject({ stored: true, takesMarks: true });
   expect(await exchange(queue, message, 1, marked[1])).toMatchObject({ stored: true, takesMarks: true });

@@ -10,7 +10,7 @@
  *   {"type":"signal","name":"approval","value":true}    ends the wait of that name, even one that starts later
  *   {"type":"elapsed","name":"cool off"}                ends it without a value
  *
- * A worker's record may end with the marks `"ordered":true` and `"outer":"<name>"`. A node of 0.6.0 ignores them.
+ * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"`. A node of 0.6.0 ignores them.
  *
  * The first value, the first start and the first end of a name count. Values stay JSON text, because parsing them would round their numbers.
  */
@@ -50,7 +50,6 @@ export function fromStepRecord({ body, timestampMs }: StoredRecord): StoredStep 
   const members = membersOf(utf8Decoder.decode(body ?? undefined));
   const parse = (name: string) => JSON.parse(members.get(name) ?? "null");
   const marks = {
-    ...(members.has("ordered") && { ordered: parse("ordered") }),
     ...(members.has("seen") && { seen: parse("seen") }),
     ...(members.has("outer") && { outer: parse("outer") }),
   };
@@ -66,11 +65,10 @@ export function formatStepWithoutMarks({ type, name, value, ms, atMs }: StoredSt
   return formatStep({ type, name, value, ms, atMs });
 }
 
-function formatMembers({ type, name, value, ms, ordered, seen, outer }: NewStep): string {
+function formatMembers({ type, name, value, ms, seen, outer }: NewStep): string {
   const members = [`"type":"${type}"`, `"name":${JSON.stringify(name)}`];
   if (value !== null) members.push(`"value":${value}`);
   if (ms !== null) members.push(`"ms":${ms}`);
-  if (ordered === true) members.push('"ordered":true');
   if (seen !== undefined) members.push(`"seen":${seen}`);
   if (outer !== undefined) members.push(`"outer":${JSON.stringify(outer)}`);
   return members.join(",");

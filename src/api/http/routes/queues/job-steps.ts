@@ -32,7 +32,6 @@ const markFields = {
       description: "When the handler made this call, it had been given no result from this position on. Only workers get this back",
     }),
   ),
-  ordered: t.Optional(t.Boolean({ description: "The writer gives results in the order of the records. Only workers get this back" })),
   outer: t.Optional(
     t.String({
       minLength: 1,
@@ -81,7 +80,7 @@ const StepResponse = t.Object(
     status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
     stored: t.Boolean({ description: "Whether this request has stored its step" }),
     nowMs: Timestamp("The time by which waits are measured"),
-    takesMarks: t.Optional(t.Boolean({ description: "Present if every node accepts `ordered` and `outer` in a step" })),
+    takesMarks: t.Optional(t.Boolean({ description: "Present if every node accepts `seen` and `outer` in a step" })),
     ...pageFields,
   },
   { $id: "JobStepResponse" },
@@ -223,7 +222,7 @@ function readBatchItem(item: unknown, text: string): [ref: string, request: Step
   }
 }
 
-function toNewStep({ type, name, ms, ordered, seen, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
+function toNewStep({ type, name, ms, seen, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
   const value = valueTextOf(name, text);
   const isWait = type === "wait" || type === "sleep";
   if (value !== null && type !== "step") throw invalidStep(type, name, "has a value; leave it out, since only the type step has one");
@@ -234,7 +233,7 @@ function toNewStep({ type, name, ms, ordered, seen, outer }: Static<typeof NewSt
     name,
     value,
     ms: ms ?? null,
-    ...(ordered === true && { ordered }),
+
     ...(seen !== undefined && { seen }),
     ...(outer !== undefined && { outer }),
   };
