@@ -13,7 +13,7 @@ from support.waiting import wait_until
 EXAMPLE = ROOT / "examples/python-worker"
 
 
-@pytest.mark.parametrize("page", ["docs/guides/python.md", "README.md", "clients/python/README.md"])
+@pytest.mark.parametrize("page", ["docs/guides/python.md", "docs/guides/python-races.md", "README.md", "clients/python/README.md"])
 def test_the_blocks_of_a_page_print_what_it_shows(node, page, capsys):
     blocks = re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
     assert blocks
