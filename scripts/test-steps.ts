@@ -141,6 +141,15 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
     [program("broken variants", "test/simulation/variants.ts", [], 40, 20)],
     [program("model of queues, 20,000 seeds", "test/services/queues/model/run.ts", ["--seeds", "20000", "--every-set-up"], 21_000, 120)],
     [program("generated handlers, 5,000 seeds", "test/e2e/handlers/run.ts", ["--seeds", "5000"], 10_000, 60)],
+    [
+      program(
+        "generated handlers in Python, 2,500 seeds",
+        "test/e2e/handlers/run.ts",
+        ["--runtime", "threads", "--runtime", "asyncio", "--seeds", "2500", "--batch", "80"],
+        5000,
+        60,
+      ),
+    ],
     [program("generated handlers on a node of 0.6.0", "test/e2e/handlers/run.ts", ["--released-node"], 400, 10)],
     [program("simulation, 20,000 seeds", "test/simulation/run.ts", ["--seeds", "20000", "--from", "1000000"], 20_000, 360)],
     [

@@ -24,7 +24,7 @@ const FAILURES = {
   "409": { fault: serverError(409, "conflict"), times: ALWAYS },
   "413": { fault: serverError(413, "internal"), times: ALWAYS },
   "429": { fault: serverError(429, "rate_limited", { "retry-after": "0" }), times: 2 },
-  "500": { fault: serverError(500, "internal"), times: 1 },
+  "500": { fault: serverError(500, "internal"), times: 2 },
   "503": { fault: serverError(503, "unavailable", { "retry-after": "0" }), times: 2 },
   "507": { fault: serverError(507, "storage_full"), times: 2 },
   "a reset": { fault: { kind: "drop" }, times: 2 },
@@ -51,17 +51,7 @@ interface RetryRule extends Rule {
 }
 
 const RETRY_RULES: readonly RetryRule[] = [
-  { requests: ["receive", "settle", "extend"], failures: OUTAGES, expected: UNHARMED },
-  {
-    requests: ["receive", "settle", "extend"],
-    failures: UNEXPLAINED,
-    expected: UNHARMED,
-    exception: {
-      language: "typescript",
-      expected: WORKER_THROWS,
-      why: "for these requests it follows StreamError.isRetryable, like the other calls of its client",
-    },
-  },
+  { requests: ["receive", "settle", "extend"], failures: [...OUTAGES, ...UNEXPLAINED], expected: UNHARMED },
   { requests: ["receive", "settle", "extend"], failures: [BAD_TOKEN, ...REJECTIONS], expected: WORKER_THROWS },
 
   { requests: ["snooze"], failures: [...OUTAGES, ...UNEXPLAINED], expected: UNHARMED_AFTER_SNOOZE },

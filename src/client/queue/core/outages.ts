@@ -18,6 +18,9 @@ const REJECTIONS: readonly StreamErrorCode[] = [
   "payload_too_large",
 ];
 
+/** Before the first success, these mean a wrong address. Later they come from a gateway, and may pass. */
+const FOREIGN_RESPONSES: readonly StreamErrorCode[] = ["request_failed", "malformed_answer"];
+
 export interface OutagesDeps {
   readonly transport: Transport;
   readonly retry: RetryOptions;
@@ -25,6 +28,8 @@ export interface OutagesDeps {
   readonly stoppedAtMs: () => number | null;
   /** An outage is reported once it has lasted this long. */
   readonly quietMs: number;
+  /** Whether an error that does not say if it will pass, such as a 500, counts as an outage. Otherwise each request decides. */
+  readonly retriesUnexplained: boolean;
   readonly onOutage: (error: StreamError) => void;
 }
 
@@ -51,7 +56,7 @@ export class Outages {
         firstFailureMs ??= nowMs;
         if (stoppedAtMs !== null && nowMs > Math.max(stoppedAtMs, firstFailureMs) + STOP_RETRY_MS) throw error;
         const successCount = this.#successCount;
-        await budget.again(error, signal);
+        await budget.again(this.#retryableIfUnexplained(error), signal);
         // Another request has succeeded during the pause, so this error is from an outage that is over.
         const isOver = this.#successCount > successCount;
         if (isOver || this.#isReported || nowMs - firstFailureMs < quietMs) continue;
@@ -59,6 +64,12 @@ export class Outages {
         if (isStreamError(error)) onOutage(error);
       }
     }
+  }
+
+  #retryableIfUnexplained(error: unknown): unknown {
+    if (!this.deps.retriesUnexplained || !isStreamError(error)) return error;
+    const mayPass = error.code === "internal" || (this.#successCount > 0 && FOREIGN_RESPONSES.includes(error.code));
+    return mayPass ? error.with({}, { isRetryable: true }) : error;
   }
 
   /** Like `repeat`, for a request that a stop makes pointless. Returns null if it fails after one. */

@@ -4,6 +4,9 @@ import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, StepExchange } from "../core/routes.ts";
 import { StepBatches } from "./step-batches.ts";
 
+/** A request gives up after this many responses with 500. The job's records may be damaged, and it must not hold its slot forever. */
+const INTERNAL_ERRORS_MAX = 5;
+
 const lacksOfSteps = new WeakSet<StreamError>();
 
 export class StepRequests {
@@ -19,7 +22,7 @@ export class StepRequests {
   /** Retries through outages. Returns null if the queue has been deleted. */
   async send(ref: string, body: string): Promise<StepExchange | null> {
     if (ref === "") throw unsupported(null);
-    return (await this.#batches.exchange(ref, body)) ?? this.outages.repeat(() => this.#sendAlone(ref, body));
+    return (await this.#batches.exchange(ref, body)) ?? this.#repeatAlone(ref, body);
   }
 
   /** Like `send`, without the retries. */
@@ -27,14 +30,22 @@ export class StepRequests {
     return (await this.#batches.exchange(ref, body)) ?? this.#sendAlone(ref, body);
   }
 
-  async #sendAlone(ref: string, body: string): Promise<StepExchange | null> {
+  #repeatAlone(ref: string, body: string): Promise<StepExchange | null> {
+    let internalErrorCount = 0;
+    return this.outages.repeat(async () => {
+      try {
+        return await this.#sendAlone(ref, body);
+      } catch (error) {
+        if (!isStreamError(error) || isRejection(error) || error.code === "unsupported") throw error;
+        if (error.code === "internal" && ++internalErrorCount >= INTERNAL_ERRORS_MAX) throw error;
+        throw error.with({}, { isRetryable: true });
+      }
+    });
+  }
+
+  #sendAlone(ref: string, body: string): Promise<StepExchange | null> {
     const send = (): Promise<StepExchange> => this.routes.exchangeSteps(ref, body);
-    try {
-      return await send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
-    } catch (error) {
-      const mayPass = isStreamError(error) && !isRejection(error) && error.code !== "internal" && error.code !== "unsupported";
-      throw mayPass ? error.with({}, { isRetryable: true }) : error;
-    }
+    return send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
   }
 
   /** A missing queue and a server without the route both respond with 404. The queue may also have been created again since. */

@@ -15,7 +15,7 @@ import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { QueueMessage } from "../core/message.ts";
-import { Outages } from "../core/outages.ts";
+import { Outages, type OutagesDeps } from "../core/outages.ts";
 import type { QueueRoutes, Received, SettleRequest } from "../core/routes.ts";
 import { AttemptTracer, type Tracing } from "../core/tracing.ts";
 import { StepRequests } from "../steps/step-requests.ts";
@@ -101,8 +101,8 @@ export class QueueWorker implements WorkerLoop {
     });
     this.#leaseChecks = new LeaseChecks({ clock, leases: this.#leases, routesOf: (message) => this.#routesOf(message) });
     this.#isolation = new Isolation(clock, () => this.schedulePump());
-    this.#outages = this.#createOutages(0);
-    this.#outputOutages = this.#createOutages(OUTPUT_QUIET_MS);
+    this.#outages = this.#createOutages({ quietMs: 0, retriesUnexplained: true });
+    this.#outputOutages = this.#createOutages({ quietMs: OUTPUT_QUIET_MS, retriesUnexplained: false });
     this.#handler = handler;
     this.#tracer = new AttemptTracer({
       clock,
@@ -113,12 +113,12 @@ export class QueueWorker implements WorkerLoop {
     this.#snoozes = new Snoozes({ clock, routes, worker: this, leases: this.#leases, outcomes: this.#outcomes });
   }
 
-  #createOutages(quietMs: number): Outages {
+  #createOutages(rules: Pick<OutagesDeps, "quietMs" | "retriesUnexplained">): Outages {
     return new Outages({
       transport: this.#transport,
       retry: this.#settings.retry,
       stoppedAtMs: () => this.#stoppedAtMs,
-      quietMs,
+      ...rules,
       onOutage: (error) => this.report(error, null),
     });
   }
