@@ -6,6 +6,7 @@ import { picoError } from "../../client/pico/errors.ts";
 import { PicoStream } from "../../client/pico/stream.ts";
 import { CLOSE_BRACE, OPEN_BRACE } from "../../lib/ascii.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { isDefaultType } from "../../lib/mime.ts";
@@ -17,6 +18,7 @@ import { openPicoTopic } from "../connection/open-stream.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag, defineFlag } from "../framework/flag-definition.ts";
+import type { FlagValues } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";
 import { EXIT_CODE_INTERRUPTED } from "../framework/program-process.ts";
 import { ProgressLine } from "../framework/progress-line.ts";
@@ -25,6 +27,7 @@ import { warnAboutDefaultType } from "../streams/default-type-warning.ts";
 import { checkOutsideFilesRoot } from "./files-root.ts";
 import { findOverlap } from "./overlap.ts";
 import { RANGE_FLAGS, readRange, streamPages, topicPages } from "./record-range.ts";
+import { describeReplacedStream } from "./replaced-stream.ts";
 import { SegmentFiles } from "./segment-files.ts";
 import { StagedFiles } from "./staged-files.ts";
 
@@ -61,7 +64,7 @@ export const EXPORT_COMMAND: CommandDefinition = {
 async function exportRecords({ operands: [name = ""], values, self }: CommandCall): Promise<number> {
   const settings = await readClientSettings(values, self);
   const format = values.choice("--format", FILE_FORMATS) ?? "parquet";
-  const output = values.text("--output")?.text ?? ".";
+  const output = readOutput(values);
   const range = readRange(values, self.clock.nowMs());
   const clusterId = readClusterId(values);
   if (settings.protocol === "ds") throw unsupported("export: Durable Streams carries no timestamps, keys or headers; use --protocol pico");
@@ -72,6 +75,8 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   const { id: streamId } = await topic.describe({ activeOnly: true });
   const directory = resolve(self.workingDirectory, output);
   await checkOutsideFilesRoot(directory, (await topic.settings()).filesStatus);
+  const replaced = await describeReplacedStream(directory, topic.name, streamId, range);
+  if (replaced !== null) self.errors.write(`pico: ${toPlainLine(replaced)}\n`);
   const pages =
     state.kind === "stream" || range.part !== null
       ? streamPages(
@@ -127,4 +132,15 @@ async function exportRecords({ operands: [name = ""], values, self }: CommandCal
   const summary = `records=${files.recordCount} files=${files.paths.length}`;
   self.errors.write(`${summary}${continuation === null ? "" : ` ${toPlainLine(continuation)}`}\n`);
   return 0;
+}
+
+/** Throws `settings` for a URL. The error has only its scheme, because the rest may hold credentials. */
+function readOutput(values: FlagValues): string {
+  const output = values.text("--output")?.text ?? ".";
+  const scheme = /^[a-z][a-z0-9+.-]+:\/\//i.exec(output)?.[0];
+  if (scheme === undefined) return output;
+  const remedy = "export to a directory and upload that, or let the server write to a bucket with pico serve --files";
+  throw new PicoError("settings", `--output starts with ${scheme}, but must be the path of a local directory; ${remedy}`, {
+    flag: "--output",
+  });
 }

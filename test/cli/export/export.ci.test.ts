@@ -144,3 +144,27 @@ test.each(["parquet", "jsonl"])("an export as %s warns if it overlaps an earlier
   expect(await errorsOf("--from 7")).toMatch(/^pico: \S+05\.\w+ and \S+07\.\w+ have records in common/);
   expect(await errorsOf("--from 1 --before 4")).toMatch(/^pico: \S+01\.\w+ and \S+03\.\w+ have records in common/);
 });
+
+test("a URL as --output is refused instead of becoming a local directory", async () => {
+  await client().stream("/remote").create();
+  expect(await pico("export /remote -o s3://lake/orders")).toMatchObject({
+    exitCode: 2,
+    errors: expect.stringContaining("local directory"),
+  });
+  expect(existsSync(pathOf("s3:"))).toBe(false);
+});
+
+test("an export that continues the files of a replaced stream says so once", async () => {
+  const fill = async (count: number) => {
+    await client().stream("/replaced").create({ contentType: "text/plain" });
+    await client().stream("/replaced").append(keyed(0, count));
+  };
+  const errorsOf = async (range: string) => (await succeed(`export /replaced --format jsonl -o replaced ${range}`)).errors;
+  await fill(2);
+  await errorsOf("--from 0");
+  await succeed("delete /replaced");
+  await fill(5);
+  expect(await errorsOf("--from 2 --before 4")).toMatch(/another stream of that name.*--before 2/);
+  expect(await errorsOf("--from 4")).toStartWith("records=1");
+  expect(await errorsOf("--before 2")).toStartWith("records=2");
+});
