@@ -272,7 +272,7 @@ export class MetadataLog implements Metadata {
 
   /** Commands are applied in the order of their proposals, so the caller need not wait before it proposes this one. */
   #enableFeaturesFor(command: Command): void {
-    if (mayStartFinalExport(this.#state, command)) void tryEnableFeature(this, "finalExport");
+    if (mayStartFinalExport(this.#state, command, this.databaseNowMs())) void tryEnableFeature(this, "finalExport");
   }
 
   proposeUnderLease(command: Command): Proposal {

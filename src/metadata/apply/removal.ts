@@ -17,6 +17,9 @@ import { type EndCause, isRetiredName, retiredName } from "../state/final-export
 import type { View } from "../state/view.ts";
 import type { MetadataState } from "../tables/state.ts";
 
+/** The time allowed between a command's proposal and its place in the log, during which a deadline may pass. */
+const PROPOSAL_DELAY_MS = 60_000;
+
 /** Ends a stream or a segment for its users. */
 export function dropStream(state: MetadataState, entry: StreamEntry, cause: EndCause): void {
   const deleted = { ...entry, isDeleted: true, transfer: null };
@@ -62,14 +65,16 @@ export function releaseTopic(state: MetadataState, topicId: number): void {
 }
 
 /** Whether the command may end a stream that needs a final export. */
-export function mayStartFinalExport(view: View, command: Command): boolean {
+export function mayStartFinalExport(view: View, command: Command, databaseNowMs: number): boolean {
   const { type } = command;
   if (type !== "delete_stream" && type !== "expire_stream" && type !== "acquire_stream" && type !== "remove_segment") return false;
   const entry = view.streamById(command.streamId);
   if (entry === null || !mayHaveUnexportedRecords(view, entry)) return false;
   if (type === "remove_segment") return view.topics.byId(scopeIdOf(entry))?.status === "deleting";
+  if (type !== "acquire_stream") return true;
   // An acquire removes a stream that is past its deadline.
-  return type !== "acquire_stream" || view.unownedDeadlineMs(entry) !== null;
+  const deadlineMs = view.unownedDeadlineMs(entry);
+  return deadlineMs !== null && databaseNowMs + PROPOSAL_DELAY_MS >= deadlineMs;
 }
 
 /** Only the owner knows the tail. A table that was just turned off may still have files that wait for a commit. */

@@ -5,7 +5,6 @@
  * A file is due when its first record is as old as the interval or is from an earlier day, when the unexported records would fill it,
  * when the stream has ended, and on a flush. A delete or an expiry starts a last flush (`final-exports.ts`).
  */
-import type { Engine } from "../../engine/engine.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -26,7 +25,7 @@ import { LISTENER_KINDS, type Router } from "../ownership/router.ts";
 import type { FeedPosition, TailFeed } from "../streams/service/tail-feed.ts";
 import type { StreamInfo, StreamService } from "../streams/stream-service.ts";
 import { FileWriter, type FileWriterDeps, Superseded, type WrittenFile } from "./file-writer.ts";
-import { type FinalTailSource, readFinalTail } from "./final-exports.ts";
+import { readFinalTail, readForExport } from "./final-records.ts";
 import { dayEndMs } from "./formats/paths.ts";
 import { isClaimNotice } from "./root-guard.ts";
 
@@ -46,7 +45,6 @@ export interface ExporterDeps extends FileWriterDeps {
   readonly random: Random;
   readonly log: Logger;
   readonly metadata: Metadata & FileWriterDeps["metadata"];
-  readonly engine: Pick<Engine, "read"> & FinalTailSource;
   readonly streams: Pick<StreamService, "head"> & { readonly tailFeed: TailFeed };
   readonly router: Router;
   readonly isOwn: (registration: RegistrationName) => boolean;
@@ -293,7 +291,7 @@ export class Exporter {
     }
     const tail = isUnowned && !metadata.isLeaseHeld ? null : await readFinalTail(engine, entry);
     if (tail === null) throw new Superseded();
-    return { streamId: entry.streamId, nextOffset: tail.stableOffset, isClosed: true };
+    return { streamId: entry.streamId, nextOffset: tail.nextOffset, isClosed: true };
   }
 
   /** An unowned stream is left to the node that a request for it would reach. */
@@ -303,7 +301,7 @@ export class Exporter {
   }
 
   async #sample(entry: StreamEntry, from: number, end: number): Promise<Sample | Gap> {
-    const { slices, next, bytesLeft } = await this.deps.engine.read(entry, { from, end, recordsMax: 0, bytesMax: SAMPLE_BYTES });
+    const { slices, next, bytesLeft } = await readForExport(this.deps.engine, entry, { from, end, recordsMax: 0, bytesMax: SAMPLE_BYTES });
     const [first] = slices;
     if (first === undefined) return { gapEnd: next };
     const { timestampMs } = first.batch.cursorAt(first.from);

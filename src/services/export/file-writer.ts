@@ -13,7 +13,6 @@
  * decides its bytes. The plan's size is there for older releases, which compare only that.
  */
 
-import type { Engine } from "../../engine/engine.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { concatBytes } from "../../lib/bytes.ts";
@@ -35,6 +34,7 @@ import { backfillMark, type StoredColumn } from "../../metadata/state/table-expo
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import type { FileStore } from "./file-service.ts";
+import { type RecordSource, readForExport } from "./final-records.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
 import { holdsSameRecords } from "./formats/file-records.ts";
@@ -56,7 +56,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 export interface FileWriterDeps {
   readonly clusterId: string;
   readonly metadata: Pick<Metadata, "view" | "propose"> & { readonly clusterIdentity: string };
-  readonly engine: Pick<Engine, "read">;
+  readonly engine: RecordSource;
   readonly random: Random;
   readonly store: FileStore;
   readonly schemas: Pick<Schemas, "lookUpFor">;
@@ -250,7 +250,7 @@ export class FileWriter {
         if (!isLarge && sizeOf(chunks) > SMALL_FILE_BYTES) isLarge = await this.#largeFile.acquire(stopping);
         if (stopping.aborted) throw new Superseded();
         const bytesMax = Math.min(PAGE_BYTES, recordBytesMax - recordBytes);
-        const page = await engine.read(entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
+        const page = await readForExport(engine, entry, { from: to, end, recordsMax: PAGE_RECORDS, bytesMax });
         recordBytes += bytesMax - page.bytesLeft;
         const added = await builder.add(packPage(page.slices, page.next));
         chunks.push(...added.chunks);

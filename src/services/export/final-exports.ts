@@ -5,7 +5,6 @@
  * No request can name such a stream any more, so nobody could free its records by hand. A failing export is therefore given up in the end.
  */
 import type { Engine } from "../../engine/engine.ts";
-import { stableOffsetOf } from "../../engine/records/transactions.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
@@ -19,6 +18,8 @@ import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { type FinalExport, originalName } from "../../metadata/state/final-export.ts";
+import { isRunning } from "../../metadata/state/table-export.ts";
+import { type FinalTailSource, readFinalTail } from "./final-records.ts";
 
 const LOOP_INTERVAL_MS = 1000;
 /** An export is given up only after it has failed for this long without any progress, unless the disk is nearly full. */
@@ -29,8 +30,6 @@ const ENDS_PER_ROUND_MAX = 256;
 /** A round looks at every final export, so with more than this many, it does not run after each row of the log. */
 const WAKING_EXPORTS_MAX = 1024;
 
-export type FinalTailSource = Pick<Engine, "isStarted" | "cache" | "tailState">;
-
 export interface FinalExportsDeps {
   readonly clock: Clock;
   readonly log: Logger;
@@ -38,22 +37,6 @@ export interface FinalExportsDeps {
   readonly engine: FinalTailSource & Pick<Engine, "space">;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly onFatal: (error: unknown) => void;
-}
-
-export interface FinalTail {
-  /** Where the stream ended for its readers. It is below `nextOffset` if a transaction was open, which can no longer commit here. */
-  readonly stableOffset: number;
-  readonly nextOffset: number;
-}
-
-/** Returns the tail of a deleted stream that no other node owns. Returns null while its last appends are not durable or not replayed yet. */
-export async function readFinalTail(engine: FinalTailSource, { streamId, fork }: StreamEntry): Promise<FinalTail | null> {
-  if (!engine.isStarted) return null;
-  const state = await engine.tailState(streamId);
-  const log = engine.cache.log(streamId);
-  if (state !== null && log !== undefined && log.durableChangeNumber < state.changeNumber) return null;
-  const nextOffset = state?.nextOffset ?? fork?.offset ?? 0;
-  return { stableOffset: stableOffsetOf(state?.transactions, nextOffset), nextOffset };
 }
 
 export class FinalExports {
@@ -108,7 +91,18 @@ export class FinalExports {
       }
     }
     this.#failingSinceMs = failingSinceMs;
-    await Promise.all(due.slice(0, ENDS_PER_ROUND_MAX).map((entry) => this.#end(entry)));
+    const byScope = Map.groupBy(due.slice(0, ENDS_PER_ROUND_MAX), scopeIdOf);
+    await Promise.all(Array.from(byScope, ([scopeId, entries]) => this.#endInScope(scopeId, entries)));
+  }
+
+  async #endInScope(scopeId: number, entries: readonly StreamEntry[]): Promise<void> {
+    const { metadata, log } = this.deps;
+    const scope = tableExportOf(metadata.view, scopeId);
+    await Promise.all(entries.map((entry) => this.#end(entry)));
+    if (scope === null || !isRunning(scope.backfill) || tableExportOf(metadata.view, scopeId) !== null) return;
+    const problem = "removed a stream with an unfinished backfill, so new or changed columns stay null in some rows of its table";
+    const fields = { stream: originalName(scope.name), rows: scope.backfill.remainingRecords ?? "unknown" };
+    log.warn(`${problem}; take those fields from the bodies, which the table still has`, fields);
   }
 
   #isResponsibleFor(entry: StreamEntry): boolean {
@@ -140,7 +134,7 @@ export class FinalExports {
         error,
       });
     } else if (records !== null && records > 0) {
-      log.warn("did not export the last records of a removed stream, because an open transaction hid them", fields);
+      log.warn("left the records of an open transaction out of the final export of a removed stream", fields);
     }
   }
 
@@ -156,7 +150,8 @@ export class FinalExports {
     if (files === undefined || files.format === null) return 0;
     try {
       const tail = await readFinalTail(this.deps.engine, entry);
-      return tail === null ? null : Math.max(0, tail.nextOffset - files.exportedOffset);
+      if (tail === null) return null;
+      return files.exportedOffset < tail.nextOffset ? tail.nextOffset - files.exportedOffset : tail.undecidedRecords;
     } catch (error) {
       if (!isPicoError(error)) throw error;
       return null;

@@ -168,6 +168,44 @@ test("an open transaction does not hold up the final export, and what it hides i
   expect(stage.warnings).toMatchObject([{ message: expect.stringContaining("open transaction"), records: 1 }]);
 });
 
+test.each(["parquet", "iceberg"] as const)("the final export as %s has what was committed after an open transaction", async (format) => {
+  using stage = await setUp(format);
+  const [open, other] = [1n, 2n].map((producerId) => new TransactionWriter(stage.core.streams, "/s", producerId));
+  await settled(open.send('{"v":"x"}'));
+  await stage.append({ v: "d" });
+  await settled(other.send('{"v":"y"}'));
+  await settled(other.abort());
+  await settled(other.send('{"v":"e"}'));
+  await settled(other.commit());
+  await settled(open.send('{"v":"z"}'));
+  stage.store.fault = OUTAGE;
+  await stage.delete();
+  await stage.restart();
+  stage.store.fault = null;
+  await stage.finish();
+  expect(await stage.exported()).toBe("abcde");
+  expect(stage.warnings.at(-1)).toMatchObject({ message: expect.stringContaining("open transaction"), records: 2 });
+});
+
+test.each(["stream", "topic"] as const)("the delete of a %s during a backfill is logged once", async (kind) => {
+  using stage = await setUp("iceberg", kind);
+  await stage.flush();
+  stage.store.fault = { keys: /parquet$/, when: "before" };
+  await stage.setColumns("v:json", true);
+  await stage.delete();
+  await stage.finish();
+  expect(JSON.stringify(stage.warnings).match(/unfinished backfill/g)).toHaveLength(1);
+});
+
+test("acquiring an exported stream long before its deadline does not keep 0.6.0 out", async () => {
+  using stage = await startTableStage({ format: null });
+  await settled(stage.core.streams.create({ ...STREAM, name: "/daily", ttlSeconds: 86_400n }));
+  await settled(stage.core.files.configure("/daily", { format: "jsonl" }));
+  await stage.restart();
+  await stage.appendTo("/daily", "a");
+  expect(stage.core.metadata.view.commandVersion).toBeLessThan(13);
+});
+
 test("a fork's final export keeps the records of its deleted source, but not the source's name", async () => {
   using stage = await setUp("parquet");
   const { streams, files } = stage.core;
