@@ -35,9 +35,22 @@ export function changeTableExport(
 }
 
 /** Separates the columns and the table from the rest of an entry. */
-export function splitTableExport({ columns, formerColumns, table, backfill, ...rest }: StreamEntry): [TableExport, StreamEntry] {
+export function splitTableExport({
+  columns,
+  formerColumns,
+  formerFields,
+  table,
+  backfill,
+  ...rest
+}: StreamEntry): [TableExport, StreamEntry] {
   return [
-    { ...(columns && { columns }), ...(formerColumns && { formerColumns }), ...(table && { table }), ...(backfill && { backfill }) },
+    {
+      ...(columns && { columns }),
+      ...(formerColumns && { formerColumns }),
+      ...(formerFields && { formerFields }),
+      ...(table && { table }),
+      ...(backfill && { backfill }),
+    },
     rest,
   ];
 }

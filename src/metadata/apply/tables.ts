@@ -16,6 +16,7 @@ import {
   type Backfill,
   type ColumnSet,
   type FormerColumns,
+  type FormerFields,
   isStaleFile,
   NO_COLUMNS,
   type StoredColumn,
@@ -31,8 +32,13 @@ const COMMIT_DELAY_SHARE = 1 / 5;
 const COMMIT_DELAY_MS_MAX = 60_000;
 /** For each column. More than one is needed only if its type changes again before a backfill has finished. */
 const FORMER_COLUMNS_MAX = 8;
+/** For each column. More than one is needed only if its field changes again before the next file. */
+const FORMER_FIELDS_MAX = 4;
 
-export function applySetColumns({ state }: ApplyContext, { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">): Outcome {
+export function applySetColumns(
+  { state, atMs }: ApplyContext,
+  { type, scopeId, columns }: CommandOf<"set_columns" | "start_backfill">,
+): Outcome {
   const scope = tableExportOf(state, scopeId);
   if (scope === null || isDeletedScope(scope)) return rejected("unknown_stream");
   const before = scope.columns ?? NO_COLUMNS;
@@ -47,6 +53,11 @@ export function applySetColumns({ state }: ApplyContext, { type, scopeId, column
     list.push({ id: known?.id ?? nextColumnId++, ...column, misfitCount: isBackfill ? 0 : (known?.misfitCount ?? 0) });
   }
   changeTableExport(state, scopeId, { columns: { schemaId: before.schemaId + 1, nextColumnId, list } });
+  if (supports(state, "formerColumns")) {
+    const isExported = streamsOfScope(state, scopeId).some(({ files }) => files?.format);
+    const formerFields = isExported ? list.flatMap((column) => formerFieldsOf(column, before, scope.formerFields ?? [], atMs)) : [];
+    if (formerFields.length > 0 || scope.formerFields !== undefined) changeTableExport(state, scopeId, { formerFields });
+  }
   if (isBackfill && scope.table !== undefined) {
     const backfill = { id: before.schemaId + 1, doneRecords: 0, remainingRecords: null, staleVersion: scope.table.version, error: null };
     changeTableExport(state, scopeId, { backfill, table: withFilesDue(scope.table) });
@@ -63,6 +74,15 @@ function formerColumnsOf(column: StoredColumn, before: ColumnSet, known: FormerC
   const older = known.filter(({ successorId }) => successorId === previous.id);
   if (previous.id === column.id) return older;
   return [previous, ...older].slice(0, FORMER_COLUMNS_MAX).map(({ id, type }) => ({ id, type, successorId: column.id }));
+}
+
+function formerFieldsOf({ id, name, path }: StoredColumn, before: ColumnSet, known: FormerFields, atMs: number): FormerFields {
+  const previous = before.list.find((column) => column.name === name);
+  if (previous === undefined) return [];
+  const older = known.filter((field) => field.name === name);
+  if (previous.path === path) return older;
+  const isReplaced = previous.id !== id;
+  return isReplaced ? [] : [...older, { name, path: previous.path, untilMs: atMs }].slice(-FORMER_FIELDS_MAX);
 }
 
 export function applyFinishTypedFile(context: ApplyContext, command: CommandOf<"finish_typed_file">): Outcome {

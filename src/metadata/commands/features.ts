@@ -80,7 +80,7 @@ const FEATURES = {
   stepMarks: { version: 13, label: "the marks on the records of steps" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
   rehearsal: { version: 13, label: "a rehearsal of a restore" },
-  formerColumns: { version: 13, label: "keeping the values of a column whose type changes" },
+  formerColumns: { version: 13, label: "keeping the values of a column whose type or field changes" },
   version13: { version: 13, label: "the features of command version 13" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -23,6 +23,13 @@ export const NO_COLUMNS: ColumnSet = { schemaId: 0, nextColumnId: FIRST_COLUMN_I
 export const FormerColumns = list(struct({ id: varint, type: COLUMN_FIELDS.type, successorId: varint }));
 export type FormerColumns = ValueOf<typeof FormerColumns>;
 
+/**
+ * The fields that columns had before they were given another one, oldest first, each with the database time of that change. A record from
+ * before the change may be exported after it.
+ */
+export const FormerFields = list(struct({ name: text, path: text, untilMs: varint }));
+export type FormerFields = ValueOf<typeof FormerFields>;
+
 export const TablePointer = struct({
   /** The index of the command that started the table. It is part of the directory's name. */
   tableId: varint,
@@ -68,6 +75,8 @@ export interface TableExport {
   readonly columns?: ColumnSet;
   /** Absent until a backfill first changes the type of a column. */
   readonly formerColumns?: FormerColumns;
+  /** Absent until a column first gets another field while the export is on. */
+  readonly formerFields?: FormerFields;
   /** Absent until the format is first `iceberg`. It stays if the format changes. */
   readonly table?: TablePointer;
   /** The table's latest backfill, also after it has finished. */

@@ -15,7 +15,7 @@ const settingsWithRetention: Codec<StreamSettings> = {
   read: (reader) => withRetention(StreamSettings.read(reader), optionalRetention.read(reader) ?? undefined),
 };
 
-export const topicRow = struct<Omit<TopicEntry, "topicId" | "columns" | "formerColumns" | "table" | "backfill">>({
+export const topicRow = struct<Omit<TopicEntry, "topicId" | "columns" | "formerColumns" | "formerFields" | "table" | "backfill">>({
   name: text,
   settings: settingsWithRetention,
   scaling: optional(Scaling),

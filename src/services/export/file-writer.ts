@@ -30,11 +30,12 @@ import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { scopeIdOf } from "../../metadata/state/file-export.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
-import { backfillMark, type StoredColumn } from "../../metadata/state/table-export.ts";
+import { backfillMark, NO_COLUMNS } from "../../metadata/state/table-export.ts";
 import { framedPartsOf } from "../schemas/record-decoder.ts";
 import type { Schemas } from "../schemas/schemas.ts";
 import type { FileStore } from "./file-service.ts";
 import { type RecordSource, readForExport } from "./final-records.ts";
+import type { FileColumn } from "./formats/column-extractor.ts";
 import type { EncodingPriority } from "./formats/encoding-priority.ts";
 import { type BatchPage, createFile, type FileOptions, type OpenFileBuilder, sizeOf } from "./formats/file-builder.ts";
 import { holdsSameRecords } from "./formats/file-records.ts";
@@ -191,8 +192,9 @@ export class FileWriter {
     for (const { count } of misfits) this.counts.misfits += count;
   }
 
-  #columnsOf(entry: StreamEntry): readonly StoredColumn[] {
-    return tableExportOf(this.deps.metadata.view, scopeIdOf(entry))?.columns?.list ?? [];
+  #columnsOf(entry: StreamEntry): readonly FileColumn[] {
+    const { columns = NO_COLUMNS, formerFields = [] } = tableExportOf(this.deps.metadata.view, scopeIdOf(entry)) ?? {};
+    return columns.list.map((column) => ({ ...column, formerFields: formerFields.filter(({ name }) => name === column.name) }));
   }
 
   /** Throws `Superseded` if the command is rejected. */

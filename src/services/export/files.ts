@@ -148,6 +148,17 @@ export class Files implements FileService {
     }
   }
 
+  async #prepareFieldChanges(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
+    const { clock, log, metadata } = this.deps;
+    const changed = current.filter((known) => columns.some((column) => column.name === known.name && column.path !== known.path));
+    if (changed.length === 0 || !this.#streamsOf(name)[0]?.files?.format) return;
+    if (hasFeature(metadata.view, "formerColumns")) await enableFeature(metadata, "formerColumns", clock);
+    else {
+      const problem = "a node runs an older version, so the records that are in no file yet get no values from a column's earlier field";
+      log.warn(`${problem}; if you need them, backfill a column for that field`, { stream: name, columns: formatColumns(changed) });
+    }
+  }
+
   async #changeColumns(name: string, current: readonly TypedColumn[], columns: readonly TypedColumn[]): Promise<void> {
     if (Bun.deepEquals(current, columns)) return;
     for (const { name: column, type } of current) {
@@ -155,6 +166,7 @@ export class Files implements FileService {
       const remedy = "add one with another name, or rewrite a table's rows with --backfill";
       throw new PicoError("conflict", `column ${column} of ${name} has the type ${type}, which cannot change; ${remedy}`);
     }
+    await this.#prepareFieldChanges(name, current, columns);
     const hasNewValues = columns.some((column) => !current.some((known) => known.name === column.name && known.path === column.path));
     const restartsBackfill = hasNewValues && isRunning(this.#tableOf(name)?.backfill);
     // The columns change first, because a backfill that itself gives a column another field drops the column's values.

@@ -42,4 +42,8 @@ test("a stream with an export has a row of version 4, and of version 5 with a ta
   const withFormer = { kind: "stream", entry: { ...withTable.entry, formerColumns: [{ id: 101, type: "long", successorId: 102 }] } };
   expect(encodeRowValue(withFormer).toHex()).toBe(`${tableHex.slice(0, -2)}230165026600`);
   expect(decodeRow("s7", encodeRowValue(withFormer))).toEqual(withFormer);
+
+  const withFields = { kind: "stream", entry: { ...withTable.entry, formerFields: [{ name: "a", path: "b", untilMs: 9 }] } };
+  expect(encodeRowValue(withFields).toHex()).toBe(`${tableHex.slice(0, -2)}2401016101620900`);
+  expect(decodeRow("s7", encodeRowValue(withFields))).toEqual(withFields);
 });

@@ -144,6 +144,24 @@ test.each([
   expect(await column(stage, "amount")).toEqual(expected);
 });
 
+test.each([
+  ["a restart", null, [5n, 6n, 7n, null]],
+  ["a change of its type", "amount=gross:double", [5, 6, 7, null]],
+  ["a backfill that replaces it", "amount=total:long", [null, null, null, null]],
+])("records that wait for a file when a column gets another field end like exported ones after %s", async (_event, list, expected) => {
+  using stage = await startTableStage();
+  await stage.setColumns("amount:long");
+  await stage.append({ amount: 5 }, { gross: 6 });
+  await stage.clock.advance(100);
+  await stage.setColumns("amount=gross:long");
+  await stage.append({ gross: 7 }, { amount: 8 });
+  if (list === null) await stage.restart();
+  else await stage.setColumns(list, true);
+  await stage.flush();
+  await finish(stage);
+  expect(await column(stage, "amount")).toEqual(expected);
+});
+
 test("the remedy for a field that was renamed along with a backfill brings the old values back", async () => {
   using stage = await startTableStage();
   await stage.setColumns("amount:long");

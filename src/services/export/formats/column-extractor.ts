@@ -14,9 +14,11 @@ export interface FileColumn extends TypedColumn {
   readonly id: number;
   /** For a backfill: the ids and types that the column had before its type changed. */
   readonly former?: readonly Pick<FileColumn, "id" | "type">[];
+  /** For new rows: the column's earlier fields, oldest first. A record that lacks today's field uses the one that was set at its append. */
+  readonly formerFields?: readonly { readonly path: string; readonly untilMs: number }[];
 }
 
-export type ExtractedRecord = Pick<FileRecord, "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
+export type ExtractedRecord = Pick<FileRecord, "timestampMs" | "body" | "payload" | "decodedBody" | "bodyWithTypes" | "typedValues">;
 
 interface Slot {
   readonly column: FileColumn;
@@ -25,6 +27,7 @@ interface Slot {
   readonly field: FieldRange;
   /** The fields on the way to it, such as `user` for `user.id`. */
   readonly parents: readonly FieldRange[];
+  readonly formerFields: readonly { readonly field: FieldRange; readonly untilMs: number }[];
   readonly convert: Converter;
   misfitCount: number;
 }
@@ -43,6 +46,7 @@ export class ColumnExtractor {
       position,
       field: this.#finder.add(column.path),
       parents: Array.from(column.path.matchAll(/\./g), ({ index }) => this.#finder.add(column.path.slice(0, index))),
+      formerFields: (column.formerFields ?? []).map(({ path, untilMs }) => ({ field: this.#finder.add(path), untilMs })),
       convert: converterOf(column.type),
       misfitCount: 0,
     }));
@@ -57,18 +61,18 @@ export class ColumnExtractor {
   }
 
   /** Returns the record's value for each column. The next call overwrites them. */
-  valuesOf({ body, payload, decodedBody, bodyWithTypes, typedValues }: ExtractedRecord): readonly (ColumnValue | null)[] {
+  valuesOf({ timestampMs, body, payload, decodedBody, bodyWithTypes, typedValues }: ExtractedRecord): readonly (ColumnValue | null)[] {
     if (this.#slots.length === 0) return this.#values;
     const hasBody = body !== null && payload === undefined;
     if (decodedBody === undefined) {
-      this.#takeValues(this.#slots, hasBody, body, typedValues);
+      this.#takeValues(this.#slots, timestampMs, hasBody, body, typedValues);
       return this.#values;
     }
-    this.#takeValues(this.#fieldSlots, hasBody, decodedBody, typedValues);
+    this.#takeValues(this.#fieldSlots, timestampMs, hasBody, decodedBody, typedValues);
     if (this.#typeSlots.length === 0) return this.#values;
     // A row that keeps its JSON without its schema loses the names of its types. Its old values may be those of another path.
-    if (bodyWithTypes === undefined) this.#takeValues(this.#typeSlots, hasBody, decodedBody, undefined, losesType);
-    else this.#takeValues(this.#typeSlots, hasBody, bodyWithTypes, typedValues);
+    if (bodyWithTypes === undefined) this.#takeValues(this.#typeSlots, timestampMs, hasBody, decodedBody, undefined, losesType);
+    else this.#takeValues(this.#typeSlots, timestampMs, hasBody, bodyWithTypes, typedValues);
     return this.#values;
   }
 
@@ -78,6 +82,7 @@ export class ColumnExtractor {
    */
   #takeValues(
     slots: readonly Slot[],
+    timestampMs: number,
     hasBody: boolean,
     json: Uint8Array | null,
     earlierValues: ExtractedRecord["typedValues"],
@@ -87,7 +92,8 @@ export class ColumnExtractor {
     for (const slot of slots) {
       const isPresent = text !== null && hasValue(text, slot.field);
       const isAbsent = text !== null && !isPresent;
-      let value = isPresent ? valueIn(text, slot) : null;
+      let value = isPresent ? valueIn(text, slot, slot.field) : null;
+      if (isAbsent && slot.formerFields.length > 0) value = valueInFormerField(text, slot, timestampMs);
       if (isAbsent && earlierValues !== undefined) value = earlierValues(slot.column.id) ?? convertFormerValue(slot, earlierValues);
       if (value === null && (text === null ? hasBody : isLoss(text, slot))) slot.misfitCount += 1;
       this.#values[slot.position] = value;
@@ -114,6 +120,15 @@ function convertFormerValue(slot: Slot, earlierValues: (columnId: number) => Col
   return null;
 }
 
+/** Returns the value of the field that the column had when the record was appended, and counts a misfit if it does not fit. */
+function valueInFormerField(text: string, slot: Slot, timestampMs: number): ColumnValue | null {
+  const field = slot.formerFields.find(({ untilMs }) => timestampMs < untilMs)?.field;
+  if (field === undefined || !hasValue(text, field)) return null;
+  const value = valueIn(text, slot, field);
+  if (value === null && hasContent(text, field)) slot.misfitCount += 1;
+  return value;
+}
+
 function hasValue(text: string, { start, end }: FieldRange): boolean {
   return start < end && text[start] !== "n";
 }
@@ -133,6 +148,6 @@ function hasContent(text: string, range: FieldRange): boolean {
   return hasValue(text, range) && !isBlank(text.slice(range.start, range.end));
 }
 
-function valueIn(text: string, { convert, column: { type }, field: { start, end, isIrregular } }: Slot): ColumnValue | null {
+function valueIn(text: string, { convert, column: { type } }: Slot, { start, end, isIrregular }: FieldRange): ColumnValue | null {
   return (isIrregular ? null : commonValue(type, text, start, end)) ?? convert(text.slice(start, end));
 }
