@@ -13,14 +13,26 @@ export const ICEBERG_DATA = "data";
 /** A table without a catalog has `v3.metadata.json`, and any other `00003-UUID.metadata.json`. */
 const METADATA_NAME = /^(?:v\d+|\d+-[\da-f-]{36})(?:\.gz)?\.metadata\.json(?:\.gz)?$/;
 
-/** `names` are those in a directory `metadata`. Returns null if that is not a table's. */
-export function newestMetadata(names: readonly string[]): string | null {
-  return (
-    names
-      .filter((name) => METADATA_NAME.test(name))
-      .sort(compareNames)
-      .at(-1) ?? null
-  );
+/** `names` are those in a directory `metadata`. Returns none if that is not a table's. */
+export function metadataNamesOf(names: readonly string[]): string[] {
+  return names.filter((name) => METADATA_NAME.test(name)).sort(compareNames);
+}
+
+/**
+ * A table that was dropped and created again counts its versions from the start, beside the old files. So a table may end at any version
+ * that has more files than the next, and the times in those files decide. Throws `InvalidFile`.
+ */
+export async function newestMetadata(root: string, names: readonly string[]): Promise<string> {
+  const versions = Map.groupBy(names, (name) => Number(/\d+/.exec(name)?.[0]));
+  const candidates = [...versions].flatMap(([version, files]) => (files.length > (versions.get(version + 1)?.length ?? 0) ? files : []));
+  let newest = { name: candidates[0] ?? "", atMs: 0 };
+  if (candidates.length === 1) return newest.name;
+  for (const name of candidates) {
+    const metadata = await readMetadata(join(root, ICEBERG_METADATA, name), name.includes(".gz"));
+    const atMs = isObject(metadata) ? Number(metadata["last-updated-ms"] ?? 0) : 0;
+    if (atMs >= newest.atMs) newest = { name, atMs };
+  }
+  return newest.name;
 }
 
 /** Whether the table's data directory holds only rows of its current snapshot. Throws `InvalidFile`. */

@@ -2,11 +2,12 @@
  * Keeps an import from appending what a Delta or Iceberg table has in its directory besides its rows: deleted rows, earlier copies of
  * rewritten ones, unfinished writes and metadata. A file that the user has named may be wanted as it is, so it only gets a note.
  */
+import fs from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { listDirectory } from "../../io/storage/file/path-info.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { DELTA_LOG, readDeltaLog } from "./delta-log.ts";
-import { hasOnlyCurrentRows, ICEBERG_DATA, ICEBERG_METADATA, newestMetadata } from "./iceberg-metadata.ts";
+import { hasOnlyCurrentRows, ICEBERG_DATA, ICEBERG_METADATA, metadataNamesOf, newestMetadata } from "./iceberg-metadata.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { RecordScannerDeps } from "./record-scanner.ts";
 import { HIDDEN_NAME, type Source } from "./sources.ts";
@@ -23,7 +24,7 @@ interface DeltaTable {
 interface IcebergTable {
   readonly kind: "iceberg";
   readonly root: string;
-  readonly metadataName: string;
+  readonly metadataNames: readonly string[];
 }
 
 type Table = DeltaTable | IcebergTable;
@@ -31,13 +32,19 @@ type Table = DeltaTable | IcebergTable;
 /** Returns the sources to import, in their order. Throws `InvalidFile`. */
 export async function checkTableFiles(sources: readonly Source[], deps: TableCheckDeps): Promise<Source[]> {
   const tables = new Map<string, Table | null>();
-  for (const { path } of sources) await findTable(dirname(path), tables);
-  const skipped = new Set<Source>();
-  for (const [table, files] of Map.groupBy(sources, ({ path }) => tables.get(dirname(path)))) {
-    if (table?.kind === "iceberg") await checkIceberg(table, files, deps);
-    if (table?.kind === "delta") for (const file of await checkDelta(table, files, deps)) skipped.add(file);
+  const located: Source[] = [];
+  for (const source of sources) {
+    // A symbolic link may lead into a table, or out of one.
+    const path = (await findTable(dirname(source.path), tables)) === null ? await fs.realpath(source.path) : source.path;
+    await findTable(dirname(path), tables);
+    located.push({ ...source, path });
   }
-  return sources.filter((source) => !skipped.has(source));
+  const skipped = new Set<string>();
+  for (const [table, files] of Map.groupBy(located, ({ path }) => tables.get(dirname(path)))) {
+    if (table?.kind === "iceberg") await checkIceberg(table, files, deps);
+    if (table?.kind === "delta") for (const file of await checkDelta(table, files, deps)) skipped.add(file.name);
+  }
+  return sources.filter(({ name }) => !skipped.has(name));
 }
 
 /** Returns the table that the directory lies in, and enters it in `known`. */
@@ -53,8 +60,8 @@ async function findTable(directory: string, known: Map<string, Table | null>): P
 async function tableAt(root: string): Promise<Table | null> {
   try {
     if ((await listDirectory(join(root, DELTA_LOG))).length > 0) return { kind: "delta", root };
-    const metadataName = newestMetadata(await listDirectory(join(root, ICEBERG_METADATA)));
-    return metadataName === null ? null : { kind: "iceberg", root, metadataName };
+    const metadataNames = metadataNamesOf(await listDirectory(join(root, ICEBERG_METADATA)));
+    return metadataNames.length === 0 ? null : { kind: "iceberg", root, metadataNames };
   } catch (error) {
     // The user need not have access to everything in the directories above the files.
     if (isPicoError(error)) return null;
@@ -70,7 +77,7 @@ async function checkDelta(table: DeltaTable, files: readonly Source[], deps: Tab
   // The directory only happens to lie below a table.
   if (!files.some(({ path }) => states.has(path))) return [];
   const outdated = files.filter(({ path }) => states.get(path) === "outdated");
-  report(table, outdated, "has rows that its Delta table has deleted or rewritten", deps);
+  report(table, table.root, outdated, "has rows that its Delta table has deleted or rewritten", deps);
   const foreign = files.filter(({ path, operand }) => operand !== null && !states.has(path));
   for (const { name } of foreign) deps.note(`${name}: skipped, because it is not a data file of its Delta table; name it to import it`);
   return foreign;
@@ -79,17 +86,19 @@ async function checkDelta(table: DeltaTable, files: readonly Source[], deps: Tab
 async function checkIceberg(table: IcebergTable, files: readonly Source[], deps: TableCheckDeps): Promise<void> {
   const data = files.filter((file) => topNameOf(table, file) === ICEBERG_DATA);
   const metadata = files.filter((file) => topNameOf(table, file) === ICEBERG_METADATA);
-  if (data.length > 0 && !(await hasOnlyCurrentRows(table.root, table.metadataName))) {
-    report(table, data, "belongs to an Iceberg table whose files also hold deleted, rewritten or uncommitted rows", deps);
+  if (data.length === 0 && metadata.length === 0) return;
+  const metadataName = await newestMetadata(table.root, table.metadataNames);
+  const location = join(table.root, ICEBERG_METADATA, metadataName);
+  if (data.length > 0 && !(await hasOnlyCurrentRows(table.root, metadataName))) {
+    report(table, location, data, "belongs to an Iceberg table whose files also hold deleted, rewritten or uncommitted rows", deps);
   }
-  report(table, metadata, "is the metadata of an Iceberg table, and has none of its rows", deps);
+  report(table, location, metadata, "is the metadata of an Iceberg table, and has none of its rows", deps);
 }
 
-/** Throws `InvalidFile` if one of the files was found in a directory. */
-function report(table: Table, files: readonly Source[], problem: string, { note }: TableCheckDeps): void {
+/** `location` is what a query engine opens. Throws `InvalidFile` if one of the files was found in a directory. */
+function report(table: Table, location: string, files: readonly Source[], problem: string, { note }: TableCheckDeps): void {
   const file = files.find(({ operand }) => operand !== null) ?? files[0];
   if (file === undefined) return;
-  const location = table.kind === "delta" ? table.root : join(table.root, ICEBERG_METADATA, table.metadataName);
   const query = `copy (from ${table.kind}_scan('${location.replaceAll("'", "''")}')) to 'rows.parquet'`;
   const text = `${file.name}: ${problem}; to import only the current rows, save them to a file first, as in DuckDB: ${query}`;
   if (file.operand !== null) throw new InvalidFile(text);

@@ -1,5 +1,6 @@
 /** Files that hold more than their user means to import: tables with deleted rows, changed files, and rows of units. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { rmSync, symlinkSync } from "node:fs";
 import { runProgram } from "../../../src/cli/program.ts";
 import { FakeProcess } from "../fake-process.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
@@ -84,6 +85,23 @@ test("an Iceberg table's metadata is refused, and so are its data files after a 
   write("iceberg/metadata/v10.gz.metadata.json", Bun.gzipSync(metadataOf("append", "overwrite")));
   expect(await pico("import /iceberg iceberg/data")).toMatchObject(refused);
   expect(await idsOf("/iceberg")).toEqual([1]);
+});
+
+test.each(["recreated/data", "link"])("a recreated Iceberg table is refused as %s, with a query for the new table", async (operand) => {
+  const writeMetadata = (version: number, table: number) => {
+    const name = `recreated/metadata/0000${version}-${crypto.randomUUID()}.metadata.json`;
+    const metadata = { "last-updated-ms": 10 * table + version, "current-snapshot-id": 1, snapshots: [snapshotOf(1, "append", 1)] };
+    write(name, linesOf(metadata));
+    return name;
+  };
+  rmSync(pathOf("recreated"), { recursive: true, force: true });
+  for (const version of [0, 1, 2]) writeMetadata(version, 1);
+  writeMetadata(0, 2);
+  const current = writeMetadata(1, 2);
+  for (const id of [1, 2]) write(`recreated/data/${id}.jsonl`, linesOf({ id }));
+  if (operand === "link") symlinkSync(pathOf("recreated/data"), pathOf("link"));
+  await succeed(`create /${operand}`);
+  expect(await pico(`import /${operand} ${operand}`)).toMatchObject({ exitCode: 1, errors: expect.stringContaining(current) });
 });
 
 test("on a terminal, Ctrl-C after the note about a changed file appends nothing", async () => {
