@@ -11,6 +11,7 @@ import { AppendRuns, type Destination, findRouting, type Routing } from "./appen
 import { withCreationTime } from "./as-jobs.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { checkCoveredJobs, mayHaveBegunLater } from "./earlier-runs.ts";
+import { findAppendCuts } from "./key-order.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { readOriginalParts } from "./original-parts.ts";
 import { type Part, readParts, withEventTime, withTickets } from "./parts.ts";
@@ -25,12 +26,14 @@ export async function appendRecords(plan: CopyPlan, layout: TopicLayout): Promis
     AppendRuns.load(plan, layout, partition, producers),
   );
   await checkCoveredJobs(plan, partitions);
-  // A key stays in order only if a segment is copied after its parents.
-  await mapConcurrently(partitions, original.layout.kind === "elastic" ? 1 : PARTITIONS_AT_ONCE, async (runs) => {
-    const { partition } = runs;
-    if (layout.kind === "elastic") await completeLastParts(plan, partition, runs, producers);
-    await appendPartition(plan, layout, partition, runs, routing);
+  const cuts = await findAppendCuts(plan, partitions);
+  const concurrency = cuts === null ? PARTITIONS_AT_ONCE : 1;
+  const appends = await mapConcurrently(partitions, concurrency, async (runs) => {
+    if (layout.kind === "elastic") await completeLastParts(plan, runs.partition, runs, producers);
+    return beginPartition(plan, layout, runs, routing);
   });
+  for (const cut of cuts ?? []) for (const [index, appendUpTo] of appends.entries()) await appendUpTo(cut[index] ?? 0);
+  await mapConcurrently(appends, concurrency, (appendUpTo) => appendUpTo(Number.POSITIVE_INFINITY));
   const { recordCount, finishedJobCount, coveredCount } = progress;
   report(`appended ${formatCount(recordCount, "record")} to ${target.name}${describeRouting(layout, routing)}`);
   progress.isReported = true;
@@ -51,16 +54,16 @@ function describeRouting({ kind }: TopicLayout, routing: Routing): string {
   return kind === "partitioned" && routing !== "direct" ? `, by key, as ${routing.partitioner.client} would` : "";
 }
 
-async function appendPartition(
+/** Returns a function that appends the partition's next records, up to an offset. */
+async function beginPartition(
   plan: CopyPlan,
   layout: TopicLayout,
-  partition: OriginalPartition,
   runs: AppendRuns,
   routing: Routing,
-): Promise<void> {
+): Promise<(end: number) => Promise<void>> {
   const { jobs, progress, problems } = plan;
+  const { partition, firstOpenOffset, reachedOffset } = runs;
   const { start, remote } = partition;
-  const { firstOpenOffset, reachedOffset } = runs;
   if (await mayHaveBegunLater(plan, layout, runs)) {
     problems.push(`an earlier copy has stored later records of ${remote.label}, and may have begun after these; ${repeatRemedy(plan)}`);
   }
@@ -74,18 +77,25 @@ async function appendPartition(
 
   const run = runs.runFor(routing);
   const send = layout.kind === "elastic" ? appendToElastic : appendMissing;
-  for await (const part of readOriginalParts(plan, partition, firstOpenOffset, reachedOffset > 0)) {
-    const wanted = part.records.filter((record) => jobs?.includes(partition, record) ?? true);
-    const missing = wanted.filter((record) => !runs.has(record));
-    progress.finishedJobCount += part.records.length - wanted.length;
-    progress.coveredCount += wanted.length - missing.length;
-    const routed = Map.groupBy(missing, run.destinationOf);
-    const counts = await mapConcurrently(run.destinations, PARTITIONS_AT_ONCE, (destination) =>
-      send(plan, run.producer, destination, { ...part, records: routed.get(destination) ?? [] }),
-    );
-    const storedCount = counts.reduce((sum, count) => sum + count, 0);
-    progress.advance(partition, part.next, storedCount);
-  }
+  let from = firstOpenOffset;
+  let hasRecords = reachedOffset > 0;
+  return async (end) => {
+    const tail = Math.min(end, partition.tail);
+    for await (const part of readOriginalParts(plan, { ...partition, tail }, from, hasRecords)) {
+      const wanted = part.records.filter((record) => jobs?.includes(partition, record) ?? true);
+      const missing = wanted.filter((record) => !runs.has(record));
+      progress.finishedJobCount += part.records.length - wanted.length;
+      progress.coveredCount += wanted.length - missing.length;
+      const routed = Map.groupBy(missing, run.destinationOf);
+      const counts = await mapConcurrently(run.destinations, PARTITIONS_AT_ONCE, (destination) =>
+        send(plan, run.producer, destination, { ...part, records: routed.get(destination) ?? [] }),
+      );
+      const storedCount = counts.reduce((sum, count) => sum + count, 0);
+      progress.advance(partition, part.next, storedCount);
+      from = part.next;
+      hasRecords ||= part.records.length > 0;
+    }
+  };
 }
 
 function toNewRecords({ source, target, isAppendingJobs }: CopyPlan, records: readonly JsonRecord[]): Promise<object[]> {

@@ -1,6 +1,6 @@
 /**
  * Recognises the files that a stream already has, by their records. Names and order do not matter, because files are renamed, compressed
- * and copied. Each file has a producer, and one more for each time that it has grown. Pure.
+ * and copied. Each file has a producer, and one more for each further slice and each time that it has grown. Pure.
  *
  *     pico-import-<head>.<copy>.<start>.<end>.<hash>
  *

@@ -91,7 +91,7 @@ async function importFiles({ operands: [name = "", ...operands], values, self }:
   try {
     const transport = new Transport(toClientOptions(settings, notice), picoError);
     const files = await checkTableFiles(sources, { clock: self.clock, signal, note });
-    await run.run(await inExportOrder(files, scanner), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
+    await run.run(await inExportOrder(files, scanner, note), await readHistory(transport, topic, partitions, signal), self.clock.nowMs());
   } catch (error) {
     progress.clear();
     if (signal.aborted) {

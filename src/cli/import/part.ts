@@ -18,7 +18,7 @@ export interface CheckedFile {
   readonly count: number;
   /** The hash of the first record. */
   readonly head: string;
-  /** The hashes of the first so many records: of all, and of as many as an earlier import had. */
+  /** The hashes of the first so many records: of all, up to the end of each slice, and of as many as an earlier import had. */
   readonly hashes: ReadonlyMap<number, string>;
   readonly digests: readonly string[];
 }

@@ -1,6 +1,9 @@
 /** Checks the files of an import, and divides them into parts: those that earlier runs began or finished, and new ones for the rest. */
 import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../lib/limits.ts";
+import { UNORDERED_KEYS_NOTE } from "../append/key-rounds.ts";
 import { Batcher } from "./batches.ts";
+import type { OrderedSources } from "./export-order.ts";
+import { type FileSlices, type Slice, SORT_REMEDY } from "./export-slices.ts";
 import { FileParts, filePart } from "./file-parts.ts";
 import type { ImportHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
@@ -12,6 +15,8 @@ import type { Source } from "./sources.ts";
 /** A stream with more producers would start to forget files, and would leave none for other clients. */
 const FILES_MAX = PRODUCERS_MAX * 0.8;
 const TOO_MANY_FILES = `a stream cannot remember more than ${FILES_MAX} files one by one`;
+const WHOLE_FILE: readonly Slice[] = [{ round: 0, end: Number.POSITIVE_INFINITY }];
+const UNSLICED_NOTE = `keys have changed partitions, and the stream cannot remember these files in slices, so ${UNORDERED_KEYS_NOTE}; to avoid that, ${SORT_REMEDY}`;
 
 export interface PlanDeps {
   readonly scanner: RecordScanner;
@@ -31,7 +36,7 @@ export interface Plan {
 }
 
 /** Throws `InvalidFile`. */
-export async function planImport(deps: PlanDeps, sources: readonly Source[]): Promise<Plan> {
+export async function planImport(deps: PlanDeps, { sources, slices }: OrderedSources): Promise<Plan> {
   const { scanner, history, note, onChecked } = deps;
   const known = new FileParts(history.producers ?? []);
   const files: CheckedFile[] = [];
@@ -45,7 +50,7 @@ export async function planImport(deps: PlanDeps, sources: readonly Source[]): Pr
         fraction = share;
       },
     };
-    const file = await checkFile(scanner, known, source, listeners, (count) =>
+    const file = await checkFile(scanner, known, source, slices.get(source) ?? WHOLE_FILE, listeners, (count) =>
       onChecked((index + fraction) / sources.length, recordCount + count),
     );
     recordCount += file.count;
@@ -57,9 +62,10 @@ export async function planImport(deps: PlanDeps, sources: readonly Source[]): Pr
     else note(`${source.name}: has the same records as ${twin}; both files count`);
   }
   if (files.length === 0) return { recordCount, parts: [] };
+  if (history.producers === null && slices.size > 0) note(UNSLICED_NOTE);
   return {
     recordCount,
-    parts: await (history.producers === null ? planWithoutList(deps, sourcesOf(files)) : planByFile(deps, known, files)),
+    parts: await (history.producers === null ? planWithoutList(deps, sourcesOf(files)) : planByFile(deps, known, files, slices)),
   };
 }
 
@@ -67,6 +73,7 @@ async function checkFile(
   scanner: RecordScanner,
   known: FileParts,
   source: Source,
+  slices: readonly Slice[],
   listeners: ScanListeners,
   onProgress: (count: number) => void,
 ): Promise<CheckedFile> {
@@ -81,7 +88,7 @@ async function checkFile(
       if (isFull) onProgress(batcher.count - 1);
       if (batcher.count === 1) {
         head = batcher.hash();
-        ends = known.endsOf(head);
+        ends = new Set([...known.endsOf(head), ...slices.map(({ end }) => end)]);
       }
       if (ends.has(batcher.count)) hashes.set(batcher.count, batcher.hash());
       return isFull;
@@ -93,7 +100,7 @@ async function checkFile(
   return { source, count, head, hashes: hashes.set(count, batcher.hash()), digests };
 }
 
-async function planByFile(deps: PlanDeps, known: FileParts, files: readonly CheckedFile[]): Promise<Part[]> {
+async function planByFile(deps: PlanDeps, known: FileParts, files: readonly CheckedFile[], slices: FileSlices): Promise<Part[]> {
   const { scanner, history, note } = deps;
   const matches = known.match(files);
   const unknown = files.filter((file) => !matches.has(file));
@@ -102,6 +109,22 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
   const jointPaths = new Set(parts.flatMap(pathsOf));
   const added = new Set(unknown.filter(({ source }) => !jointPaths.has(source.path)));
   const isJoint = !hasRoom(deps, matches.size, added.size);
+  const sliceCount = [...added].reduce((sum, { source }) => sum + (slices.get(source) ?? WHOLE_FILE).length, 0);
+  const canSlice = hasRoom(deps, 0, sliceCount);
+  if (!canSlice && slices.size > 0) note(UNSLICED_NOTE);
+  // The parts of earlier runs count as the first round.
+  const rounds = new Map<Part, number>();
+  const addRest = (file: CheckedFile, copy: number, from: number): void => {
+    let start = from;
+    for (const slice of (canSlice ? slices.get(file.source) : undefined) ?? WHOLE_FILE) {
+      const end = Math.min(slice.end, file.count);
+      if (end <= start) continue;
+      const part = filePart(file, copy, start, end);
+      parts.push(part);
+      rounds.set(part, slice.round);
+      start = end;
+    }
+  };
   let hasRepeats = false;
   for (const file of files) {
     const { source, head, count } = file;
@@ -110,7 +133,7 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
       parts.push(filePart(file, range.copy, range.start, range.end));
       if (range.end === count) continue;
       note(`${source.name}: an earlier import has the first ${range.end} of its ${count} records, so they are not appended again`);
-      parts.push(filePart(file, range.copy, range.end, count));
+      addRest(file, range.copy, range.end);
     } else if (added.has(file)) {
       if (known.hasUnmatched(head)) {
         hasRepeats = true;
@@ -119,11 +142,11 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
             "in the stream twice; to avoid that, import a file with only the changed rows",
         );
       }
-      if (!isJoint) parts.push(filePart(file, known.newCopy(head), 0, count));
+      if (!isJoint) addRest(file, known.newCopy(head), 0);
     }
   }
   if (hasRepeats) await deps.beforeRepeat();
-  if (!isJoint) return parts;
+  if (!isJoint) return parts.sort((left, right) => (rounds.get(left) ?? 0) - (rounds.get(right) ?? 0));
   note(
     `${TOO_MANY_FILES}, so the new ones count as one import; if you import them again with one missing or changed, all are appended again`,
   );

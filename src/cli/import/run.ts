@@ -7,12 +7,12 @@ import { formatCount } from "../../lib/format-count.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";
 import { BatchProducer } from "./batch-producer.ts";
 import { type Batch, Batcher } from "./batches.ts";
+import type { OrderedSources } from "./export-order.ts";
 import type { ImportHistory } from "./import-history.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { type Part, pathsOf } from "./part.ts";
 import { type PlanDeps, planImport } from "./plan.ts";
 import type { RecordScanner } from "./record-scanner.ts";
-import type { Source } from "./sources.ts";
 
 const BAR_CHARACTERS = 24;
 
@@ -39,11 +39,11 @@ export class ImportRun {
   constructor(private readonly deps: ImportRunDeps) {}
 
   /** Throws `InvalidFile`. */
-  async run(sources: readonly Source[], history: ImportHistory, nowMs: number): Promise<void> {
+  async run(files: OrderedSources, history: ImportHistory, nowMs: number): Promise<void> {
     const { scanner, topic, partitions, progress, note, beforeRepeat, signal } = this.deps;
     const onChecked = (fraction: number, count: number) =>
       progress.show(() => `checking  ${bar(fraction)} ${formatCount(count, "record")}`);
-    const { recordCount, parts } = await planImport({ scanner, history, nowMs, note, beforeRepeat, onChecked }, sources);
+    const { recordCount, parts } = await planImport({ scanner, history, nowMs, note, beforeRepeat, onChecked }, files);
     this.recordCount = recordCount;
     const unchanged = new Set(parts.flatMap(pathsOf));
     for (const part of parts) {
@@ -52,7 +52,7 @@ export class ImportRun {
       if (this.appendedCount > countBefore) for (const path of pathsOf(part)) unchanged.delete(path);
     }
     if (unchanged.size === 0) return;
-    const subject = this.appendedCount === 0 ? "these records" : `the records of ${unchanged.size} of the ${sources.length} files`;
+    const subject = this.appendedCount === 0 ? "these records" : `the records of ${unchanged.size} of the ${files.sources.length} files`;
     note(`${subject} were already imported; to append them again, add --label TEXT`);
   }
 
