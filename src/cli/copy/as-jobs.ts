@@ -10,7 +10,7 @@ import type { CopyOptions, CopyPlan } from "./copy-plan.ts";
 import { readGroups } from "./groups.ts";
 import { hasRecords, type Original, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { readParts } from "./parts.ts";
-import { noteLettersSince, noteWhatStaysBehind } from "./queue-notes.ts";
+import { noteLettersSince, noteLettersStillDead, noteWhatStaysBehind } from "./queue-notes.ts";
 import { queuePath, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
 import { EARLIER_GENERATION, Refusal } from "./refusal.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
@@ -39,6 +39,7 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);
   const jobs = isTrimmed ? await findUnfinishedJobs(source, there, target.name) : null;
   const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan.original, target, ownLayout);
+  await noteLettersStillDead(plan, here, there);
   if (jobs === null) {
     for (const { queue } of here) report(`queue ${queue} runs every appended record as a job, even one that has run before`);
     return { ...plan, original };

@@ -12,19 +12,25 @@ const REMEDY = "to keep them, copy again with --no-retention, under a new name w
 
 /** Call it last. It goes by the target's settings, because a target that already existed keeps its own despite `--no-retention`. */
 export async function reportDueRecords(plan: CopyPlan, configBefore: JsonObject): Promise<void> {
-  const { target, progress, clock, report } = plan;
+  const { target, progress, clock, keepsOffsets, keepsRetention, isBackup, problems, report } = plan;
   const config = await target.config();
-  if (progress.recordCount === 0 && removingSettings(config, configBefore).length === 0) return;
+  const hasCopiedNothing = progress.recordCount === 0;
+  if (keepsRetention && hasCopiedNothing && removingSettings(config, configBefore).length === 0) return;
+  // Such a command was repeated only to keep the records, and has not done that.
+  const isInVain = !keepsRetention && hasCopiedNothing && keepsOffsets && isBackup;
+  const warn = isInVain ? (text: string) => problems.push(text) : report;
   const dueByMs = clock.nowMs() + DUE_WITHIN_MS;
   const { retentionMs, retentionBytes } = config;
   const isTooOld = typeof retentionMs === "number" && (await oldestTimestampMs(plan)) + retentionMs < dueByMs;
   const isTooLarge = typeof retentionBytes === "number" && progress.storedBytes.values().some((bytes) => bytes > retentionBytes);
-  if (isTooOld || isTooLarge) report(`retention is about to remove records of ${target.name}; ${REMEDY}`);
+  if (isTooOld || isTooLarge) warn(`retention is about to remove records of ${target.name}; ${REMEDY}`);
 
   const state = await target.head();
   const expiresAtMs = parsePicoTimestamp(state.get(PICO_HEADERS.expiresAt) ?? "") ?? Number.POSITIVE_INFINITY;
   const ttlMs = 1000 * Number(state.get(PICO_HEADERS.ttl) ?? Number.POSITIVE_INFINITY);
-  if (expiresAtMs < dueByMs || ttlMs < DUE_WITHIN_MS) report(`expiry is about to delete ${target.name} with all records; ${REMEDY}`);
+  if (expiresAtMs < dueByMs || ttlMs < DUE_WITHIN_MS) warn(`expiry is about to delete ${target.name} with all records; ${REMEDY}`);
+  const hasLimit = typeof retentionMs === "number" || typeof retentionBytes === "number" || Number.isFinite(Math.min(expiresAtMs, ttlMs));
+  if (!keepsRetention && hasLimit) report(`${target.name} already existed, so it keeps its retention or expiry despite --no-retention`);
 }
 
 /** Asks the original, because the target may have trimmed its oldest records already. */

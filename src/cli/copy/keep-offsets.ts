@@ -12,7 +12,7 @@ import type { CopyPlan } from "./copy-plan.ts";
 import { isSameStream, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
 import { readOriginalParts } from "./original-parts.ts";
 import { withEventTime, withTickets } from "./parts.ts";
-import { Refusal, type Remedy } from "./refusal.ts";
+import { EARLIER_GENERATION, Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
 
 export class OffsetCopy {
@@ -64,7 +64,7 @@ export class OffsetCopy {
       throw new Refusal(`${target.name} is an elastic topic, which cannot keep offsets`, ["otherName", "appendByKey"]);
     const count = original.partitions.length;
     if (segments.length === count) return;
-    const problem = `${target.name} has ${formatCount(segments.length, "partition")}, and the original has ${count}`;
+    const problem = `${target.name} has ${formatCount(segments.length, "partition")}, and the original has ${count}${this.#lateBackupHint()}`;
     throw new Refusal(problem, await this.#remediesForOtherRecords());
   }
 
@@ -72,7 +72,10 @@ export class OffsetCopy {
     const target = this.#targetOf(partition);
     const found = await findContinuation(this.plan, partition, target, this.config);
     if (found.kind === "continues") return found;
-    throw await this.#refusalOf(found, target);
+    const { start } = await target.extent();
+    // Nothing is left to compare, which does not make the records different.
+    const hasLostAll = start > partition.start && start >= partition.tail && isSameStream(this.plan.original.layout, this.layout);
+    throw await this.#refusalOf(hasLostAll ? { kind: "trimmed", start } : found, target);
   }
 
   /** Returns false if another append came first. That may be a request of an earlier run. */
@@ -120,10 +123,16 @@ export class OffsetCopy {
         return new Refusal(problem, ["otherNameWithoutRetention"]);
       }
       case "ahead":
-        return new Refusal(`${label} already has the original's records, and newer ones`, ["otherName"]);
+        return new Refusal(`${label} already has the original's records, and newer ones${this.#lateBackupHint()}`, ["otherName"]);
       case "differs":
         return new Refusal(`${label} has records that the original does not have`, await this.#remediesForOtherRecords());
     }
+  }
+
+  #lateBackupHint(): string {
+    const { isBackup, original, target } = this.plan;
+    if (!isBackup || !isSameStream(original.layout, this.layout)) return "";
+    return `; this backup was taken of the present ${target.name}, so to undo a delete, ${EARLIER_GENERATION}`;
   }
 
   /** Whether any copy of the original has stored records in the target, with or without `--append`. */

@@ -3,6 +3,7 @@ import { formatCount } from "../../lib/format-count.ts";
 import { formatRef, refPrefixOf } from "../../wire/jobs.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import type { ReadingQueue } from "./queues.ts";
+import type { RemoteStream } from "./remote-stream.ts";
 import { listJobs, type UnfinishedJobs } from "./unfinished-jobs.ts";
 
 const REFS_SHOWN_MAX = 100;
@@ -47,9 +48,24 @@ export async function noteLettersSince(plan: CopyPlan, here: readonly ReadingQue
       const wasUnfinished = jobs.sentAtMs.get(origin.segmentId)?.get(origin.offset) === origin.timestampMs;
       if (wasUnfinished && origin.offset >= start && origin.offset < tail) refs.push(formatRef(refPrefixOf(queue), origin));
     }
-    if (refs.length === 0) continue;
-    const problem = `queue ${queue} also has ${formatCount(refs.length, "dead letter")} of these jobs, which a redrive would run once more`;
-    const rest = refs.length > REFS_SHOWN_MAX ? ", and then repeat this command for the others" : "";
-    plan.report(`${problem}; discard each with pico queue cancel: ${refs.slice(0, REFS_SHOWN_MAX).join(" ")}${rest}`);
+    noteDeadTwins(plan, queue, refs);
   }
+}
+
+/** For a stream of dead letters. A letter that the target's queue still has is now there as a job too. */
+export async function noteLettersStillDead(plan: CopyPlan, here: readonly ReadingQueue[], there: readonly ReadingQueue[]): Promise<void> {
+  for (const { queue, deadLetters } of there) {
+    if (deadLetters !== plan.source.name || !here.some((each) => each.queue === queue)) continue;
+    const refsIn = async (stream: RemoteStream): Promise<Set<string>> =>
+      new Set(await Array.fromAsync(listJobs(stream, queue, "dead"), (origin) => formatRef(refPrefixOf(queue), origin)));
+    const appended = await refsIn(plan.source);
+    noteDeadTwins(plan, queue, [...appended.intersection(await refsIn(plan.target))]);
+  }
+}
+
+function noteDeadTwins(plan: CopyPlan, queue: string, refs: readonly string[]): void {
+  if (refs.length === 0) return;
+  const problem = `queue ${queue} also has ${formatCount(refs.length, "dead letter")} of these jobs, which a redrive would run once more`;
+  const rest = refs.length > REFS_SHOWN_MAX ? ", and then repeat this command for the others" : "";
+  plan.report(`${problem}; discard each with pico queue cancel: ${refs.slice(0, REFS_SHOWN_MAX).join(" ")}${rest}`);
 }

@@ -185,3 +185,49 @@ describe.each(SHAPES.slice(0, 2))("a copy of $kind", (shape) => {
     expect(await site.copy(await site.backUp(), "--as", "/d")).toMatchObject(succeeds("has no records"));
   });
 });
+
+describe("a copy to a name that is in use", () => {
+  test.each(["--retention=5m", "--ttl=300"])("fails if --no-retention comes too late to leave out %s", async (flag) => {
+    await using site = await setUp();
+    await site.server.succeed("delete", "/mail");
+    await site.server.succeed("create", "/mail", flag);
+    await site.server.append("/mail", "a");
+    const archive = await site.backUp();
+    await site.server.succeed("delete", "/mail");
+    expect(await site.copy(archive)).toMatchObject(succeeds("is about to"));
+    const end = await site.copy(archive, "--no-retention");
+    expect(end).toMatchObject(fails("is about to"));
+    expect(end.output).toContain("despite --no-retention");
+  });
+
+  test("names --at if the target has grown since a backup from after the accident", async () => {
+    await using site = await setUp();
+    await site.server.append("/mail", "a");
+    const archive = await site.backUp();
+    await site.server.append("/mail", "b");
+    expect(await site.copy(archive)).toMatchObject(fails("before the accident with --at"));
+  });
+
+  test("offers --no-retention if retention has removed all of the backup's records", async () => {
+    await using site = await setUp();
+    await site.server.succeed("topic", "set", "/mail", "--retention", "4s");
+    await site.server.append("/mail", "a");
+    const archive = await site.backUp();
+    await site.trim();
+    expect(remedyOf(await site.copy(archive), "To copy")).toContain("--no-retention");
+    await site.server.append("/mail", "b");
+    expect(await site.copy(archive)).toMatchObject(fails("is trimmed up to offset 1"));
+  });
+
+  test("names the appended letters that are still dead", async () => {
+    await using site = await setUp();
+    await site.createQueue();
+    const { ref } = await site.send("in the backup");
+    await site.rejectAll();
+    const archive = await site.backUp();
+    await site.send("later");
+    await site.rejectAll();
+    const output = await site.server.succeed("copy", "/mail/dead", "--from", archive, "--as", "/mail", "--append");
+    expect(output).toContain(`discard each with pico queue cancel: ${ref}\n`);
+  });
+});
