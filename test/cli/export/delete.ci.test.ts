@@ -29,8 +29,9 @@ async function deny(): Promise<never> {
   throw new PicoError("storage_failed", "access denied");
 }
 
-test("a working export needs no note", async () => {
+test("an export that is up to date needs no note", async () => {
   await fill("/working", "--files jsonl");
+  await succeed("topic flush /working");
   expect((await succeed("delete /working")).errors).toBe("deleted=true\n");
 });
 
@@ -48,4 +49,12 @@ test("an unfinished backfill is named", async () => {
   using _read = spyOn(TableDirectory.prototype, "readEntries").mockImplementation(deny);
   await succeed("topic set /filling --columns n:long --backfill");
   expect((await succeed("delete /filling")).errors).toMatch(/^pico: .*unfinished backfill.*\ndeleted=true\n$/);
+});
+
+test("an export that hangs without an error is named too", async () => {
+  const outage = Promise.withResolvers<void>();
+  using _write = spyOn(FileWriter.prototype, "write").mockImplementation(() => outage.promise.then(deny));
+  await fill("/hanging", "--files jsonl");
+  const { errors } = await succeed("delete /hanging").finally(outage.resolve);
+  expect(errors).toMatch(/^pico: the export of \/hanging was still waiting to write 2 records/);
 });
