@@ -279,3 +279,18 @@ def test_blocking_steps_work_while_they_block_the_event_loop(queue, job):
 
 def test_a_handler_can_run_event_loops_of_its_own(queue, job):
     assert result_of(queue, job, lambda job: [asyncio.run(job.step_async(name, str, name)) for name in "ab"]) == ["a", "b"]
+
+
+def test_the_result_does_not_wait_for_a_step_that_has_lost_against_a_signal(queue, job):
+    results = []
+
+    async def write():
+        await job.signal_async("stop", "stopped")
+        results.append(await asyncio.to_thread(job.result))
+
+    async def handler(job):
+        tasks = [asyncio.create_task(job.step_async("write", write)), asyncio.create_task(job.wait_for_async("stop"))]
+        return await tasks[1]
+
+    queue.work(handler, until_empty=True, lease=HOUR)
+    assert results == ["stopped"]

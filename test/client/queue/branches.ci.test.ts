@@ -139,16 +139,34 @@ describe("a race is won", () => {
 });
 
 describe("a step that has lost a race against a signal", () => {
-  test("can be aborted, and later steps still run", async () => {
+  class APIUserAbortError extends Error {}
+  const untilAborted = (signal) => pause(DAY_MS, null, { signal });
+
+  test.each([
+    ["an AbortError", untilAborted],
+    ["the program's own reason", (signal) => untilAborted(signal).catch(() => signal.throwIfAborted())],
+    [
+      "a library's error, a moment later",
+      (signal) => untilAborted(signal).catch(() => pause(1).then(() => Promise.reject(new APIUserAbortError()))),
+    ],
+  ])("can be aborted with %s, and later steps still run", async (_error, write) => {
     await using scene = await Scene.withJob();
     await scene.job.signal("stop");
     const handler = async (message) => {
       const writing = new AbortController();
-      await Promise.race([message.step("write", () => pause(DAY_MS, null, { signal: writing.signal })), message.waitFor("stop", DAY_MS)]);
-      writing.abort();
+      await Promise.race([message.step("write", () => write(writing.signal)), message.waitFor("stop", DAY_MS)]);
+      writing.abort(new Error("the user has stopped it"));
       for (const name of ["save", "notify"]) await message.step(name, scene.does(name));
     };
     expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["succeeded", ["save", "notify"], []]);
+  });
+
+  test("delays the acknowledgement, but not the result", async () => {
+    await using scene = await Scene.withJob({}, { output: true });
+    await scene.job.signal("stop", "stopped");
+    const write = async () => scene.ran.push(await scene.job.result(), await pause(1200, "ended"));
+    const handler = (message) => Promise.race([message.step("write", write), message.waitFor("stop", DAY_MS)]);
+    expect([await scene.deliver(handler), scene.ran, scene.errors]).toEqual(["succeeded", ["stopped", "ended"], []]);
   });
 
   test("and hangs does not keep a failed attempt from ending", async () => {

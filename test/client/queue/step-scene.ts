@@ -14,7 +14,7 @@ export class Scene {
   pausedMs = 0;
   intercept = (_url, _body, send) => send();
 
-  static async withJob(settings = {}) {
+  static async withJob(settings = {}, sendOptions = {}) {
     const scene = new Scene();
     scene.node = await scene.cluster.start();
     const { url } = scene.node;
@@ -30,7 +30,7 @@ export class Scene {
     const intercepted = (target, init) => scene.intercept(target, new TextDecoder().decode(init.body), () => fetch(target, init));
     scene.queue = new PicoClient({ url, seams: { clock, fetch: intercepted } }).queue("jobs");
     await scene.queue.create({ backoffMs: 0, leaseMs: 60_000, ...settings });
-    scene.job = scene.queue.job(await scene.queue.send("order"));
+    scene.job = scene.queue.job(await scene.queue.send("order", sendOptions));
     return scene;
   }
 

@@ -22,7 +22,7 @@ import type { StepMethods } from "../core/step-methods.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
 import { isWithinStepOf, StepCall } from "./step-call.ts";
-import { checkFunction, checkName, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
+import { checkFunction, checkName, isAbortError, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
 import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
@@ -76,6 +76,12 @@ export class JobSteps implements StepMethods {
   /** The time since the handler was last blocked by a wait or a held result. Infinite if it never was. */
   get msSinceWaiting(): number {
     return this.#isWaiting ? 0 : this.deps.clock.monotonicMs() - this.#waitedUntilMs;
+  }
+
+  /** Whether steps are running, and a wait has ended since each of them was called. */
+  get runsOnlyLosers(): boolean {
+    const running = [...this.#calls.keys()].filter((call) => call.isRunning);
+    return running.length > 0 && running.every((call) => call.isOvertaken);
   }
 
   step(name: string, run: () => unknown): Promise<unknown> {
@@ -179,19 +185,20 @@ export class JobSteps implements StepMethods {
     this.#requireRunning();
     checkFunction(name, run);
     if (!this.#reserveRoom(call)) throw noRoomFor(name);
+    const seenAtStart = this.#order.seen;
     const outcome = await call.runFunction(run);
     for (const innerName of call.innerNames) this.#failures.delete(innerName);
     const fromOtherDelivery = this.#records.find("value", name);
     if (fromOtherDelivery !== undefined) return fromOtherDelivery;
     if (outcome === null || call.isCutShort) throw this.#reasonToStop;
-    if (outcome.status === "rejected") throw this.#noteFailure(call, outcome.reason);
+    if (outcome.status === "rejected") throw this.#noteFailure(call, outcome.reason, seenAtStart);
     // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
     if (QueueMessage.isInterrupted(this.delivery.message)) throw this.#reasonToStop;
     return this.#store(call, { type: "step", name, value: this.deps.stepValues.encode(name, outcome.value, this.delivery) });
   }
 
   /** Returns the error. */
-  #noteFailure(call: StepCall, error: unknown): unknown {
+  #noteFailure(call: StepCall, error: unknown, seenAtStart: number): unknown {
     const { name, innerNames } = call;
     call.hasThrown = true;
     // If something else has thrown first, the handler may never get to await this step.
@@ -200,7 +207,9 @@ export class JobSteps implements StepMethods {
     // The handler may try the step again.
     for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
     // A handler that aborts the loser of a race does so in every delivery, so it may go on without that step.
-    const isAbortedLoser = call.isOvertaken && (error as Error | null)?.name === "AbortError";
+    // That shows in a failure right after another branch's result, or in the kind of error after a wait's.
+    const followsOtherResult = this.#order.isInTurn && this.#order.seen > seenAtStart && innerNames.length === 0;
+    const isAbortedLoser = followsOtherResult || (call.isOvertaken && isAbortError(error));
     if (!isAbortedLoser) this.#failures.set(name, error);
     return error;
   }

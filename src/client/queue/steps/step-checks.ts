@@ -29,6 +29,12 @@ export function toWaitMs(name: string, ms: number): number {
   return Math.min(Math.max(0, Math.ceil(ms)), STEP_WAIT_MS_MAX);
 }
 
+/** Libraries have their own errors for an aborted request, such as `AbortError`, `APIUserAbortError` and `CanceledError`. */
+export function isAbortError(error: unknown): boolean {
+  const { name, constructor: errorClass } = Object(error) as Error;
+  return [name, errorClass?.name].some((each) => typeof each === "string" && /(Abort|Cancell?ed)Error$/.test(each));
+}
+
 /** Settles as a request for this step does, but with a `PermanentError` in place of an error that no retry can change. */
 export function permanentIfRefused<Result>(name: string, request: Promise<Result>): Promise<Result> {
   return request.catch((error: unknown) => {

@@ -37,6 +37,7 @@ export class StepOrder {
   #hasSkipped = false;
   #deferralCount = 0;
   #isGiving = false;
+  #isInTurn = false;
 
   /** `onIdle` is called when the handler has had every result that is not held, and has made the calls that follow directly from them. */
   constructor(
@@ -56,6 +57,11 @@ export class StepOrder {
 
   get isIdle(): boolean {
     return !this.#isGiving;
+  }
+
+  /** Whether the direct consequences of a result are running now. */
+  get isInTurn(): boolean {
+    return this.#isInTurn;
   }
 
   /** Whether the records have results after the one that the handler got last. */
@@ -123,6 +129,7 @@ export class StepOrder {
       this.#give(earliest);
     }
     this.#isGiving = false;
+    this.#isInTurn = false;
     this.onIdle();
   }
 
@@ -147,6 +154,7 @@ export class StepOrder {
     this.#givenPlaces.add(place);
     this.#lastGivenPlace = place;
     this.#seen = Math.max(this.#seen, place + 1);
+    this.#isInTurn = true;
     waiting.resolve();
   }
 }

@@ -49,6 +49,7 @@ export interface AttemptDeps extends JobOutputDeps, JobStepsDeps {
 
 export class Attempt {
   readonly #message: QueueMessage;
+  readonly #output: JobOutput | null;
   /** Created on first use, because most handlers have no steps. */
   #steps: JobSteps | null = null;
   /** Settles when the handler and its steps have ended. It is still pending after a timeout. */
@@ -59,6 +60,7 @@ export class Attempt {
     private readonly delivery: Delivery,
   ) {
     this.#message = delivery.message;
+    this.#output = delivery.message.hasOutput ? new JobOutput(deps, delivery) : null;
   }
 
   /** Runs the handler, unless the job has already succeeded in this worker, or the worker cannot run it now. */
@@ -81,7 +83,7 @@ export class Attempt {
   /** It never rejects. */
   async #run(): Promise<void> {
     const { worker, isolation, tracer } = this.deps;
-    const output = this.#message.hasOutput ? new JobOutput(this.deps, this.delivery) : null;
+    const output = this.#output;
     worker.takeSlot();
     try {
       if (output !== null && (await this.#startOutput(output)) === "finished") this.#succeed();
@@ -153,6 +155,9 @@ export class Attempt {
     // From here on, a halt only ends what the handler has left behind, such as the wait that has lost a race.
     const wasHalted = delivery.state === "halted";
     delivery.moveTo("draining");
+    // A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the job's key, waits for that step.
+    const hasSucceeded = failure === null && !wasHalted && delivery.abortReason === null;
+    if (hasSucceeded && this.#steps?.runsOnlyLosers) void this.#output?.finish(result);
     if (this.#steps !== null) await this.#steps.drain(failure === null ? "returned" : "threw");
 
     // A step that has had its effect and cannot be stored must not run again, whatever else has failed.

@@ -60,6 +60,7 @@ export class JobOutput {
   #open: Batch | null = null;
   /** Resolves once the last batch has been written. It never rejects. */
   #written: Promise<Written> = Promise.resolve({ status: "running" });
+  #finishing: Promise<Written> | null = null;
   #unwrittenBytes = 0;
   #nextSeq = 0;
   #startTimer: ClientTimer | null = null;
@@ -106,8 +107,13 @@ export class JobOutput {
     await unlessAborted(waited, signal, (aborted) => transport.abortReason(aborted, true));
   }
 
-  /** Writes the result after the reports. It lasts as long as any outage. */
-  async finish(result: unknown): Promise<Written> {
+  /** Writes the result after the reports. It lasts as long as any outage. Only the first call's result counts. */
+  finish(result: unknown): Promise<Written> {
+    this.#finishing ??= this.#writeResult(result);
+    return this.#finishing;
+  }
+
+  async #writeResult(result: unknown): Promise<Written> {
     this.#takesReports = false;
     const text = this.#encode(result, "succeeded");
     if (text === null) {

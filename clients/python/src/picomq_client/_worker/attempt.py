@@ -61,6 +61,7 @@ class Attempt:
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
         self._steps_lock = threading.Lock()
         self._steps: Delivery | None = None
+        self._is_result_stored = False
 
     def report_start_if_due(self) -> None:
         if self.output is not None and time.monotonic() - self._created_at >= START_DELAY_SECONDS:
@@ -81,7 +82,7 @@ class Attempt:
         result = self._run_handler()
         if self._cancellation.was_seen:
             raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
-        if self.output is not None:
+        if self.output is not None and not self._is_result_stored:
             self._deps.leases.end_handler(self.lease)
             if self.output.finish(result) == "stale":
                 return Outcome("retry", self.lease, "the lease was lost before the result was stored")
@@ -100,7 +101,9 @@ class Attempt:
 
     def _run_handler(self) -> object:
         try:
-            return self._call_handler()
+            result = self._call_handler()
+            self._store_result_before_losers_end(result)
+            return result
         except BaseException as error:
             # A halt would take this exception's place.
             if is_request_to_exit(error):
@@ -119,6 +122,13 @@ class Attempt:
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
             raise TypeError("the handler has returned a generator, which nothing runs; iterate over it in the handler")
         return result
+
+    def _store_result_before_losers_end(self, result: object) -> None:
+        """A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the key, waits for that step."""
+        if self.output is None or self._steps is None or self._cancellation.was_seen:
+            return
+        if self._steps.end_if_only_losers_run():
+            self._is_result_stored = self.output.finish(result) == "finished"
 
     def _open_steps(self, handler_thread: threading.Thread) -> Delivery:
         deps = self._deps

@@ -160,6 +160,15 @@ class Delivery:
             with self._changed:
                 self._quiet.end_report()
 
+    def end_if_only_losers_run(self) -> bool:
+        """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
+        with self._changed:
+            running = self._calls.that_are("running")
+            if self._state != "running" or not running or not all(step.is_overtaken for step in running):
+                return False
+            self._state = "draining"
+            return True
+
     def drain(self) -> BaseException | None:
         """Call it when the handler has ended. It waits for the steps that still run, and returns the halt that overrules the handler."""
         with self._changed:
