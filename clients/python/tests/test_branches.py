@@ -11,6 +11,7 @@ import pytest
 
 from picomq_client import Client, Snooze
 from picomq_client._worker.steps import delivery, order, quiet
+from support.proxy import PASS, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 HOUR = 3600
@@ -294,3 +295,28 @@ def test_the_result_does_not_wait_for_a_step_that_has_lost_against_a_signal(queu
 
     queue.work(handler, until_empty=True, lease=HOUR)
     assert results == ["stopped"]
+
+
+def test_a_replay_can_cancel_the_loser_of_a_signal_after_a_report(queue, job, store):
+    async def handler(job):
+        writing = asyncio.create_task(job.step_async("write", asyncio.sleep, HOUR))
+        await job.wait_for_async("stop")
+        await job.report_async("stopped")
+        writing.cancel()
+        await asyncio.wait([writing])
+        return await job.step_async("save", int, job.attempt)
+
+    store(wait("stop"), signal("stop"))
+    assert result_of(queue, job, handler) == 1
+
+
+def test_marks_are_left_out_if_a_node_refuses_them_after_another_has_announced_them(start_proxy, queue, job):
+    refusal = respond(400, '{"error": "bad_request"}', content_type="application/json", cache_control="no-store")
+    proxy = start_proxy(lambda request: refusal if '"seen"' in request.body else PASS)
+    assert result_of(Client(proxy.url).queue(queue.name), job, lambda job: job.step("charge", int, 7)) == 7
+
+
+def test_a_worker_warns_if_it_skips_a_call_beside_a_race(queue, job, store, caplog):
+    store(wait("cancel"), step("pick", seen=0), step("pack", seen=2))
+    assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), job.step_async("pack", int))) == "pack"
+    assert "goes on without 'pick'" in caplog.text

@@ -291,6 +291,14 @@ test("a worker warns if it has skipped a result that the handler then asks for",
   expect(scene.errors).toEqual(["no luck", expect.stringContaining('reached "a" only after it had got later results')]);
 });
 
+test("a worker warns if it skips a call beside a race", async () => {
+  await using scene = await Scene.withJob();
+  await scene.deliver((message) => handleOrder(scene, message).then(fail));
+  const withoutPicking = (message) => Promise.race([message.step("pack", fail), message.waitFor("cancel", DAY_MS)]);
+  expect(await scene.deliver(withoutPicking)).toBe("succeeded");
+  expect(scene.errors).toEqual(["no luck", expect.stringContaining('goes on without "pick",')]);
+});
+
 test("of 1,200 concurrent steps, only those run that can be stored", async () => {
   await using scene = await Scene.withJob();
   const handler = (message) => Promise.all(Array.from({ length: 1200 }, (_, index) => message.step(`${index}`, scene.does(index))));

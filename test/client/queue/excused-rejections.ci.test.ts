@@ -2,12 +2,19 @@
 import { afterAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { Scene } from "./step-scene.ts";
 
 const folder = await makeTemporaryFolder();
 afterAll(() => folder[Symbol.asyncDispose]());
 
 const entrypoints = [join(import.meta.dir, "../../../src/client/queue/core/excused-rejections.ts")];
 for (const naming of ["first.mjs", "second.mjs"]) await Bun.build({ entrypoints, target: "node", outdir: folder.path, naming });
+await Bun.build({
+  entrypoints: [join(import.meta.dir, "../../../src/client/index.ts")],
+  target: "node",
+  outdir: folder.path,
+  naming: "client.mjs",
+});
 
 /** The program loads two copies of the client, and each excuses an error. */
 async function run(command: string[], code: string, earlierCode = "") {
@@ -45,6 +52,21 @@ describe.each([
   ])("the program's own rejection has its usual effect with the flags %j", async (flags, exitCode, stdout) => {
     const ended = await run([runtime, ...flags], 'Promise.reject(new Error("mistake"))');
     expect(ended).toEqual({ exitCode, stdout, stderr: expect.stringContaining("mistake") });
+  });
+
+  test("a step that fails while nothing awaits it fails the attempt, and not the process", async () => {
+    await using scene = await Scene.withJob({ attemptsMax: 1 });
+    const code = `
+      const { PicoClient } = await import("./client.mjs");
+      const stop = new AbortController();
+      const handler = async (message) => {
+        stop.abort();
+        message.step("notify", () => Promise.reject(new Error("no luck"))).then(() => {});
+        await message.step("ship", () => new Promise((resolve) => setTimeout(resolve, 50)));
+      };
+      await new PicoClient({ url: "${scene.node.url}" }).queue("jobs").work(handler, { signal: stop.signal })`;
+    expect(await run([runtime], code)).toMatchObject({ exitCode: 0, stdout: "alive\n" });
+    expect(await scene.job.describe()).toMatchObject({ state: "dead", error: expect.stringContaining("no luck") });
   });
 
   test("a listener that the program has added with once still decides", async () => {

@@ -8,10 +8,13 @@
 import { printWarning } from "../../core/environment.ts";
 import { errorReport } from "./error-text.ts";
 
-/** All copies of the client share one set and one listener, because each of two listeners would leave the program's errors to the other. */
+/** All copies of the client share one map and one listener, because each of two listeners would leave the program's errors to the other. */
 const EXCUSED = Symbol.for("picomq.excusedRejections");
 /** Also ends a cycle of causes. */
 const CAUSE_DEPTH_MAX = 8;
+
+/** For each excused error, what is called if it goes unhandled. */
+type Excuses = WeakMap<object, () => void>;
 
 interface NodeProcess {
   readonly execArgv?: readonly string[];
@@ -22,17 +25,17 @@ interface NodeProcess {
 }
 
 interface Runtime {
-  [EXCUSED]?: WeakSet<object>;
+  [EXCUSED]?: Excuses;
   readonly process?: NodeProcess;
   addEventListener?(event: "unhandledrejection", listener: (event: { readonly reason: unknown; preventDefault(): void }) => void): void;
 }
 
-/** From now on, a promise may reject unhandled with this error, or with one that has it as a cause. */
-export function excuseRejectionsWith(error: unknown): void {
+/** From now on, a promise may reject unhandled with this error, or with one that has it as a cause. That only calls `onUnhandled`. */
+export function excuseRejectionsWith(error: unknown, onUnhandled: () => void = () => {}): void {
   if (typeof error !== "object" || error === null) return;
   const runtime = globalThis as unknown as Runtime;
   runtime[EXCUSED] ??= listen(runtime);
-  runtime[EXCUSED].add(error);
+  runtime[EXCUSED].set(error, onUnhandled);
 }
 
 /**
@@ -41,34 +44,39 @@ export function excuseRejectionsWith(error: unknown): void {
  */
 export function isJobInterruption(error: unknown): boolean {
   const excused = (globalThis as unknown as Runtime)[EXCUSED];
-  return excused !== undefined && isExcused(error, excused);
+  return excused !== undefined && findExcuse(error, excused) !== undefined;
 }
 
-function listen(runtime: Runtime): WeakSet<object> {
-  const excused = new WeakSet<object>();
+function listen(runtime: Runtime): Excuses {
+  const excused = new WeakMap<object, () => void>();
   const nodeProcess = runtime.process;
   if (nodeProcess?.listenerCount !== undefined) {
     // It comes first, because a listener that was added with `once` can no longer be counted after its call.
     nodeProcess.prependListener("unhandledRejection", (reason) => {
       const isOnlyListener = nodeProcess.listenerCount?.("unhandledRejection") === 1;
-      if (isOnlyListener && !isExcused(reason, excused)) actAsWithoutListener(nodeProcess, reason);
+      const onUnhandled = findExcuse(reason, excused);
+      if (onUnhandled !== undefined) onUnhandled();
+      else if (isOnlyListener) actAsWithoutListener(nodeProcess, reason);
     });
     // The handler may still get to await such a promise, of which Node would warn at every sleep.
     nodeProcess.prependListener("rejectionHandled", () => {});
   } else {
     runtime.addEventListener?.("unhandledrejection", (event) => {
-      if (isExcused(event.reason, excused)) event.preventDefault();
+      const onUnhandled = findExcuse(event.reason, excused);
+      if (onUnhandled === undefined) return;
+      event.preventDefault();
+      onUnhandled();
     });
   }
   return excused;
 }
 
-function isExcused(error: unknown, excused: WeakSet<object>, depth = 0): boolean {
-  if (typeof error !== "object" || error === null || depth > CAUSE_DEPTH_MAX) return false;
+function findExcuse(error: unknown, excused: Excuses, depth = 0): (() => void) | undefined {
+  if (typeof error !== "object" || error === null || depth > CAUSE_DEPTH_MAX) return undefined;
   // `Promise.any` rejects with a list of its branches' errors.
   const { cause, errors } = error as { readonly cause?: unknown; readonly errors?: unknown };
   const inner: unknown[] = Array.isArray(errors) ? [cause, ...errors] : [cause];
-  return excused.has(error) || inner.some((each) => isExcused(each, excused, depth + 1));
+  return excused.get(error) ?? inner.map((each) => findExcuse(each, excused, depth + 1)).find((excuse) => excuse !== undefined);
 }
 
 /** Any listener turns off two modes of the flag `--unhandled-rejections`, among them the default. The other modes ignore listeners. */

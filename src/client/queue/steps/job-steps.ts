@@ -27,7 +27,13 @@ import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
 import type { StepValues } from "./step-values.ts";
-import { failedStepWarning, interruptedWorkWarning, lateCallWarning } from "./step-warnings.ts";
+import {
+  failedStepWarning,
+  interruptedWorkWarning,
+  lateCallWarning,
+  skippedCallsWarning,
+  unawaitedFailureWarning,
+} from "./step-warnings.ts";
 import { WatchedPromise } from "./watched-promise.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
@@ -56,7 +62,10 @@ export class JobSteps implements StepMethods {
   /** What the handler has got from its sleeps and waits, by their names. */
   readonly #waitPromises = new Map<string, WatchedPromise<unknown>>();
   #loading: Promise<void> | null = null;
-  #hasHandlerThrown = false;
+  #hasHandlerReturned = false;
+  /** Without concurrent calls there is no race, and a skip costs only time. */
+  #hadConcurrentCalls = false;
+  #hasWarnedOfSkip = false;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
   /** The monotonic time at which the worker, and not a call of the handler, last ended such a wait. */
@@ -112,8 +121,8 @@ export class JobSteps implements StepMethods {
 
   /** Call it when the handler has ended. It resolves once the steps that still run are stored, and never rejects. */
   async drain(handlerEnd: "returned" | "threw"): Promise<void> {
-    this.#hasHandlerThrown = handlerEnd === "threw";
-    if (handlerEnd === "returned") this.#warnIfAsleep();
+    this.#hasHandlerReturned = handlerEnd === "returned";
+    if (this.#hasHandlerReturned) this.#warnIfAsleep();
     this.#quiet.cancel();
     if (this.#calls.size === 0) return;
     this.#noteActivity();
@@ -135,6 +144,7 @@ export class JobSteps implements StepMethods {
   #call(name: string, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
     this.#warnIfAsleep();
     const call = new StepCall(name, this.#order.seen, this.delivery, this.#calls.keys());
+    this.#hadConcurrentCalls ||= this.#calls.size > call.ancestors.length;
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
       // Of two steps that are started together and awaited in turn, the second is never awaited.
@@ -201,9 +211,6 @@ export class JobSteps implements StepMethods {
   #noteFailure(call: StepCall, error: unknown, seenAtStart: number): unknown {
     const { name, innerNames } = call;
     call.hasThrown = true;
-    // If something else has thrown first, the handler may never get to await this step.
-    const isInterrupted = this.delivery.halt !== null || this.delivery.abortReason !== null;
-    if (isInterrupted || this.#hasHandlerThrown || this.#failures.size > 0) excuseRejectionsWith(error);
     // The handler may try the step again.
     for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
     // A handler that aborts the loser of a race does so in every delivery, so it may go on without that step.
@@ -211,6 +218,11 @@ export class JobSteps implements StepMethods {
     const followsOtherResult = this.#order.isInTurn && this.#order.seen > seenAtStart && innerNames.length === 0;
     const isAbortedLoser = followsOtherResult || (call.isOvertaken && isAbortError(error));
     if (!isAbortedLoser) this.#failures.set(name, error);
+    // The step may be in a function that the handler does not await yet. Its failure then ends the attempt, and not the process.
+    excuseRejectionsWith(error, () => {
+      if (this.#hasHandlerReturned) this.delivery.warn(unawaitedFailureWarning(name, errorText(error)));
+      else if (!isAbortedLoser) this.#halt(error);
+    });
     return error;
   }
 
@@ -302,6 +314,10 @@ export class JobSteps implements StepMethods {
   #awaitMissingCalls(): void {
     this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => {
       this.#order.skip({ isStepRunning: this.#reservations.size > 0 });
+      const { skippedNames } = this.#order;
+      if (skippedNames.length === 0 || !this.#hadConcurrentCalls || this.#hasWarnedOfSkip) return;
+      this.#hasWarnedOfSkip = true;
+      this.delivery.warn(skippedCallsWarning(skippedNames));
     });
   }
 

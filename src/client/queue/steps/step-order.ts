@@ -74,6 +74,10 @@ export class StepOrder {
     return this.#hasSkipped ? SKIP_QUIET_MS : FIRST_SKIP_QUIET_MS;
   }
 
+  get skippedNames(): string[] {
+    return [...this.#skippedCalls.keys()];
+  }
+
   wasSkipped(name: string): boolean {
     return this.#skippedCalls.has(name);
   }

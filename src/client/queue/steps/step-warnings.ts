@@ -18,6 +18,15 @@ export function lateCallWarning(name: string): string {
   return `${problem}; unless the code has changed, put the slow work before that call into a step, or raise the worker's sleepAfterMs`;
 }
 
+export function skippedCallsWarning(names: readonly string[]): string {
+  const problem = `the job goes on without ${listOf(names)}, which an earlier delivery had called by this point`;
+  return `${problem}; if its code has changed within a race, that may have another winner now; to prevent that, store the winner in a step`;
+}
+
+export function unawaitedFailureWarning(name: string, failure: string): string {
+  return `the step ${JSON.stringify(name)} has failed after its handler had returned: ${failure}; await each step`;
+}
+
 export function lostGettersWarning(name: string, getters: readonly string[]): string {
   const problem = `the value of the step ${JSON.stringify(name)} is stored without ${listOf(getters)}, because JSON leaves out getters`;
   return `${problem}; return a plain object with the members that you need`;

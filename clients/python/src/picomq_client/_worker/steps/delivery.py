@@ -22,6 +22,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from typing import Literal
 
@@ -102,6 +103,8 @@ class Delivery:
                 ancestor.inner_names.append(call.name)
             if follows_own_work and self._order.was_skipped(call.name):
                 self._warnings.late_call(call.name)
+            if len(self._calls) > len(call.ancestors):
+                self._warnings.note_concurrent_calls()
             call.seen = self._order.seen
             self._order.note_call(call.name)
             self._look_up(call)
@@ -128,12 +131,17 @@ class Delivery:
     def fail(self, call: Call, error: BaseException) -> None:
         """Call it if a step's function has raised."""
         with self._event():
-            if call.is_cut_short:
+            if self._records.find("value", call.name) is not None:
+                self._forget_inner_failures(call)
+                self._look_up(call)
+            elif call.is_cut_short:
                 self._refuse(call, self.halt or error)
-                return
-            self._give_up(call)
-            self._failures[call.name] = error
-            call.reply(error)
+            else:
+                self._give_up(call)
+                is_stopped_loser = call.is_overtaken and isinstance(error, CancelledError)
+                if not is_stopped_loser:
+                    self._failures[call.name] = error
+                call.reply(error)
 
     def cancel(self, call: Call) -> None:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
@@ -141,7 +149,7 @@ class Delivery:
             self._give_up(call)
             self._turns.note_awake(call)
             # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
-            if call.type == "step" and not self._turns.explains_cancel_of(call):
+            if call.type == "step" and not call.is_overtaken and not self._turns.explains_cancel_of(call):
                 self._failures.setdefault(call.name, checks.cancelled(call.name))
 
     def note_awake(self, call: Call) -> None:
@@ -258,7 +266,7 @@ class Delivery:
         self._calls.move(call, None)
         self._quiet.note_activity()
         if call.type != "step" and not call.ancestors:
-            for step in self._calls.that_are("running"):
+            for step in self._calls.that_are("reading", "ready", "running"):
                 step.is_overtaken = True
         call.reply(call.result)
         self._turns.begin(call, len(self._calls))
@@ -344,6 +352,7 @@ class Delivery:
                 self._quiet.note_activity()
                 if (released := self._order.skip(held, is_step_running)) is not None:
                     self._give(released)
+                self._warnings.skipped_calls(self._order.skipped_names())
             else:
                 return TICK_SECONDS
         return math.inf

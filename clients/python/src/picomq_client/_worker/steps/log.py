@@ -129,7 +129,14 @@ class StepLog:
     def _exchange(self, write: _Write | None) -> Document:
         """Returns the last response, with all new records as its `steps`, including the one that was stored."""
         record = None if write is None else self._encode(write)
-        response = self._request(self.count, record)
+        try:
+            response = self._request(self.count, record)
+        except PicoError as error:
+            if write is None or not self._takes_marks or error.code != "bad_request":
+                raise
+            # A node of 0.6.0 may have come back since the last response.
+            self._takes_marks = False
+            return self._exchange(write)
         records = response["steps"]
         if response["stored"] and record is not None:
             self._leases.note_progress(self._lease)

@@ -42,6 +42,9 @@ class Order:
     def was_skipped(self, name: str) -> bool:
         return name in self._skipped
 
+    def skipped_names(self) -> list[str]:
+        return list(self._skipped)
+
     def note_call(self, name: str) -> None:
         self._called_names.add(name)
         if (skipped := self._skipped.get(name)) is not None:

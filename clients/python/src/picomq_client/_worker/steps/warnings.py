@@ -23,6 +23,8 @@ class Warnings:
         self._sleeping_for: list[Call] = []
         self._slept_at = 0.0
         self._had_branches = False
+        self._had_concurrent_calls = False
+        self._has_warned_of_skip = False
 
     def failed_step(self, name: str) -> None:
         remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
@@ -31,6 +33,17 @@ class Warnings:
     def late_call(self, name: str) -> None:
         remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
         self._warn(f"reached {name!r} only after it had got later results, so a race may have another winner now; {remedy}")
+
+    def note_concurrent_calls(self) -> None:
+        self._had_concurrent_calls = True
+
+    def skipped_calls(self, names: list[str]) -> None:
+        """Without concurrent calls there is no race, and a skip costs only time."""
+        if not names or not self._had_concurrent_calls or self._has_warned_of_skip:
+            return
+        self._has_warned_of_skip = True
+        risk = "if its code has changed within a race, that may have another winner now; to prevent that, store the winner in a step"
+        self._warn(f"goes on without {_list_of(names)}, which an earlier delivery had called by this point; {risk}")
 
     def note_sleep(self, waits: list[Call], has_branches: bool) -> None:
         self._had_branches = has_branches
@@ -53,12 +66,15 @@ class Warnings:
     def _interrupted_work(self) -> None:
         if not self._sleeping_for:
             return
-        names = ", ".join(repr(wait.name) for wait in self._sleeping_for[:NAMES_SHOWN_MAX])
-        if len(self._sleeping_for) > NAMES_SHOWN_MAX:
-            names += f" and {len(self._sleeping_for) - NAMES_SHOWN_MAX} more"
+        names = _list_of([wait.name for wait in self._sleeping_for])
         self._sleeping_for = []
         remedy = "while a wait is open, even one that has lost a race, put slow work into a step, or raise the worker's sleep_after"
         self._warn(f"went to sleep for {names} while its handler was still working; {remedy}")
 
     def _warn(self, text: str) -> None:
         log.warning("queue %s: job %s %s", self._queue, self._ref, text)
+
+
+def _list_of(names: list[str]) -> str:
+    shown = ", ".join(map(repr, names[:NAMES_SHOWN_MAX]))
+    return f"{shown} and {len(names) - NAMES_SHOWN_MAX} more" if len(names) > NAMES_SHOWN_MAX else shown
