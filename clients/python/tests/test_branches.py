@@ -5,12 +5,13 @@ import contextlib
 import json
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from picomq_client import Client, Snooze
-from picomq_client._worker.steps import delivery, order, quiet
+from picomq_client._worker.steps import calls, delivery, order, quiet
 from support.proxy import PASS, respond
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -320,3 +321,26 @@ def test_a_worker_warns_if_it_skips_a_call_beside_a_race(queue, job, store, capl
     store(wait("cancel"), step("pick", seen=0), step("pack", seen=2))
     assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), job.step_async("pack", int))) == "pack"
     assert "goes on without 'pick'" in caplog.text
+
+
+def test_the_time_that_a_thread_takes_to_wake_is_not_quiet(queue, job, monkeypatch):
+    next_reply = calls.Call.next_reply
+
+    def wake_late(call):
+        reply = next_reply(call)
+        if call.name == "draft" and isinstance(reply, calls.Result):
+            time.sleep(2.5)
+        return reply
+
+    def handler(job):
+        pool = ThreadPoolExecutor()
+        pool.submit(job.wait_for, "cancel", 10)
+        pool.shutdown(wait=False)
+        job.step("draft", int)
+        time.sleep(0.2)
+        job.step("ask", int)
+        return len(deliveries)
+
+    deliveries = []
+    monkeypatch.setattr(calls.Call, "next_reply", wake_late)
+    assert result_of(queue, job, lambda job: deliveries.append(job) or handler(job), sleep_after=2) == 1

@@ -56,6 +56,7 @@ export class History {
   get wasStalled(): boolean {
     if (ofType(this.events, "stall").length > 0 || this.#mayHaveLostHeadStart) return true;
     return this.deliveries.some((events) => {
+      if (this.#hasSleptBetweenLeaves(events)) return true;
       const namesOnPath = new Set(beforeFirstError(events).map(({ name }) => name));
       let recordedAtMs = events[0].atMs;
       let visibleAtMs = events[0].atMs;
@@ -69,6 +70,15 @@ export class History {
       }
       return false;
     });
+  }
+
+  /** The interpreter has nothing to do between two leaves, so only a thread that got no CPU time can be quiet there. */
+  #hasSleptBetweenLeaves(events: HandlerEvent[]): boolean {
+    const earlier = beforeFirstError(events);
+    const error = events[earlier.length];
+    if (events[0].ordering !== "head start" || !error?.isSleep) return false;
+    const quietMs = error.atMs - earlier.findLast(({ type }) => type === "result" || type === "begin").atMs;
+    return quietMs > PAUSE_MS_MAX && this.openLeavesThatMatter(earlier).length === 0;
   }
 
   get #mayHaveLostHeadStart(): boolean {

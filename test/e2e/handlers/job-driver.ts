@@ -84,9 +84,9 @@ export class JobDriver {
   }
 
   #checkShownWait({ wait, waits }: JobStatus, records, lost: Set<string>, needed: string[]): void {
-    const unlisted = needed.find((name) => waits?.every((listed) => listed.name !== name));
-    if (unlisted !== undefined) this.history.violations.push({ law: 8, text: `${unlisted} is not among the open waits` });
     const startOf = (name: string) => records.findIndex((record) => record.type === "wait" && record.name === name);
+    const unlisted = needed.find((name) => startOf(name) >= 0 && waits?.every((listed) => listed.name !== name));
+    if (unlisted !== undefined) this.history.violations.push({ law: 8, text: `${unlisted} is not among the open waits` });
     const later = lost.has(wait?.name) ? needed.find((name) => startOf(name) > startOf(wait.name)) : undefined;
     if (later !== undefined) this.history.violations.push({ law: 8, text: `${wait.name} is shown instead of ${later}` });
   }

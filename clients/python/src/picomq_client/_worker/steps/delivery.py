@@ -153,8 +153,9 @@ class Delivery:
                 self._failures.setdefault(call.name, checks.cancelled(call.name))
 
     def note_awake(self, call: Call) -> None:
-        """Call it when a thread has taken its result."""
+        """Call it when a thread has taken its result. On a busy machine that can take long, which must not count as quiet."""
         with self._event():
+            self._quiet.note_activity()
             self._turns.note_awake(call)
 
     @contextlib.contextmanager
