@@ -1,5 +1,5 @@
 /** Replays the log of a Delta table, to learn which of the files in its directory hold its current rows. */
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { listDirectory } from "../../io/storage/file/path-info.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/json-value.ts";
@@ -23,8 +23,11 @@ const LOG_OPTIONS: ReadOptions = {
   columns: null,
 };
 
-/** An `outdated` file has rows that the table has deleted, or has written again to another file. */
-export type FileState = "current" | "outdated";
+/**
+ * An `outdated` file has rows that the table has deleted, or has written again to another file. A `replacement` is current, and was
+ * committed in place of other files.
+ */
+export type FileState = "current" | "replacement" | "outdated";
 
 /** Returns the state of each data file that the log names, by its absolute path. Throws `InvalidFile`. */
 export async function readDeltaLog(root: string, deps: RecordScannerDeps): Promise<Map<string, FileState>> {
@@ -34,15 +37,18 @@ export async function readDeltaLog(root: string, deps: RecordScannerDeps): Promi
   const replay = async (logFile: string): Promise<void> => {
     // One commit can remove a file and add it again, in any order.
     const added = new Map<string, FileState>();
+    let hasRemoved = false;
     for (const { body } of await scanner.open(sourceOf(logFile))) {
       const action: unknown = body === null ? null : JSON.parse(utf8Decoder.decode(body));
       if (!isObject(action)) continue;
       const { add, remove, sidecar } = action;
       if (isObject(remove)) states.set(pathOf(root, remove.path), "outdated");
+      hasRemoved ||= isObject(remove);
       if (isObject(add)) added.set(pathOf(root, add.path), isObject(add.deletionVector) ? "outdated" : "current");
       if (isObject(sidecar)) await replay(pathOf(join(directory, "_sidecars"), sidecar.path));
     }
-    for (const [path, state] of added) states.set(path, state);
+    const isReplacing = hasRemoved && COMMIT_NAME.test(basename(logFile));
+    for (const [path, state] of added) states.set(path, isReplacing && state === "current" ? "replacement" : state);
     await scanner.pause();
   };
   for (const name of filesToReplay(await listDirectory(directory))) await replay(join(directory, name));

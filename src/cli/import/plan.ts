@@ -145,6 +145,15 @@ async function planByFile(deps: PlanDeps, known: FileParts, files: readonly Chec
       if (!isJoint) addRest(file, known.newCopy(head), 0);
     }
   }
+  const hasNewRecords = (file: CheckedFile): boolean => added.has(file) || (matches.get(file)?.end ?? file.count) < file.count;
+  const replacement = files.find((file) => file.source.isReplacement === true && hasNewRecords(file));
+  if (replacement !== undefined && (history.producers ?? []).length > matches.size) {
+    hasRepeats = true;
+    note(
+      `${replacement.source.name}: replaces other files of its Delta table, as after OPTIMIZE, so rows that were imported from those will ` +
+        "be in the stream twice; to avoid that, save only the new rows to a file, and import that",
+    );
+  }
   if (hasRepeats) await deps.beforeRepeat();
   if (!isJoint) return parts.sort((left, right) => (rounds.get(left) ?? 0) - (rounds.get(right) ?? 0));
   note(

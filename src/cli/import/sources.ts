@@ -30,6 +30,8 @@ export interface Source {
   readonly partitions: Partitions;
   /** Whether the file is to be read as earlier versions did, to recognise or finish an import of theirs. */
   readonly isLegacy: boolean;
+  /** Its table has written it in place of other files, so it may have their rows. */
+  readonly isReplacement?: true;
   /** 0 if the file system does not know. */
   readonly createdMs: number;
   readonly modifiedMs: number;

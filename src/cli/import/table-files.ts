@@ -40,11 +40,14 @@ export async function checkTableFiles(sources: readonly Source[], deps: TableChe
     located.push({ ...source, path });
   }
   const skipped = new Set<string>();
+  const replacements = new Set<string>();
   for (const [table, files] of Map.groupBy(located, ({ path }) => tables.get(dirname(path)))) {
     if (table?.kind === "iceberg") await checkIceberg(table, files, deps);
-    if (table?.kind === "delta") for (const file of await checkDelta(table, files, deps)) skipped.add(file.name);
+    if (table?.kind === "delta") for (const file of await checkDelta(table, files, replacements, deps)) skipped.add(file.name);
   }
-  return sources.filter(({ name }) => !skipped.has(name));
+  return sources
+    .filter(({ name }) => !skipped.has(name))
+    .map((source) => (replacements.has(source.name) ? { ...source, isReplacement: true } : source));
 }
 
 /** Returns the table that the directory lies in, and enters it in `known`. */
@@ -69,13 +72,14 @@ async function tableAt(root: string): Promise<Table | null> {
   }
 }
 
-/** Returns the files to skip. */
-async function checkDelta(table: DeltaTable, files: readonly Source[], deps: TableCheckDeps): Promise<Source[]> {
+/** Returns the files to skip, and adds the names of those that replace others to `replacements`. */
+async function checkDelta(table: DeltaTable, files: readonly Source[], replacements: Set<string>, deps: TableCheckDeps): Promise<Source[]> {
   // The user has asked for the log or the change feed itself.
   if (files.every((file) => HIDDEN_NAME.test(topNameOf(table, file)))) return [];
   const states = await readDeltaLog(table.root, deps);
   // The directory only happens to lie below a table.
   if (!files.some(({ path }) => states.has(path))) return [];
+  for (const { name, path } of files) if (states.get(path) === "replacement") replacements.add(name);
   const outdated = files.filter(({ path }) => states.get(path) === "outdated");
   report(table, table.root, outdated, "has rows that its Delta table has deleted or rewritten", deps);
   const foreign = files.filter(({ path, operand }) => operand !== null && !states.has(path));

@@ -36,6 +36,17 @@ describe("a Delta table", () => {
     expect(await idsOf(`/${name}`)).toEqual([2]);
   });
 
+  test("that was optimized since an import gets a note before its rows are repeated", async () => {
+    await makeTable("optimized", [{ add: FIRST }, { add: SECOND }]);
+    await succeed("import /optimized optimized");
+    rmSync(pathOf(`optimized/${SECOND.path}`));
+    write("optimized/day=c/3.jsonl", linesOf({ id: 3 }, { id: 2 }));
+    write(`${logName("optimized", 1)}.json`, linesOf({ add: { path: "day=c/3.jsonl" } }, { remove: SECOND }));
+    expect((await succeed("import /optimized optimized")).errors).toContain("3.jsonl: replaces other files");
+    await succeed("create /fresh");
+    for (const name of ["/optimized", "/fresh"]) expect((await succeed(`import ${name} optimized`)).errors).not.toContain("replaces");
+  });
+
   test("is read from its checkpoint if its first commits are gone", async () => {
     await makeTable("cleaned");
     write(`${logName("cleaned", 9)}.checkpoint.1f.json`, linesOf({ add: FIRST }, { remove: SECOND }));
