@@ -28,12 +28,14 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   const { source, target, isBackup, report } = plan;
   const there = isBackup ? await queuesWithJobsIn(source, target.name) : [];
   // The records become jobs just as well if the queue is created after the copy.
-  const missing = here.length === 0 ? there.filter((queue) => queue.source === target.name) : [];
+  const former = there.filter((queue) => queue.source === target.name);
+  const missing = here.length === 0 ? former : [];
   for (const { queue, trim } of missing) {
     const flag = trim ? "--trim on" : "--start now, or it runs every record as a job";
     report(`there is no queue ${queue} here; create it with ${flag}`);
   }
-  const isTrimmed = [...here, ...missing].some(({ trim }) => trim);
+  // A queue does not trim by default if a producer has created its source again first.
+  const isTrimmed = [...here, ...former].some(({ trim }) => trim);
   if (here.length === 0 && !isTrimmed) return plan;
   const workflows = describeWorkflows(plan, there);
   if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);

@@ -6,7 +6,7 @@ import { isStreamError } from "../../client/core/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { isDefaultType, mimeOf } from "../../lib/mime.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { unlessDenied } from "../connection/credential.ts";
@@ -27,7 +27,7 @@ import { copySettings, createTarget, differingSettings, removingSettings, requir
 
 /** Throws `Refusal` if another command would work. */
 export async function copyStream(options: CopyOptions): Promise<void> {
-  const { source, target, keepsOffsets, clock, progress, report } = options;
+  const { source, target, keepsOffsets, clock, progress } = options;
   const existing = await findTarget(target);
   await requireCopyRoute(target, existing);
   const layout = await findOriginal(options);
@@ -48,15 +48,25 @@ export async function copyStream(options: CopyOptions): Promise<void> {
   const config = await target.config();
   await (keepsOffsets ? copyAll(plan, created, config, groups) : appendAll(plan, created, config, isOriginal));
   await reportDueRecords(plan, config);
-  if (plan.original.config.files !== undefined && config.files === undefined) {
-    report("files and columns stay off, because they would export every record again; pico topic set turns them on");
-  }
+  noteFiles(plan, config);
   const heldBack = plan.original.partitions.find(({ isHeldBack }) => isHeldBack);
   if (heldBack !== undefined) {
     const { remote, tail } = heldBack;
     problems.push(`an open transaction hides the records of ${remote.label} from offset ${tail} on; repeat the command once it has ended`);
   }
   if (problems.length > 0) throw new PicoError("conflict", `the copy is not complete: ${problems.join(". Also, ")}`);
+}
+
+/** `config` is the target's. Each new table has its own directory, but plain files share that of the stream's name. */
+function noteFiles({ source, target, original, progress, report }: CopyPlan, config: JsonObject): void {
+  if (original.config.files === undefined) return;
+  const status = config.filesStatus;
+  if (config.files === undefined) {
+    report("files and columns stay off, because they would export every record again; pico topic set turns them on");
+  } else if (progress.recordCount > 0 && source.name === target.name && isObject(status) && status.table === undefined) {
+    const remedy = `if ${status.location} still has the original's files of these records, move those away, or queries count them twice`;
+    report(`${target.name} has files turned on, so it exports the copied records again; ${remedy}`);
+  }
 }
 
 /** A backup from after the accident has nothing to bring back. But a topic that was empty still gets its name, settings and groups back. */

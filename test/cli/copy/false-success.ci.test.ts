@@ -219,6 +219,37 @@ describe("a copy to a name that is in use", () => {
     expect(await site.copy(archive)).toMatchObject(fails("is trimmed up to offset 1"));
   });
 
+  test("leaves out cancelled jobs although the queue was created again without trim", async () => {
+    await using site = await setUp();
+    await site.createQueue();
+    await sendAndCancel(site);
+    await site.send("wanted");
+    const archive = await site.backUp();
+    await deleteQueue(site);
+    await site.create();
+    await site.createQueue({ trim: false });
+    const end = await site.copy(archive, "--append");
+    expect(await site.ready()).toEqual(["wanted"]);
+    expect(end).toMatchObject(succeeds("trim=true"));
+  });
+
+  test.each([
+    ["jsonl", true],
+    ["iceberg", false],
+  ])("says whether the target's %s files get the records a second time", async (format, isRepeated) => {
+    await using site = await setUp();
+    const recreate = async () => {
+      await site.server.succeed("delete", "/mail");
+      await site.server.succeed("create", "/mail", "--files", format);
+    };
+    await recreate();
+    await site.server.append("/mail", "a");
+    const archive = await site.backUp();
+    await recreate();
+    const output = await site.server.succeed("copy", "/mail", "--from", archive);
+    expect(output.includes("exports the copied records again")).toBe(isRepeated);
+  });
+
   test("names the appended letters that are still dead", async () => {
     await using site = await setUp();
     await site.createQueue();
