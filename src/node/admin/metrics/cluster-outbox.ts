@@ -2,6 +2,7 @@
  * Finds the state of the cluster's outbox from any node. It asks every node whether it has an outbox and relays. It then has one of them
  * survey the table: the relay's node if there is one, because only that knows why a stream waits.
  */
+
 import type { OutboxSurvey } from "../../../io/sql/outbox/survey.ts";
 import { withTimeout } from "../../../lib/async/with-timeout.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -9,6 +10,7 @@ import { messageOf, unavailable } from "../../../lib/errors.ts";
 import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import { isRehearsal } from "../../../metadata/state/restores.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import type { NodeCore } from "../../core/node-core.ts";
 import type { OutboxSampler } from "./outbox-sampler.ts";
@@ -44,6 +46,7 @@ export interface OutboxReport {
   readonly leaseHolderId: number | null;
   readonly nodesWithoutOutbox: readonly number[];
   readonly silentNodes: readonly number[];
+  readonly isRehearsal: boolean;
 }
 
 export class ClusterOutbox {
@@ -72,6 +75,7 @@ export class ClusterOutbox {
       leaseHolderId: lease?.holder?.nodeId ?? null,
       nodesWithoutOutbox: idsOf(asked.filter(({ reply }) => reply?.outbox === null)),
       silentNodes: idsOf(asked.filter(({ reply }) => reply === null)),
+      isRehearsal: isRehearsal(view),
     };
   }
 

@@ -7,10 +7,14 @@ import type { FailedRows, OutboxStatus, WaitingRows } from "../schemas/outbox.ts
 import { HIDDEN } from "./confinement.ts";
 
 export const RETRY_SQL = "UPDATE pico_outbox SET error = NULL WHERE error IS NOT NULL;";
+const REHEARSAL_PROBLEM =
+  "this cluster is a rehearsal of a restore, and ignores --outbox; for a real recovery, restore again without --rehearsal";
 
 export function describeOutbox(report: OutboxReport, grant: Grant | null): OutboxStatus {
   const outbox = report.outbox !== null && grant?.isConfined === true ? confine(report.outbox, grant) : report.outbox;
-  const problems = [missingRelayProblem(report), outbox?.problem ?? null].filter((problem) => problem !== null);
+  const problems = [report.isRehearsal ? REHEARSAL_PROBLEM : missingRelayProblem(report), outbox?.problem ?? null].filter(
+    (problem) => problem !== null,
+  );
   return {
     configured: outbox !== null,
     database: grant?.isConfined === true ? null : (outbox?.database ?? null),

@@ -2,6 +2,7 @@
  * Runs the checks with which a start compares the database with the stores (`node/core/start-check.ts`), on stores that are opened for reading.
  * It takes no lock, and does not read the segments of a WAL.
  */
+
 import type { SqlStore } from "../../../io/sql/sql-store.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
@@ -10,7 +11,9 @@ import { lastReportedDurableNumber } from "../../../metadata/membership/heartbea
 import { awaitHeartbeatStall } from "../../../metadata/membership/predecessor-monitor.ts";
 import { LogMirror } from "../../../metadata/mirror/log-mirror.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
+import { isRehearsal } from "../../../metadata/state/restores.ts";
 import { findStoreObstacles, startRefusal } from "../../backends/consistency-check.ts";
+import { REHEARSAL_NOTE } from "../../backends/copy-warnings.ts";
 import { isMissingObjectsError } from "../../backends/missing-objects.ts";
 import { describeAccepted } from "../../backends/obstacles.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -92,7 +95,8 @@ async function compare({ settings, clock, clusterIdentity, isRunning }: StartChe
   }
   if (obstacles.length > 0) throw startRefusal(obstacles);
 
-  const finding: Finding = { level: "ok", what, detail: "the database, the object store and the WAL belong together" };
+  const detail = "the database, the object store and the WAL belong together";
+  const finding: Finding = { level: "ok", what, detail: isRehearsal(view) ? `${detail}; ${REHEARSAL_NOTE}` : detail };
   const hasWalToRecover = !isRunning && [...view.unendedRegistrations()].some(({ name }) => name.nodeId === nodeId);
   return hasWalToRecover ? { ...finding, unchecked: "the WAL segments that a start would recover" } : finding;
 }

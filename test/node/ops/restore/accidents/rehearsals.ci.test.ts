@@ -110,6 +110,16 @@ test("a data directory can be rehearsed, a backup of that is a rehearsal too, an
   expect(await startsAsRehearsal(recovery)).toBe(false);
 });
 
+test("pico outbox status and pico doctor name the rehearsal", async () => {
+  await using site = await makeFilledSite();
+  const rehearsal = site.newPath();
+  await site.backUp();
+  await site.restore(rehearsal, "--rehearsal");
+  expect(await pico("doctor", "--data-dir", rehearsal)).toContain("this copy is a rehearsal");
+  await using node = await MemoryNode.start(setupIn(rehearsal, "picomq"));
+  expect(await pico("outbox", "status", "--admin-endpoint", node.admin)).toMatch(/^1 .*is a rehearsal/);
+});
+
 test("a rehearsal restores its tables into its own store despite --files, and goes on exporting there", async () => {
   await using site = await makeSite();
   await site.run((node) => node.makeTable("/t"));
