@@ -4,6 +4,7 @@
  * The archive may hold the last copy of something that the cluster has lost. So earlier generations are deleted only by a backup that
  * found no loss, or whose losses the operator has accepted.
  */
+
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
@@ -14,6 +15,7 @@ import { findHarmfulRules } from "./archive-bucket.ts";
 import type { Sibling } from "./archive-format.ts";
 import { DiskRoom, measureSpareBytes } from "./disk-room.ts";
 import { findKeepThatFits } from "./early-prune.ts";
+import { noteFormerTables } from "./former-tables.ts";
 import { type Address, checkItem, checkStoredSize, compareTableFile, forEachItem } from "./item-copy.ts";
 import { describeSibling, findLineage, type Lineage } from "./lineage.ts";
 import { statusOf } from "./list.ts";
@@ -144,6 +146,7 @@ async function addGeneration(backup: Backup, archive: Archive): Promise<ArchiveR
   const remedy = "If that copy is gone, confirm it once with --force. If both run, give each its own --to";
   for (const sibling of siblings) warnings.push(`${describeSibling(sibling)}. ${remedy}`);
   warnings.push(...(await findRisks(backup, archive)));
+  warnings.push(...(await noteFormerTables(source, copied.copy.metadata)));
   const hindrance = lost.length === 0 ? await tryPrune(archive, keep, siblings) : null;
   const mixedOwners = hindrance === null ? null : await findMixedOwners(place, deps.clusterId);
   if (mixedOwners !== null) faults.push(mixedOwners);

@@ -1,4 +1,5 @@
 /** Copies one setup straight into an empty one. That is both a backup to a data directory and a restore from one. */
+
 import { join } from "node:path";
 import { isTombstone } from "../../../engine/wal/segment-format.ts";
 import { durableMkdir } from "../../../io/storage/file/durable-mkdir.ts";
@@ -12,6 +13,7 @@ import { hasSubscriptions } from "../../backends/copy-warnings.ts";
 import { copyRefusal, describeAccepted } from "../../backends/obstacles.ts";
 import type { Item } from "../backup/archive-format.ts";
 import { DiskRoom } from "../backup/disk-room.ts";
+import { noteFormerTables } from "../backup/former-tables.ts";
 import { type Address, bytesOf } from "../backup/item-copy.ts";
 import { describeLostPayload, findLostPayloads, withoutRejectedUploads } from "../backup/lost-payloads.ts";
 import { lostItem, lostTable } from "../backup/obstacles.ts";
@@ -126,8 +128,9 @@ export async function copySetup(deps: CopyDeps, from: Setup, to: Setup, options:
   const warnings = [...obstacles.map((obstacle) => describeAccepted(obstacle, "--force")), ...excusedTables.map(({ message }) => message)];
   const report = reportOf(image, copy.metadata.view, destination.copiedBytes, warnings);
   const summary = summaryOf(deps.clusterId, copied);
+  const formerTables = await noteFormerTables(source, copy.metadata);
   const notes = await destination.finish(image, copy);
-  return { report, summary, notes: [...noteExportedFiles(image, copy.metadata.view), ...notes] };
+  return { report, summary, notes: [...noteExportedFiles(image, copy.metadata.view), ...formerTables, ...notes] };
 }
 
 function summaryOf(clusterId: string, { image, copy: { metadata } }: CopiedSetup): SourceSummary {

@@ -9,17 +9,17 @@
 import { type Random, randomHex } from "../../../lib/random.ts";
 import { DAY_MS, dateOf, IDENTITY_DIGITS, streamDirectory } from "../formats/paths.ts";
 
-const ROOT = "_iceberg";
+export const TABLES_ROOT = "_iceberg";
 const NAME_RANDOM_BYTES = 8;
 
 export function tableDirectory(streamName: string, clusterIdentity: string, tableId: number): string {
-  return `${ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
+  return `${TABLES_ROOT}/${streamDirectory(streamName)}/${clusterIdentity.slice(0, IDENTITY_DIGITS)}-${tableId}`;
 }
 
 /** Returns the `streamDirectory` in the key of a table's file or a plain file, or null if the key is neither. */
 export function streamDirectoryOfKey(key: string): string | null {
   const [first = null, second = null] = key.split("/", 2);
-  if (first === ROOT) return second;
+  if (first === TABLES_ROOT) return second;
   return second?.startsWith("date=") ? first : null;
 }
 
