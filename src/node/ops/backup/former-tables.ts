@@ -18,7 +18,9 @@ export async function noteFormerTables({ files }: Source, metadata: MetadataLog)
     if (isPicoError(error)) return [];
     throw error;
   });
-  const former = directories.filter((key) => key.includes(ownPrefix) && !current.has(key));
+  // A table's id is the index of the command that created it, which may come after the copied moment.
+  const hasExisted = (key: string): boolean => Number(key.split(ownPrefix)[1]) <= metadata.view.appliedIndex;
+  const former = directories.filter((key) => hasExisted(key) && !current.has(key));
   if (former.length === 0) return [];
   const tables = `${formatCount(former.length, "table")} of deleted or expired streams, such as ${former[0]} in ${files.description}`;
   return [`not copied: ${tables}; if you need such a table, copy its directory yourself`];

@@ -1,12 +1,18 @@
 import { expect, test } from "bun:test";
-import { makeSite, pico } from "./site.ts";
+import { cpSync } from "node:fs";
+import { makeSite, onlyFile, pico } from "./site.ts";
 
 test("a backup and a move name the table of a deleted stream, which they leave out", async () => {
   await using site = await makeSite();
   await site.run(async (node) => {
     for (const name of ["/a", "/gone", "/z"]) await node.makeTable(name);
+    // Stands for a table that is created after the backup's moment.
+    const hint = onlyFile(site.data, "files/_iceberg/z/*/metadata/version-hint.text");
+    cpSync(hint, hint.replace(/-\d+\/metadata/, "-999999/metadata"));
     expect(await site.backUp("--keep", "2")).not.toContain("not copied");
     await fetch(`${node.url}/gone`, { method: "DELETE" });
+    // The table is still backed up until its final export has ended.
+    while (!(await site.backUp()).includes("not copied")) await Bun.sleep(100);
   });
   const note = /^0 .*not copied: 1 table .*_iceberg\/gone\//s;
   expect(await site.backUp()).toMatch(note);
