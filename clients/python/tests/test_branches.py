@@ -344,3 +344,16 @@ def test_the_time_that_a_thread_takes_to_wake_is_not_quiet(queue, job, monkeypat
     deliveries = []
     monkeypatch.setattr(calls.Call, "next_reply", wake_late)
     assert result_of(queue, job, lambda job: deliveries.append(job) or handler(job), sleep_after=2) == 1
+
+
+def test_a_parent_with_many_early_signals_needs_no_records_for_their_waits(queue, job):
+    names = [f"child {index}" for index in range(51)]
+    for name in names:
+        job.signal(name)
+
+    def handler(parent):
+        for name in names:
+            parent.wait_for(name)
+        return len(job.steps())
+
+    assert result_of(queue, job, handler) == len(names)

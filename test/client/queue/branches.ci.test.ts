@@ -85,6 +85,18 @@ describe("a race is won", () => {
     expect(winners).toEqual(["reject", "reject"]);
   });
 
+  test("by the first in its list, if both branches have already ended", async () => {
+    await using scene = await Scene.withJob();
+    await scene.job.signal("cancel", "cancel");
+    const winners = [];
+    const handler = async (message) => {
+      const branches = [message.waitFor("cancel", DAY_MS), message.step("pack", () => "pack")];
+      await Promise.all(branches);
+      winners.push(await Promise.race(branches));
+    };
+    expect([await scene.deliver(handler), winners]).toEqual(["succeeded", ["cancel"]]);
+  });
+
   test("by the shorter sleep, if the job wakes after both", async () => {
     await using scene = await Scene.withJob();
     const winners = [];
@@ -237,7 +249,13 @@ describe("a job with an open wait", () => {
   });
 
   test.each([
-    ["awaits the wait only later", (message, approval) => untilAsleep(message).then(() => approval)],
+    [
+      "awaits the wait only later",
+      (message, approval, untilWarned) =>
+        untilAsleep(message)
+          .then(() => untilWarned())
+          .then(() => approval),
+    ],
     ["calls a step later", (message, approval) => Promise.any([approval, untilAsleep(message).then(() => message.step("ask", fail))])],
     ["returns later", (message, approval) => Promise.any([approval, untilAsleep(message)])],
     ["is aborted", (message, approval) => Promise.all([approval, pause(DAY_MS, null, { signal: message.signal })])],
@@ -255,7 +273,10 @@ describe("a job with an open wait", () => {
     "sleeps with a warning that names the wait, if the handler %s",
     async (_what, work) => {
       await using scene = await Scene.withJob();
-      const handler = async (message) => work(message, (await openWait(message)).approval);
+      const untilWarned = async () => {
+        while (scene.errors.length === 0) await pause(20);
+      };
+      const handler = async (message) => work(message, (await openWait(message)).approval, untilWarned);
       const warning = expect.stringContaining('went to sleep for "approval" while its handler was still working');
       expect([await scene.deliver(handler), scene.errors]).toEqual(["delayed", [warning]]);
     },
@@ -297,6 +318,14 @@ test("a worker warns if it skips a call beside a race", async () => {
   const withoutPicking = (message) => Promise.race([message.step("pack", fail), message.waitFor("cancel", DAY_MS)]);
   expect(await scene.deliver(withoutPicking)).toBe("succeeded");
   expect(scene.errors).toEqual(["no luck", expect.stringContaining('goes on without "pick",')]);
+});
+
+test("a parent with many early signals needs no records for their waits", async () => {
+  await using scene = await Scene.withJob();
+  const names = Array.from({ length: 51 }, (_, index) => `child ${index}`);
+  for (const name of names) await scene.job.signal(name);
+  await scene.deliver((message) => Promise.all(names.map((name) => message.waitFor(name, DAY_MS))).then(fail));
+  expect([scene.errors, await scene.records()]).toEqual([["no luck"], names.map((name) => `signal ${name}`)]);
 });
 
 test("of 1,200 concurrent steps, only those run that can be stored", async () => {

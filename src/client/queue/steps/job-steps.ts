@@ -34,12 +34,13 @@ import {
   skippedCallsWarning,
   unawaitedFailureWarning,
 } from "./step-warnings.ts";
-import { WatchedPromise } from "./watched-promise.ts";
 
 /** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
 const CONFIRMED_MS = 100;
 /** After its job has gone to sleep, a handler has this long for its `finally` blocks before it counts as still working. */
-const CLEANUP_MS = 500;
+const CLEANUP_MS = 250;
+/** A job with more early signals is collecting results. Starts for their waits would use up its records, and take a write each. */
+const EARLY_SIGNALS_WITH_STARTS_MAX = 50;
 
 export interface JobStepsDeps extends StepLogDeps {
   readonly sleepAfterMs: number;
@@ -59,8 +60,6 @@ export class JobSteps implements StepMethods {
   readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
-  /** What the handler has got from its sleeps and waits, by their names. */
-  readonly #waitPromises = new Map<string, WatchedPromise<unknown>>();
   #loading: Promise<void> | null = null;
   #hasHandlerReturned = false;
   /** Without concurrent calls there is no race, and a skip costs only time. */
@@ -102,15 +101,12 @@ export class JobSteps implements StepMethods {
   }
 
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown> {
-    const ending = this.#call(name, async (call) => {
+    return this.#call(name, async (call) => {
       const wholeMs = toWaitMs(name, ms);
       const start = this.#records.find("start", name) ?? (await this.#storeStart(call, { type, name, ms: wholeMs }));
       if (this.#records.find("end", name) === undefined) await this.#park(call, start.atMs + (start.ms ?? 0));
       return resultOf(start, this.#records.find("end", name) ?? (await this.#store(call, { type: "elapsed", name })));
     });
-    const watched = WatchedPromise.following(ending);
-    this.#waitPromises.set(name, watched);
-    return watched;
   }
 
   trackReport(report: Promise<void>): Promise<void> {
@@ -127,7 +123,7 @@ export class JobSteps implements StepMethods {
     if (this.#calls.size === 0) return;
     this.#noteActivity();
     // The next delivery needs the values of the steps that are running, unless they have lost a race.
-    const needsValue = (call: StepCall): boolean => !this.#waitPromises.has(call.name) && !(call.isRunning && call.isOvertaken);
+    const needsValue = (call: StepCall): boolean => this.#reservations.has(call) && !(call.isRunning && call.isOvertaken);
     if (this.delivery.halt !== null || this.#failures.size > 0) await this.#callsEnded(needsValue);
     // A handler that has given up on a step, for example after a timeout of its own, must not keep its job for as long as that hangs.
     const isDrained = await endsWithin(this.deps.clock, this.delivery.message.leaseMs, () => this.#callsEnded(() => true));
@@ -147,7 +143,7 @@ export class JobSteps implements StepMethods {
     this.#hadConcurrentCalls ||= this.#calls.size > call.ancestors.length;
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
-      // Of two steps that are started together and awaited in turn, the second is never awaited.
+      // Of two waits that are started together and awaited in turn, the second is never awaited.
       if (!this.#failures.has(name)) result.catch(() => {});
       throw error;
     });
@@ -233,6 +229,7 @@ export class JobSteps implements StepMethods {
   async #storeStart(call: StepCall, start: NewStep): Promise<KnownStep> {
     const signal = this.#records.find("end", call.name);
     if (signal !== undefined && this.#records.hasUnmarkedAfter(signal) && this.#order.isReplaying) return signal;
+    if (signal !== undefined && this.#records.earlySignalCount > EARLY_SIGNALS_WITH_STARTS_MAX) return signal;
     if (this.#reserveRoom(call)) return this.#store(call, start);
     if (signal === undefined) throw noRoomFor(call.name);
     return signal;
@@ -339,7 +336,6 @@ export class JobSteps implements StepMethods {
     const { delivery } = this;
     if (delivery.abortReason !== null || this.#failures.size > 0) return this.#halt(delivery.abortReason ?? this.#explainFailure());
     const parked = this.#parked.calls;
-    const awaitsNoWait = parked.every(({ name }) => this.#waitPromises.get(name)?.isAwaited === false);
     const snooze = new SnoozeError(this.#parked.leftMs);
     delivery.haltWith(snooze);
     for (const call of parked) call.cutAncestorsShort();
@@ -352,7 +348,7 @@ export class JobSteps implements StepMethods {
     await letPromisesSettle();
 
     this.#warningIfStillWorking = interruptedWorkWarning(parked, this.deps.sleepAfterMs);
-    if (isReporting || awaitsNoWait || wasInterrupted) this.#warnIfAsleep();
+    if (isReporting || wasInterrupted) this.#warnIfAsleep();
     else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#warnIfAsleep());
   }
 

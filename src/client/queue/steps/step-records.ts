@@ -29,12 +29,18 @@ export class StepRecords {
   readonly #first = new Map<string, KnownStep>();
   readonly #calls: KnownStep[] = [];
   #count = 0;
+  #earlySignalCount = 0;
   #lastPlace = -1;
   #lastUnmarkedIndex = -1;
 
   /** The record of each call that any delivery has made: a step's value, or a wait's start. */
   get calls(): readonly KnownStep[] {
     return this.#calls;
+  }
+
+  /** The number of signals that came before their waits. */
+  get earlySignalCount(): number {
+    return this.#earlySignalCount;
   }
 
   /** The highest place of a result, or -1. */
@@ -56,6 +62,7 @@ export class StepRecords {
     if (kind !== "end" && known.seen === undefined) this.#lastUnmarkedIndex = known.index;
     const isWaitOver = this.find("start", record.name) !== undefined && this.find("end", record.name) !== undefined;
     if (kind === "value" || isWaitOver) this.#lastPlace = known.index;
+    else if (kind === "end") this.#earlySignalCount += 1;
   }
 
   /** Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record. */

@@ -43,6 +43,8 @@ from .warnings import Warnings
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
 CONFIRMED_SECONDS = 0.1
 SLEEP_AFTER_SECONDS_DEFAULT = 0.25
+#: A job with more early signals is collecting results. Starts for their waits would use up its records, and take a write each.
+EARLY_SIGNALS_WITH_STARTS_MAX = 50
 
 #: The handler is `running`, or runs on although the delivery has `halted`. After its end, the steps that it has left are `draining`.
 State = Literal["running", "halted", "draining"]
@@ -224,13 +226,17 @@ class Delivery:
         elif start is not None:
             call.parked_until = (start["atMs"] + start["ms"]) / 1000
             self._calls.move(call, "parked")
-        # A worker of 0.6.0 stored no start after an early signal, and gave the signal in its own place. The job must keep that path.
-        elif end is not None and self._records.has_unmarked_after(end) and self._order.is_replaying():
+        elif end is not None and self._stands_for_start(end):
             self._hold(call, end, end)
         elif call.type == "step" and not is_confirmed and time.monotonic() - responded_at > CONFIRMED_SECONDS:
             self._read_for(call)
         else:
             self._calls.move(call, "ready")
+
+    def _stands_for_start(self, early_signal: Document) -> bool:
+        """A worker of 0.6.0 stored no start after an early signal, and gave the signal in its own place. The job must keep that path."""
+        may_have_been_passed = self._records.has_unmarked_after(early_signal) and self._order.is_replaying()
+        return may_have_been_passed or self._records.early_signal_count > EARLY_SIGNALS_WITH_STARTS_MAX
 
     def _read_for(self, call: Call) -> None:
         self._calls.move(call, "reading")

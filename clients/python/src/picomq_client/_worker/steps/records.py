@@ -35,6 +35,8 @@ class Records:
         #: The first record of each kind and name, which is the one that counts.
         self._first: dict[tuple[Kind, str], Document] = {}
         self._last_unmarked_index = -1
+        #: The number of signals that came before their waits.
+        self.early_signal_count = 0
 
     def find(self, kind: Kind, name: str) -> Document | None:
         return self._first.get((kind, name))
@@ -47,6 +49,8 @@ class Records:
         self._count += 1
         if kind is None or (kind, name) in self._first:
             return
+        if kind == "end" and self.find("start", name) is None:
+            self.early_signal_count += 1
         self._first[kind, name] = {**record, "index": index}
         if kind != "end":
             self.calls.append(RecordedCall(name, record.get("seen", index + 1), record.get("outer")))
