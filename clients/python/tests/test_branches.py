@@ -357,3 +357,19 @@ def test_a_parent_with_many_early_signals_needs_no_records_for_their_waits(queue
         return len(job.steps())
 
     assert result_of(queue, job, handler) == len(names)
+
+
+@pytest.mark.usefixtures("never_skips")
+@pytest.mark.parametrize("winner", ["wait", "step"])
+def test_a_replay_can_cancel_a_stored_loser_after_a_pause(queue, job, store, winner):
+    async def handler(job):
+        losing = asyncio.create_task(job.step_async("pack", int))
+        await (job.wait_for_async("cancel") if winner == "wait" else job.step_async("cancel", int))
+        await asyncio.sleep(0.1)
+        losing.cancel()
+        await asyncio.wait([losing])
+        return await job.step_async("release", int)
+
+    won = [wait("cancel"), signal("cancel")] if winner == "wait" else [step("cancel", seen=0)]
+    store(*won, step("pack", seen=0), step("release", seen=len(won)))
+    assert result_of(queue, job, handler) == "release"

@@ -148,10 +148,12 @@ class Delivery:
     def cancel(self, call: Call) -> None:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
         with self._event():
+            is_behind_other_result = call.phase in ("storing", "held") and self._order.seen > call.seen and not call.inner_names
+            is_loser = call.is_overtaken or is_behind_other_result or self._turns.explains_cancel_of(call)
             self._give_up(call)
             self._turns.note_awake(call)
             # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
-            if call.type == "step" and not call.is_overtaken and not self._turns.explains_cancel_of(call):
+            if call.type == "step" and not is_loser:
                 self._failures.setdefault(call.name, checks.cancelled(call.name))
 
     def note_awake(self, call: Call) -> None:
