@@ -57,13 +57,15 @@ export class JobDriver {
     this.#silentLookups += 1;
     if (this.#silentLookups > SILENT_LOOKUPS_MAX) return this.#giveUp(9, "the job neither ends nor sleeps");
     if (deliveries.length > DELIVERIES_MAX) return this.#giveUp(9, "the job is delivered again and again");
-    if (ofType(deliveries.at(-1) ?? [], "end").length === 0) return;
+    // If the last delivery was killed, an earlier one may have stored the result, so that no handler runs again.
+    const hasEnded = ofType(deliveries.at(-1) ?? [], "end").length > 0;
+    if (!hasEnded && this.#silentLookups < STUCK_LOOKUPS) return;
     const status = await this.#job.describe();
     if (status.state === "dead") return this.#giveUp(9, `the job is dead: ${status.error}`);
     if (status.state === "done") {
       this.history.succeededIn = await this.#job.result();
       this.#isOver = true;
-    } else if (status.state === "delayed" && status.dueAtMs > Date.now() + HOUR_MS / 2) await this.#wake(status);
+    } else if (hasEnded && status.state === "delayed" && status.dueAtMs > Date.now() + HOUR_MS / 2) await this.#wake(status);
   }
 
   /** Answers only a wait that matters. Any other signal would rescue a job that sleeps for a wait that has lost. */
