@@ -45,7 +45,7 @@ export async function findUnfinishedJobs(
 
 /**
  * Includes the letters of dead jobs, and those of redriven jobs that have not finished, because they may be their only records. A job that
- * has died twice has two letters, which differ in their times. A record that is no letter of these queues is included too.
+ * has died twice has two letters, which differ in their times. A record that is not a letter of these queues is included too.
  */
 async function findLetters(stream: RemoteStream, queues: readonly ReadingQueue[]): Promise<UnfinishedJobs> {
   const heldByQueue = new Map<string, Set<string>>();
