@@ -93,14 +93,15 @@ def test_a_race_that_is_awaited_after_a_pause_keeps_its_winner(queue, job, store
     assert result_of(queue, job, handler) == "ship"
 
 
-def test_a_step_that_is_added_to_the_winning_branch_keeps_the_winner(queue, job, store, monkeypatch):
+@pytest.mark.parametrize("marks", [{}, {"seen": 0}], ids=["begun by 0.6.0", "marked"])
+def test_a_step_that_is_added_to_the_winning_branch_keeps_the_winner(queue, job, store, monkeypatch, marks):
     monkeypatch.setattr(order, "DEFERRALS_MAX", 10_000)
 
     async def prepare(job):
         await job.step_async("added", int)
         return await job.step_async("pack", int)
 
-    store(wait("cancel"), step("pack", seen=0), signal("cancel"))
+    store({"type": "wait", "name": "cancel", "ms": HOUR * 1000, **marks}, step("pack", **marks), signal("cancel"))
     assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), prepare(job))) == "pack"
 
 
@@ -373,3 +374,15 @@ def test_a_replay_can_cancel_a_stored_loser_after_a_pause(queue, job, store, win
     won = [wait("cancel"), signal("cancel")] if winner == "wait" else [step("cancel", seen=0)]
     store(*won, step("pack", seen=0), step("release", seen=len(won)))
     assert result_of(queue, job, handler) == "release"
+
+
+def test_a_loop_of_short_sleeps_gives_its_slot_back_after_a_few(queue, job):
+    deliveries = []
+
+    async def handler(job):
+        deliveries.append(job)
+        for index in range(8):
+            await job.sleep_async(f"round {index}", 0.02)
+        return len(deliveries)
+
+    assert result_of(queue, job, handler) > 1

@@ -49,6 +49,15 @@ describe("a race keeps its winner after a late signal", () => {
     expect([await scene.deliver(changed), scene.ran]).toEqual(["succeeded", ["ship"]]);
   });
 
+  test("if 0.6.0 has begun the job, and a step has been added to the winning branch", async () => {
+    await using scene = await Scene.withJob();
+    const steps = ["pick", "pack", "ship"].map((name) => ({ type: "step", name, value: "ship" }));
+    await scene.deliver((message) => storeUnmarked(scene, message, [{ type: "wait", name: "cancel", ms: DAY_MS }, ...steps]).then(fail));
+    await scene.job.signal("cancel", "refund");
+    const changed = (message) => handleOrder(scene, message, () => message.step("check", () => {}));
+    expect([await scene.deliver(changed), scene.ran]).toEqual(["succeeded", []]);
+  });
+
   test("if it is awaited after a pause, and the signal came while its sequel ran", async () => {
     await using scene = await Scene.withJob();
     const handler = async (message) => {
@@ -326,6 +335,16 @@ test("a parent with many early signals needs no records for their waits", async 
   for (const name of names) await scene.job.signal(name);
   await scene.deliver((message) => Promise.all(names.map((name) => message.waitFor(name, DAY_MS))).then(fail));
   expect([scene.errors, await scene.records()]).toEqual([["no luck"], names.map((name) => `signal ${name}`)]);
+});
+
+test("a loop of short sleeps gives its slot back after a few", async () => {
+  await using scene = await Scene.withJob({ leaseMs: 3_600_000 });
+  const ticking = setInterval(() => (scene.pausedMs += 10), 5);
+  const handler = async (message) => {
+    for (let round = 0; round < 30; round++) await message.sleep(`round ${round}`, 20);
+  };
+  const state = await scene.deliver(handler).finally(() => clearInterval(ticking));
+  expect([state, scene.errors]).toEqual([expect.stringMatching(/ready|delayed/), []]);
 });
 
 test("of 1,200 concurrent steps, only those run that can be stored", async () => {

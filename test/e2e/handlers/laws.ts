@@ -70,7 +70,12 @@ function isPathUnrecorded(history: History): boolean {
   if (released.some((events) => events[0].ordering === "none" && ofType(events, "winner").length > 0)) return true;
   const calls = ofType(released.flat(), "call");
   const hasOwnWork = calls.some(({ name }) => !isRecorded(history.instructions.get(name)));
-  return hasOwnWork && calls.some(({ name }) => history.signals.get(name)?.sentAtMs <= calls.find((call) => call.name === name).atMs);
+  // Only a sleep shows that the starts of the waits before it were stored.
+  const asleep = released.filter((events) => ofType(events, "error")[0]?.isSleep);
+  const parked = asleep.flatMap((events) => history.openLeavesThatMatter(beforeFirstError(events)).map(({ name }) => name));
+  const mayLackStart = ({ name, value }) => value === history.signals.get(name)?.value && !parked.includes(name);
+  const cameEarly = ({ name }) => history.signals.get(name)?.sentAtMs <= calls.find((call) => call.name === name).atMs;
+  return hasOwnWork && (calls.some(cameEarly) || ofType(released.flat(), "result").some(mayLackStart));
 }
 
 function stepsAfterHalt(events: HandlerEvent[]): string[] {

@@ -39,6 +39,8 @@ import {
 const CONFIRMED_MS = 100;
 /** After its job has gone to sleep, a handler has this long for its `finally` blocks before it counts as still working. */
 const CLEANUP_MS = 250;
+/** This many waits may end during the pause before a sleep. Then the job does sleep, or a loop of short sleeps would keep its slot. */
+const SHORT_WAITS_MAX = 4;
 /** A job with more early signals is collecting results. Starts for their waits would use up its records, and take a write each. */
 const EARLY_SIGNALS_WITH_STARTS_MAX = 50;
 
@@ -65,6 +67,7 @@ export class JobSteps implements StepMethods {
   /** Without concurrent calls there is no race, and a skip costs only time. */
   #hadConcurrentCalls = false;
   #hasWarnedOfSkip = false;
+  #shortWaitCount = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
   /** The monotonic time at which the worker, and not a call of the handler, last ended such a wait. */
@@ -228,7 +231,7 @@ export class JobSteps implements StepMethods {
    */
   async #storeStart(call: StepCall, start: NewStep): Promise<KnownStep> {
     const signal = this.#records.find("end", call.name);
-    if (signal !== undefined && this.#records.hasUnmarkedAfter(signal) && this.#order.isReplaying) return signal;
+    if (signal !== undefined && this.#records.hasUnmarkedAfter(signal.index) && this.#order.isReplaying) return signal;
     if (signal !== undefined && this.#records.earlySignalCount > EARLY_SIGNALS_WITH_STARTS_MAX) return signal;
     if (this.#reserveRoom(call)) return this.#store(call, start);
     if (signal === undefined) throw noRoomFor(call.name);
@@ -254,6 +257,7 @@ export class JobSteps implements StepMethods {
     this.#requireRunning();
     this.#noteActivity();
     await this.#parked.park(call, untilMs);
+    if (this.#isWaiting) this.#shortWaitCount += 1;
     this.#noteEndOfWaiting();
     this.#noteActivity();
     this.#requireRunning();
@@ -296,6 +300,7 @@ export class JobSteps implements StepMethods {
       this.#order.rejectHeld(delivery.halt.reason);
       return;
     }
+    this.#parked.watchDeadlines();
     if (this.#parked.resumeEnded()) return;
     const parked = this.#parked.calls;
     if (parked.length === 0 && !this.#order.isHolding) return;
@@ -305,7 +310,12 @@ export class JobSteps implements StepMethods {
     if (delivery.abortReason !== null) this.#halt(delivery.abortReason);
     else if (isBlocked && delivery.hasReached("draining")) this.#halt(handlerEndedBefore("wait"));
     else if (this.#order.isHolding) this.#awaitMissingCalls();
-    else if (isBlocked) this.#afterQuiet(this.deps.sleepAfterMs, ({ isReporting }) => void this.#sleep(isReporting));
+    else if (isBlocked) this.#sleepAfterQuiet();
+  }
+
+  #sleepAfterQuiet(): void {
+    if (this.#shortWaitCount >= SHORT_WAITS_MAX) this.#parked.ignoreDeadlines();
+    this.#afterQuiet(this.deps.sleepAfterMs, ({ isReporting }) => void this.#sleep(isReporting));
   }
 
   #awaitMissingCalls(): void {

@@ -16,6 +16,7 @@ interface ParkedWait {
 
 export class ParkedWaits {
   #waits: ParkedWait[] = [];
+  #watchesDeadlines = true;
   #deadlineTimer: ClientTimer | null = null;
   #pollTimer: ClientTimer | null = null;
 
@@ -42,8 +43,17 @@ export class ParkedWaits {
 
   /** Resumes the waits that have a signal or are past their deadlines, and watches the others. Returns whether it has resumed any. */
   resumeEnded(): boolean {
-    const nowMs = this.log.serverNowMs;
+    const nowMs = this.#watchesDeadlines ? this.log.serverNowMs : Number.NEGATIVE_INFINITY;
     return this.#resume(({ call, untilMs }) => untilMs <= nowMs || this.records.find("end", call.name) !== undefined);
+  }
+
+  /** Until `watchDeadlines`, only a signal ends a wait. */
+  ignoreDeadlines(): void {
+    this.#watchesDeadlines = false;
+  }
+
+  watchDeadlines(): void {
+    this.#watchesDeadlines = true;
   }
 
   resumeAll(): void {
@@ -71,7 +81,7 @@ export class ParkedWaits {
       this.#cancelPoll();
       return;
     }
-    this.#deadlineTimer = this.clock.schedule(Math.ceil(this.leftMs), () => this.resumeEnded());
+    if (this.#watchesDeadlines) this.#deadlineTimer = this.clock.schedule(Math.ceil(this.leftMs), () => this.resumeEnded());
     this.#pollTimer ??= this.clock.schedule(POLL_MS, () => {
       this.#pollTimer = null;
       this.log.poll();

@@ -147,8 +147,8 @@ export class StepOrder {
 
   /** Whether the handler has reached this wait as it did before, and no earlier delivery has made a call because of its result. */
   #isUnusedWait({ place, start }: StepResult): boolean {
-    if (start.type === "step" || start.seen === undefined) return false;
-    const isReachedAsBefore = start.seen === 0 || this.#givenPlaces.has(start.seen - 1);
+    if (start.type === "step" || this.records.hasUnmarkedAfter(place)) return false;
+    const isReachedAsBefore = start.seen === undefined || start.seen === 0 || this.#givenPlaces.has(start.seen - 1);
     return isReachedAsBefore && !this.records.calls.some(({ seen }) => seen === place + 1);
   }
 

@@ -66,7 +66,7 @@ export class StepRecords {
   }
 
   /** Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record. */
-  hasUnmarkedAfter({ index }: KnownStep): boolean {
+  hasUnmarkedAfter(index: number): boolean {
     return this.#lastUnmarkedIndex > index;
   }
 }

@@ -43,6 +43,8 @@ from .warnings import Warnings
 #: A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step.
 CONFIRMED_SECONDS = 0.1
 SLEEP_AFTER_SECONDS_DEFAULT = 0.25
+#: This many waits may end during the pause before a sleep. Then the job does sleep, or a loop of short sleeps would keep its slot.
+SHORT_WAITS_MAX = 4
 #: A job with more early signals is collecting results. Starts for their waits would use up its records, and take a write each.
 EARLY_SIGNALS_WITH_STARTS_MAX = 50
 
@@ -82,6 +84,7 @@ class Delivery:
         self._failures: dict[str, BaseException] = {}
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
+        self._short_wait_count = 0
 
     # What the handler does.
 
@@ -237,7 +240,7 @@ class Delivery:
 
     def _stands_for_start(self, early_signal: Document) -> bool:
         """A worker of 0.6.0 stored no start after an early signal, and gave the signal in its own place. The job must keep that path."""
-        may_have_been_passed = self._records.has_unmarked_after(early_signal) and self._order.is_replaying()
+        may_have_been_passed = self._records.has_unmarked_after(early_signal["index"]) and self._order.is_replaying()
         return may_have_been_passed or self._records.early_signal_count > EARLY_SIGNALS_WITH_STARTS_MAX
 
     def _read_for(self, call: Call) -> None:
@@ -400,6 +403,10 @@ class Delivery:
             seconds = max(call.parked_until - self._log.server_time(), self._turns.seconds_before(call))
             if seconds > 0:
                 return min(seconds, self._log.poll())
+            if self._sleep_after() > 0 and self._calls.are_all_blocked():
+                if self._short_wait_count >= SHORT_WAITS_MAX:
+                    return self._log.poll()
+                self._short_wait_count += 1
             self._store(call, "elapsed")
         return math.inf
 

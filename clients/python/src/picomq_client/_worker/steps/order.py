@@ -81,8 +81,8 @@ class Order:
 
     def _is_unused_wait(self, call: Call) -> bool:
         """Whether the handler has reached this wait as it did before, and no earlier delivery has made a call because of its result."""
-        seen = call.start.get("seen")
-        if call.type == "step" or seen is None:
+        seen = call.start.get("seen", 0)
+        if call.type == "step" or self._records.has_unmarked_after(call.place):
             return False
         is_reached_as_before = seen == 0 or seen - 1 in self._given_places
         return is_reached_as_before and not any(other.seen == call.place + 1 for other in self._records.calls)

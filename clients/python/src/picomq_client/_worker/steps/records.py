@@ -59,6 +59,6 @@ class Records:
         if kind == "value" or (("start", name) in self._first and ("end", name) in self._first):
             self.last_place = index
 
-    def has_unmarked_after(self, record: Document) -> bool:
+    def has_unmarked_after(self, index: int) -> bool:
         """Whether a worker that does not mark its records, such as one of 0.6.0, may have run the job after this record."""
-        return bool(self._last_unmarked_index > record["index"])
+        return self._last_unmarked_index > index
