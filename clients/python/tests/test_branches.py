@@ -368,8 +368,8 @@ def test_a_replay_can_cancel_a_stored_loser_after_a_pause(queue, job, store, win
         await (job.wait_for_async("cancel") if winner == "wait" else job.step_async("cancel", int))
         await asyncio.sleep(0.1)
         losing.cancel()
-        await asyncio.wait([losing])
-        return await job.step_async("release", int)
+        released = await job.step_async("release", int)
+        return await job.step_async("end", str, released)
 
     won = [wait("cancel"), signal("cancel")] if winner == "wait" else [step("cancel", seen=0)]
     store(*won, step("pack", seen=0), step("release", seen=len(won)))
@@ -386,3 +386,14 @@ def test_a_loop_of_short_sleeps_gives_its_slot_back_after_a_few(queue, job):
         return len(deliveries)
 
     assert result_of(queue, job, handler) > 1
+
+
+def test_a_task_gets_the_early_signal_of_a_job_from_0_6_0_before_a_later_step(queue, job, store):
+    async def handler(job):
+        await job.step_async("charge", int)
+        cancel = asyncio.create_task(job.wait_for_async("cancel"))
+        await job.step_async("pack", int)
+        return await job.step_async("refund" if cancel.done() else "ship", int)
+
+    store(signal("cancel"), step("charge"), step("pack"), step("refund"))
+    assert result_of(queue, job, handler) == "refund"

@@ -57,8 +57,10 @@ class Call:
         self.is_cut_short = False
         #: What `Order.seen` was when the call was made.
         self.seen = 0
-        #: The handler has got the result of a wait while this step was running, so the step may have lost a race.
+        #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
+        #: It waits for the end of its own task's turn, like the calls of other tasks.
+        self.yields_to_new_tasks = False
         #: How long a wait lasts.
         self.milliseconds = 0
         #: While it is parked, when its wait is over by the server's clock.

@@ -111,6 +111,8 @@ class Delivery:
             if len(self._calls) > len(call.ancestors):
                 self._warnings.note_concurrent_calls()
             call.seen = self._order.seen
+            # No record may show that a task which this caller has just created comes first, to take a signal without a start.
+            call.yields_to_new_tasks = self._records.early_signal_count > 0
             self._order.note_call(call.name)
             self._look_up(call)
 
@@ -151,8 +153,7 @@ class Delivery:
     def cancel(self, call: Call) -> None:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
         with self._event():
-            is_behind_other_result = call.phase in ("storing", "held") and self._order.seen > call.seen and not call.inner_names
-            is_loser = call.is_overtaken or is_behind_other_result or self._turns.explains_cancel_of(call)
+            is_loser = call.is_overtaken or self._turns.explains_cancel_of(call)
             self._give_up(call)
             self._turns.note_awake(call)
             # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
@@ -277,9 +278,10 @@ class Delivery:
         self._order.note_given(call.place)
         self._calls.move(call, None)
         self._quiet.note_activity()
-        if call.type != "step" and not call.ancestors:
-            for step in self._calls.that_are("reading", "ready", "running"):
-                step.is_overtaken = True
+        if not call.ancestors:
+            unfinished = [] if call.type == "step" else self._calls.that_are("reading", "ready", "running")
+            for other in [*unfinished, *self._calls.that_are("storing", "held")]:
+                other.is_overtaken = True
         call.reply(call.result)
         self._turns.begin(call, len(self._calls))
 

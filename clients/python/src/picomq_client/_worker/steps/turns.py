@@ -34,7 +34,8 @@ class LoopTurn:
 
     def seconds_before(self, call: Call) -> float:
         """Returns how long this call must still wait. Infinity stands for the call of `on_end`."""
-        if self._rounds_left == 0 or call.caller is self.task or not self._loop.is_running():
+        continues_turn = call.caller is self.task and not call.yields_to_new_tasks
+        if self._rounds_left == 0 or continues_turn or not self._loop.is_running():
             return 0
         return math.inf if call.loop is self._loop else self._started_at + BLOCKED_LOOP_SECONDS - time.monotonic()
 
