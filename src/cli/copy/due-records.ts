@@ -4,6 +4,8 @@ import type { JsonObject } from "../../lib/json-value.ts";
 import { DUE_WITHIN_MS } from "../../node/ops/restore/due-streams.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../wire/rfc3339.ts";
+import type { SettingValue } from "../../wire/setting.ts";
+import { toStored } from "../../wire/stream-settings.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { PARTITIONS_AT_ONCE } from "./original.ts";
 import { removingSettings } from "./target.ts";
@@ -20,16 +22,17 @@ export async function reportDueRecords(plan: CopyPlan, configBefore: JsonObject)
   const isInVain = !keepsRetention && hasCopiedNothing && keepsOffsets && isBackup;
   const warn = isInVain ? (text: string) => problems.push(text) : report;
   const dueByMs = clock.nowMs() + DUE_WITHIN_MS;
-  const { retentionMs, retentionBytes } = config;
-  const isTooOld = typeof retentionMs === "number" && (await oldestTimestampMs(plan)) + retentionMs < dueByMs;
-  const isTooLarge = typeof retentionBytes === "number" && progress.storedBytes.values().some((bytes) => bytes > retentionBytes);
+  const { retention } = toStored(config as Readonly<Record<string, SettingValue>>);
+  const { ms: ageMsMax = null, bytes: bytesMax = null } = retention ?? {};
+  const isTooOld = ageMsMax !== null && (await oldestTimestampMs(plan)) + ageMsMax < dueByMs;
+  const isTooLarge = bytesMax !== null && progress.storedBytes.values().some((bytes) => bytes > bytesMax);
   if (isTooOld || isTooLarge) warn(`retention is about to remove records of ${target.name}; ${REMEDY}`);
 
   const state = await target.head();
   const expiresAtMs = parsePicoTimestamp(state.get(PICO_HEADERS.expiresAt) ?? "") ?? Number.POSITIVE_INFINITY;
   const ttlMs = 1000 * Number(state.get(PICO_HEADERS.ttl) ?? Number.POSITIVE_INFINITY);
   if (expiresAtMs < dueByMs || ttlMs < DUE_WITHIN_MS) warn(`expiry is about to delete ${target.name} with all records; ${REMEDY}`);
-  const hasLimit = typeof retentionMs === "number" || typeof retentionBytes === "number" || Number.isFinite(Math.min(expiresAtMs, ttlMs));
+  const hasLimit = retention !== undefined || Number.isFinite(Math.min(expiresAtMs, ttlMs));
   if (!keepsRetention && hasLimit) report(`${target.name} already existed, so it keeps its retention or expiry despite --no-retention`);
 }
 
