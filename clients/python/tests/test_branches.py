@@ -319,7 +319,7 @@ def test_marks_are_left_out_if_a_node_refuses_them_after_another_has_announced_t
 
 
 def test_a_worker_warns_if_it_skips_a_call_beside_a_race(queue, job, store, caplog):
-    store(wait("cancel"), step("pick", seen=0), step("pack", seen=2))
+    store(wait("cancel"), step("inner"), step("pick", seen=0), step("pack", seen=3))
     assert result_of(queue, job, lambda job: race(job.wait_for_async("cancel"), job.step_async("pack", int))) == "pack"
     assert "goes on without 'pick'" in caplog.text
 

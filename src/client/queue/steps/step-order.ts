@@ -74,8 +74,9 @@ export class StepOrder {
     return this.#hasSkipped ? SKIP_QUIET_MS : FIRST_SKIP_QUIET_MS;
   }
 
+  /** Leaves out the steps without marks, which may only be within a stored step. */
   get skippedNames(): string[] {
-    return [...this.#skippedCalls.keys()];
+    return [...this.#skippedCalls.values()].filter(({ type, seen }) => type !== "step" || seen !== undefined).map(({ name }) => name);
   }
 
   wasSkipped(name: string): boolean {

@@ -43,7 +43,8 @@ class Order:
         return name in self._skipped
 
     def skipped_names(self) -> list[str]:
-        return list(self._skipped)
+        """Leaves out the steps without marks, which may only be within a stored step."""
+        return [name for name in self._skipped if (step := self._records.find("value", name)) is None or "seen" in step]
 
     def note_call(self, name: str) -> None:
         self._called_names.add(name)
