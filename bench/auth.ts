@@ -9,7 +9,7 @@
  * Exits with 1 if a stored token costs more than 5 %.
  */
 import { parseArgs } from "node:util";
-import { formatToken, generateToken } from "../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../src/domain/auth/token-format.ts";
 import { systemRandom } from "../src/lib/random.ts";
 import { type BenchNode, fetchJson, LocalCluster } from "./lib/local-cluster.ts";
 import { renderTable } from "./lib/report.ts";

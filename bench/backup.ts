@@ -13,7 +13,7 @@ import { MINIO_BUCKET, startMinio } from "../scripts/minio.ts";
 import { isStreamError } from "../src/client/core/stream-error.ts";
 import { PicoClient } from "../src/client/index.ts";
 import { formatBytes } from "../src/lib/format-count.ts";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { BucketTap } from "../test/support/bucket-tap.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { memoryBytesOf } from "./lib/process-stats.ts";

@@ -10,7 +10,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { LocalCluster } from "./lib/local-cluster.ts";
 import { NodeMetrics } from "./lib/node-metrics.ts";
 import { memoryBytesOf } from "./lib/process-stats.ts";

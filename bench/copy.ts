@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient } from "../src/client/index.ts";
-import { KIB, MIB } from "../src/lib/limits.ts";
+import { KIB, MIB } from "../src/lib/units.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { cpuSecondsOf, memoryBytesOf } from "./lib/process-stats.ts";
 import { renderTable } from "./lib/report.ts";

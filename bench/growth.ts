@@ -9,7 +9,7 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { GROWTH_GROUPS, type GrowthGroup, type GrowthTarget, type GrowthWorkload } from "./lib/growth-workloads.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { memoryBytesOf, resetPeakMemoryOf, startCpuMeter } from "./lib/process-stats.ts";

@@ -10,7 +10,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { freePort } from "../scripts/free-port.ts";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { memoryBytesOf, startCpuMeter } from "./lib/process-stats.ts";
 import { renderTable } from "./lib/report.ts";

@@ -10,10 +10,10 @@
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { formatToken, generateToken } from "../src/lib/auth/token-format.ts";
-import type { TokenLimits } from "../src/lib/auth/token-limits.ts";
-import { KIB } from "../src/lib/limits.ts";
+import { formatToken, generateToken } from "../src/domain/auth/token-format.ts";
+import type { TokenLimits } from "../src/domain/auth/token-limits.ts";
 import { systemRandom } from "../src/lib/random.ts";
+import { KIB } from "../src/lib/units.ts";
 import { fetchJson, LocalCluster } from "./lib/local-cluster.ts";
 import { renderTable } from "./lib/report.ts";
 import { median, percentile, ratio, sum } from "./lib/statistics.ts";

@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import { MINIO_BUCKET, startMinio } from "../scripts/minio.ts";
 import { PicoClient } from "../src/client/index.ts";
 import { formatBytes } from "../src/lib/format-count.ts";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { BucketTap } from "../test/support/bucket-tap.ts";
 import { sendAll } from "./lib/bulk.ts";
 import { describeMachine } from "./lib/machine.ts";

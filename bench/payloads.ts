@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { startMinio } from "../scripts/minio.ts";
 import { PicoClient } from "../src/client/index.ts";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { LocalCluster } from "./lib/local-cluster.ts";
 import { renderTable } from "./lib/report.ts";
 import { makeTempDirectory, removeDirectory, type ServerProcess } from "./lib/server-process.ts";

@@ -16,8 +16,8 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { buildMinio, type MinioServer, startMinio } from "../scripts/minio.ts";
+import { SEGMENT_BYTES_DEFAULT } from "../src/domain/limits.ts";
 import { MERGE_DEPTH_MAX } from "../src/engine/merging/settings.ts";
-import { SEGMENT_BYTES_DEFAULT } from "../src/lib/limits.ts";
 import { BareServer } from "./lib/bare-server.ts";
 import { BareStore } from "./lib/bare-store.ts";
 import { sendAll } from "./lib/bulk.ts";

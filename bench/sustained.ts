@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../src/lib/limits.ts";
+import { MIB } from "../src/lib/units.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { NodeMetrics } from "./lib/node-metrics.ts";
 import { memoryBytesOf } from "./lib/process-stats.ts";

@@ -9,11 +9,14 @@ import ts from "typescript";
 const FOLDER_ORDER: readonly string[] = [
   "lib/wasm",
   "lib",
-  "lib/identity",
+  "lib/encoding",
   "lib/collections",
   "lib/telemetry",
-  "lib/auth",
   "lib/async",
+  "domain",
+  "domain/identity",
+  "domain/auth",
+  "domain/memory",
   "io",
   "io/storage",
   "io/storage/file",
@@ -135,6 +138,8 @@ const FOLDER_ORDER: readonly string[] = [
   "client",
   "testing",
   "node/config",
+  "node/retries",
+  "node/consistency",
   "node/backends",
   "node/ops/backup",
   "node/ops/restore",
@@ -193,7 +198,7 @@ const INDEPENDENT_FOLDERS: readonly (readonly [string, string])[] = [
 ];
 
 /** The client ships to browsers and Node, so it must not pull in the server. */
-const CLIENT_MAY_IMPORT = ["client/", "lib/", "wire/"];
+const CLIENT_MAY_IMPORT = ["client/", "lib/", "domain/", "wire/"];
 const CLIENT_MAY_IMPORT_TYPES = ["engine/records/record.ts"];
 
 /** The client's default clock and randomness are the globals, all used in this one file. */

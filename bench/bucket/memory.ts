@@ -8,7 +8,7 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { renderTable } from "../lib/report.ts";
 import { BucketNode } from "./bucket-node.ts";

@@ -7,7 +7,7 @@
 import { parseArgs } from "node:util";
 import { freePort } from "../../scripts/free-port.ts";
 import { PicoClient } from "../../src/client/index.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { startReplicatedPostgres } from "../../test/e2e/cluster/wal-meta/replicated-postgres.ts";
 import { CloudBucket } from "../bucket/cloud-bucket.ts";
 import { type Figures, MONTH_SECONDS, USD_PER_GET, USD_PER_PUT } from "../bucket/workloads.ts";

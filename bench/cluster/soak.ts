@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { parseArgs } from "node:util";
 import { startPostgres } from "../../scripts/postgres.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
 

@@ -14,7 +14,7 @@
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { renderTable } from "../lib/report.ts";

@@ -8,7 +8,7 @@
 import { parseArgs } from "node:util";
 import protobuf from "protobufjs";
 import { PicoClient } from "../../src/client/index.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { readColumns } from "../../src/services/export/formats/column-list.ts";
 import { avroRecord, FakeRegistry, framed } from "../../test/services/schemas/fake-registry.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";

@@ -8,7 +8,7 @@
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";

@@ -1,6 +1,6 @@
 /** Creates the idle groups and subscriptions of `idle.ts`. Each function throws unless all of its requests succeed. */
 import { type GroupDescription, PicoClient } from "../../src/client/index.ts";
-import { GROUP_SESSION_MS_MAX } from "../../src/lib/limits.ts";
+import { GROUP_SESSION_MS_MAX } from "../../src/domain/limits.ts";
 import { type BenchNode, fetchJson } from "../lib/local-cluster.ts";
 import { createStream, forEachParallel } from "../lib/stream-client.ts";
 import { jsonRequest } from "../topics/requests.ts";

@@ -13,7 +13,7 @@
  * Exits with 1 if a variant misses the goal.
  */
 import { parseArgs } from "node:util";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { type BenchNode, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";

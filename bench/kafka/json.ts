@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { clickEvents } from "../bucket/events.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { cpuSecondsOf } from "../lib/process-stats.ts";

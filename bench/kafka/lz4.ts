@@ -9,7 +9,7 @@
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { freePort } from "../../scripts/free-port.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { RawConsumer } from "../../test/api/kafka/fetch/raw-consumer.ts";
 import { RawKafkaClient } from "../../test/api/kafka/support/raw-client.ts";
 import { clickEvents } from "../bucket/events.ts";

@@ -10,7 +10,7 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { freePort } from "../../scripts/free-port.ts";
-import { KIB, MIB } from "../../src/lib/limits.ts";
+import { KIB, MIB } from "../../src/lib/units.ts";
 import { produceAll } from "../../test/api/kafka/data/requests.ts";
 import { RawConsumer } from "../../test/api/kafka/fetch/raw-consumer.ts";
 import { buildBatch } from "../../test/api/kafka/support/batches.ts";

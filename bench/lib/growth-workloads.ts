@@ -1,5 +1,5 @@
 /** The workloads of `bench/growth.ts`. Each takes its size as a parameter. */
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { encodePicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
 import { runFanOut } from "./fan-out.ts";
 import { createStream, forEachParallel } from "./stream-client.ts";

@@ -1,7 +1,7 @@
 /** The clients of the loads. They retry what a busy node rejects, and throw on any other failure. */
 import { connect } from "node:net";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import type { SiteNode } from "./site.ts";
 
 const RETRY_MS = 200;

@@ -1,8 +1,8 @@
 /** The loads that take the most memory. Each throws if a record that was acknowledged cannot be read. */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { KIB, MIB } from "../../src/lib/limits.ts";
-import { budgetsFor } from "../../src/lib/memory-budgets.ts";
+import { budgetsFor } from "../../src/domain/memory/memory-budgets.ts";
+import { KIB, MIB } from "../../src/lib/units.ts";
 import { clickEvents } from "../bucket/events.ts";
 import { NodeMetrics } from "../lib/node-metrics.ts";
 import { append, call, kcat, readBack, stallDownloads, streamNames, type Written } from "./clients.ts";

@@ -11,7 +11,7 @@ import { parseArgs } from "node:util";
 import { startMinio } from "../../scripts/minio.ts";
 import { startPostgres } from "../../scripts/postgres.ts";
 import { messageOf } from "../../src/lib/errors.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { renderTable } from "../lib/report.ts";
 import { LOADS } from "./loads.ts";

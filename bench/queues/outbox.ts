@@ -12,7 +12,7 @@
  */
 import { parseArgs } from "node:util";
 import { type PostgresServer, startPostgres } from "../../scripts/postgres.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { memoryBytesOf, resetPeakMemoryOf } from "../lib/process-stats.ts";
 import { renderTable } from "../lib/report.ts";
 import { median, percentile, spread } from "../lib/statistics.ts";

@@ -10,7 +10,7 @@ import { json } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { PicoClient } from "../../src/client/index.ts";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { MESSAGE_HEADERS } from "../../src/wire/queue-settings.ts";
 import { BucketNode } from "../bucket/bucket-node.ts";
 import { memoryBytesOf } from "../lib/process-stats.ts";

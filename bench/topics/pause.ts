@@ -8,7 +8,7 @@
  * comparison. The last row is measured on two nodes, with a merge whose segments are on different nodes.
  */
 import { parseArgs } from "node:util";
-import { HASH_SPACE, hashKey } from "../../src/lib/key-hash.ts";
+import { HASH_SPACE, hashKey } from "../../src/domain/key-hash.ts";
 import type { SegmentLayout } from "../../src/wire/schemas/topic-layout.ts";
 import { fetchJson, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";

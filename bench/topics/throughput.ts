@@ -8,8 +8,8 @@
  * producer sends them. `--baseline` adds a plain stream on another checkout of PicoMQ.
  */
 import { parseArgs } from "node:util";
+import { HASH_SPACE, hashKey } from "../../src/domain/key-hash.ts";
 import type { NewRecord } from "../../src/engine/records/record.ts";
-import { HASH_SPACE, hashKey } from "../../src/lib/key-hash.ts";
 import { type BenchNode, LocalCluster } from "../lib/local-cluster.ts";
 import { renderTable } from "../lib/report.ts";
 import { median, ratio, spread } from "../lib/statistics.ts";

@@ -5,7 +5,7 @@
 // Only the names exported here are public.
 // biome-ignore-start lint/performance/noBarrelFile: a package has one entry, and its files are not its interface.
 
-export type { TokenLimits } from "../lib/auth/token-limits.ts";
+export type { TokenLimits } from "../domain/auth/token-limits.ts";
 export type { JobEvent, JobOutcome, JobState, JobStep, JobWait } from "../wire/jobs.ts";
 export type { QueueSettings, QueueSettingsInput } from "../wire/queue-settings.ts";
 export type { AbortFacts } from "./core/abort.ts";

@@ -2,11 +2,12 @@
  * The engine's write path: puts appends into the WAL and the log cache, completes them once they are durable, and rejects
  * them while the WAL is stalled, or the upload backlog or a disk is full.
  */
+
+import { STORE_QUIET_PERIOD_MS } from "../domain/limits.ts";
+import type { TrafficMeter } from "../domain/memory/memory-governor.ts";
 import type { DiskSpace } from "../io/disk/disk-space.ts";
 import type { Clock } from "../lib/clock.ts";
 import { messageOf, PicoError } from "../lib/errors.ts";
-import { STORE_QUIET_PERIOD_MS } from "../lib/limits.ts";
-import type { TrafficMeter } from "../lib/memory-governor.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 import { OutageLog } from "../lib/telemetry/outage-log.ts";
 import type { Backlog } from "./log-cache/backlog.ts";

@@ -15,15 +15,15 @@
  * - The upload backlog is bounded. Appends are rejected while it or a disk is full, or the WAL is stalled.
  */
 
+import type { RegistrationName } from "../domain/identity/registration.ts";
+import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../domain/memory/memory-budgets.ts";
+import type { GarbageMeter, TrafficMeter } from "../domain/memory/memory-governor.ts";
 import type { DiskSpace } from "../io/disk/disk-space.ts";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type ClockReading, NEVER_SENT } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import type { RegistrationName } from "../lib/identity/registration.ts";
-import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS } from "../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../lib/memory-budgets.ts";
-import type { GarbageMeter, TrafficMeter } from "../lib/memory-governor.ts";
 import type { Random } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";

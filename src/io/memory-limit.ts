@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import { totalmem } from "node:os";
 import { posix } from "node:path";
-import { KIB } from "../lib/limits.ts";
+import { KIB } from "../lib/units.ts";
 
 export interface MemoryLimit {
   readonly bytes: number;

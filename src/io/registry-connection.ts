@@ -1,5 +1,5 @@
 /** The HTTP connection to a schema registry. */
-import { MIB } from "../lib/limits.ts";
+import { MIB } from "../lib/units.ts";
 
 const TIMEOUT_MS = 5000;
 const RESPONSE_BYTES_MAX = 8 * MIB;

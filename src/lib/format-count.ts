@@ -1,5 +1,5 @@
 /** Human-readable counts and sizes. */
-import { KIB } from "./limits.ts";
+import { KIB } from "./units.ts";
 
 /** `1 record`, `2 records`. */
 export function formatCount(count: number, noun: string): string {

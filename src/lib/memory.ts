@@ -1,4 +1,4 @@
-import { KIB } from "./limits.ts";
+import { KIB } from "./units.ts";
 
 /** Freeing a smaller buffer costs more than it saves. */
 const FREED_BYTES_MIN = 8 * KIB;

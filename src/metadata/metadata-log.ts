@@ -11,14 +11,14 @@
  * - Outcomes are settled before listeners run. A listener that throws does not affect other listeners or the log.
  */
 
+import { fencedError } from "../domain/identity/fenced-error.ts";
+import { type RegistrationName, sameRegistration } from "../domain/identity/registration.ts";
 import type { Lease, SqlStore } from "../io/sql/sql-store.ts";
 import { assert } from "../lib/assert.ts";
 import { BackgroundLoop } from "../lib/async/background-loop.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ClockReading } from "../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../lib/errors.ts";
-import { fencedError } from "../lib/identity/fenced-error.ts";
-import { type RegistrationName, sameRegistration } from "../lib/identity/registration.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import { DurationHistogram } from "../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../lib/telemetry/log.ts";

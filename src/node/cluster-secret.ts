@@ -4,10 +4,10 @@
  * node neither forwards requests nor trusts forwarded ones.
  */
 
+import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../domain/limits.ts";
 import { CLUSTER_SECRET_BYTES, type SqlStore } from "../io/sql/sql-store.ts";
 import { backoffMs } from "../lib/async/backoff.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
-import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../lib/limits.ts";
 import { type Random, randomHex } from "../lib/random.ts";
 import type { Logger } from "../lib/telemetry/log.ts";
 

@@ -1,5 +1,5 @@
 /** Selects the settings that a node's core needs. */
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../domain/limits.ts";
 import { isFilesRootGiven } from "./backends/file-store.ts";
 import { backlogBytesOf, budgetsOf, isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";

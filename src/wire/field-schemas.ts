@@ -1,6 +1,6 @@
 /** TypeBox schemas for individual headers and parameters, used by both protocols and by the OpenAPI document. */
 import { Type } from "@sinclair/typebox";
-import { CONTENT_TYPE_BYTES_MAX, PRODUCER_ID_BYTES_MAX, STREAM_SEQ_BYTES_MAX } from "../lib/limits.ts";
+import { CONTENT_TYPE_BYTES_MAX, PRODUCER_ID_BYTES_MAX, STREAM_SEQ_BYTES_MAX } from "../domain/limits.ts";
 
 export const U64_OR_EMPTY = "^(0|[1-9][0-9]{0,19})?$";
 

@@ -2,7 +2,7 @@
  * The header names and media types of the two stream protocols. Header names are in lower case, as they are looked up. This
  * file has no server dependencies, so that clients can import it.
  */
-import { OCTET_STREAM } from "../lib/mime.ts";
+import { OCTET_STREAM } from "../lib/encoding/mime.ts";
 
 export const PICO_HEADERS = {
   prefix: "pico-",

@@ -1,5 +1,5 @@
 /** Parses integers in requests. A value that is out of range is rejected, never rounded or wrapped. */
-import { OFFSET_MAX } from "../lib/limits.ts";
+import { OFFSET_MAX } from "../domain/limits.ts";
 
 export const U64_MAX = 2n ** 64n - 1n;
 const I64_MAX = 2n ** 63n - 1n;

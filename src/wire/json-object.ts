@@ -1,8 +1,8 @@
 /** Reads the JSON objects in the bodies of requests. */
 import { decodeUtf8 } from "../lib/bytes.ts";
+import { isObject, type JsonObject, tryParseJson } from "../lib/encoding/json-value.ts";
 import { invalidBody, PicoError } from "../lib/errors.ts";
-import { isObject, type JsonObject, tryParseJson } from "../lib/json-value.ts";
-import { KIB } from "../lib/limits.ts";
+import { KIB } from "../lib/units.ts";
 import { quoteInput } from "./quote-input.ts";
 
 const BODY_BYTES_MAX = 16 * KIB;

@@ -9,10 +9,11 @@
  *       u32 header count; each: u32 name length, name (UTF-8), i32 value length (-1 = null), value
  *       i32 body length (-1 = null), body
  */
+
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../domain/limits.ts";
 import type { NewRecord, RecordHeader, StoredRecord } from "../engine/records/record.ts";
 import { ByteReader, ByteWriter, decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
 import { invalidBody, isPicoError } from "../lib/errors.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../lib/limits.ts";
 
 export const PICO_BINARY_VERSION = 1;
 export const PICO_BINARY_HEADER_BYTES = 5;

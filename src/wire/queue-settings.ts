@@ -2,7 +2,7 @@
  * The settings of a queue, the limits of its requests, and the record headers that it reads and writes. The routes, OpenAPI, the client
  * and the CLI all read this file, which has no server dependencies.
  */
-import { KIB } from "../lib/limits.ts";
+import { KIB } from "../lib/units.ts";
 import type { Declaration } from "./setting.ts";
 
 const HOUR_MS = 3600 * 1000;

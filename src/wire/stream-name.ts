@@ -2,9 +2,10 @@
  * Parses and encodes stream names. A name is the request path, percent-decoded exactly once. That one value is routed,
  * authorised, stored and logged, so that all parts of the server refer to the same stream.
  */
+
+import { STREAM_NAME_BYTES_MAX } from "../domain/limits.ts";
 import { decodeUtf8, utf8Encoder } from "../lib/bytes.ts";
 import { PicoError } from "../lib/errors.ts";
-import { STREAM_NAME_BYTES_MAX } from "../lib/limits.ts";
 import { quoteInput } from "./quote-input.ts";
 
 /** First path segments that are reserved for the server, including everything under them. */

@@ -13,10 +13,10 @@ import {
   FILES_INTERVAL_MS_MAX,
   FILES_INTERVAL_MS_MIN,
   KAFKA_BATCH_BYTES_DEFAULT,
-  MIB,
   PARTITIONS_MAX,
   TOPIC_SEGMENTS_MAX,
-} from "../lib/limits.ts";
+} from "../domain/limits.ts";
+import { MIB } from "../lib/units.ts";
 import {
   byName,
   type Declaration,

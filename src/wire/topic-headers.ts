@@ -1,6 +1,7 @@
 /** Parses the headers and parameters that concern topics. Both protocols have them, under their own header names. */
+
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../domain/limits.ts";
 import { PicoError } from "../lib/errors.ts";
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../lib/limits.ts";
 import type { QueryParameters } from "./query.ts";
 import { invalidField, titleCase } from "./schema-check.ts";
 

@@ -1,8 +1,8 @@
 /** A stream forgets a producer only after minutes, so these tests create the stream again and fill it with other producers. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { DurableStreamsClient, PicoClient } from "../../src/client/index.ts";
+import { PRODUCER_ID_BYTES_MAX, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../src/domain/limits.ts";
 import { mapConcurrently } from "../../src/lib/async/map-concurrently.ts";
-import { PRODUCER_ID_BYTES_MAX, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../src/lib/limits.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 /** They leave less room than one more of them would need. */

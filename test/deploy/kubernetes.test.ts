@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { formatToken, generateToken } from "../../src/domain/auth/token-format.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { assertReplaceable } from "../../src/node/config/node-id.ts";
 import type { Settings } from "../../src/node/config/settings.ts";
 import { SeededRandom } from "../support/seeded-random.ts";

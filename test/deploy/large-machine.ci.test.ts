@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
-import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../src/domain/auth/token-format.ts";
 import { startNode } from "../../src/node/node.ts";
 import { describeOnPostgres } from "../support/postgres.ts";
 import { SeededRandom } from "../support/seeded-random.ts";

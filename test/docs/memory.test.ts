@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { MIB } from "../../src/lib/limits.ts";
-import { budgetsFor, type MemoryBudgets } from "../../src/lib/memory-budgets.ts";
+import { budgetsFor, type MemoryBudgets } from "../../src/domain/memory/memory-budgets.ts";
+import { MIB } from "../../src/lib/units.ts";
 
 const ROWS: Record<string, Exclude<keyof MemoryBudgets, "scarceBytes">> = {
   "a request body": "requestBytes",

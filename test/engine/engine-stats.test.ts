@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { gate } from "../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../support/manual-clock.ts";
 import { TestNode } from "../support/test-node.ts";

@@ -1,5 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import fs from "node:fs/promises";
+import { SEGMENT_BYTES_MAX, STORE_QUIET_PERIOD_MS } from "../../src/domain/limits.ts";
 import { TailFold } from "../../src/engine/records/tail-fold.ts";
 import { emptyTailState } from "../../src/engine/records/tail-state-format.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
@@ -9,7 +10,6 @@ import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { InvariantError } from "../../src/lib/assert.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { SEGMENT_BYTES_MAX, STORE_QUIET_PERIOD_MS } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { codeOf } from "../support/code-of.ts";
 import { holdUpload } from "../support/held-upload.ts";

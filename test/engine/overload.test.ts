@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { sleep } from "../../src/lib/clock.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { codeOf } from "../support/code-of.ts";
 import { ManualClock, settled } from "../support/manual-clock.ts";
 import { TestNode } from "../support/test-node.ts";

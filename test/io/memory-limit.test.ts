@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { readMemoryLimit } from "../../src/io/memory-limit.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 
 const MACHINE_BYTES = 8192 * MIB;
 const UNLIMITED_IN_VERSION_1 = "9223372036854771712\n";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { KIB } from "../../src/lib/limits.ts";
 import { freeBuffer } from "../../src/lib/memory.ts";
+import { KIB } from "../../src/lib/units.ts";
 
 test("a large array is freed, but not a small one or a part of one", () => {
   const [large, small, shared] = [new Uint8Array(64 * KIB), new Uint8Array(100), new Uint8Array(64 * KIB)];

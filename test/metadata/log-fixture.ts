@@ -1,6 +1,6 @@
 /** The metadata logs of several nodes, sharing an in-memory database and a manual clock. */
 
-import type { RegistrationName } from "../../src/lib/identity/registration.ts";
+import type { RegistrationName } from "../../src/domain/identity/registration.ts";
 import { silentLogger } from "../../src/lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../src/metadata/commands/command.ts";
 import { MetadataLog } from "../../src/metadata/metadata-log.ts";

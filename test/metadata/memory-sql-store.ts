@@ -1,5 +1,6 @@
 /** A `SqlStore` with fault injection, backed by the real SQLite statements on an in-memory database. */
 import type { Database } from "bun:sqlite";
+import type { RegistrationName } from "../../src/domain/identity/registration.ts";
 import type {
   BatchInsert,
   BatchOutcome,
@@ -16,7 +17,6 @@ import { openMemoryDatabase } from "../../src/io/sql/sqlite/open.ts";
 import { SqliteStatements } from "../../src/io/sql/sqlite/statements.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 
 /**
  * - `refuse`: the call definitely fails.

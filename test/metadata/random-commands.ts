@@ -2,7 +2,7 @@
  * Generates random command sequences for property tests of `apply`. Most commands are valid in the current state and some are
  * not. Batches are occasionally duplicated, and time occasionally goes backwards.
  */
-import { ROOT_SCOPE } from "../../src/lib/auth/scope.ts";
+import { ROOT_SCOPE } from "../../src/domain/auth/scope.ts";
 import type { Command, ObjectSummary, StreamSettings } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../src/metadata/commands/features.ts";
 import type { ObjectEntry, RegistrationEntry } from "../../src/metadata/state/entries.ts";

@@ -1,5 +1,5 @@
 /** Applies commands to a state as consecutively numbered log rows, and records the rows. */
-import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../src/domain/identity/registration.ts";
 import { apply, type CommandRow } from "../../src/metadata/apply/apply.ts";
 import type { Command, ObjectSummary, Outcome, StreamSettings } from "../../src/metadata/commands/command.ts";
 import { decodeBatch, encodeBatch, encodeCommand } from "../../src/metadata/commands/command-format.ts";

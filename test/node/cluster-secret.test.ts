@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { START_RETRY_MS_MAX } from "../../src/domain/limits.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { START_RETRY_MS_MAX } from "../../src/lib/limits.ts";
 import { ClusterSecret } from "../../src/node/cluster-secret.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { SeededRandom } from "../support/seeded-random.ts";

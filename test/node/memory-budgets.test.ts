@@ -2,8 +2,9 @@
 
 import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
-import { KIB, MIB, PAGE_BYTES_MAX } from "../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../src/lib/memory-budgets.ts";
+import { PAGE_BYTES_MAX } from "../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../src/domain/memory/memory-budgets.ts";
+import { KIB, MIB } from "../../src/lib/units.ts";
 import type { NodeCore } from "../../src/node/core/node-core.ts";
 import { append, create, NodeGroup } from "../services/ownership/node-group.ts";
 import { PayloadCluster } from "../services/payloads/payload-cluster.ts";

@@ -8,7 +8,7 @@ import { POSTGRES_PASSWORD } from "../../scripts/postgres.ts";
 import { FlagValues } from "../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../src/cli/server/serve-settings.ts";
 import { PicoClient } from "../../src/client/index.ts";
-import { KIB } from "../../src/lib/limits.ts";
+import { KIB } from "../../src/lib/units.ts";
 import type { Settings } from "../../src/node/config/settings.ts";
 import { eventually } from "../e2e/cluster/eventually.ts";
 import { Application, configOf, numbered } from "../services/outbox/application.ts";

@@ -1,12 +1,12 @@
 /** Health and readiness probes while a node is in a long recovery, or hangs. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
+import type { RegistrationName } from "../../src/domain/identity/registration.ts";
 import { ObjectWal } from "../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import type { RegistrationName } from "../../src/lib/identity/registration.ts";
-import { MIB } from "../../src/lib/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import type { ReadyResponse } from "../../src/node/admin/schemas/cluster.ts";
 import { describeReadiness } from "../../src/node/admin/service/admin-service.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../src/node/backends/incarnation-lock.ts";

@@ -1,7 +1,7 @@
 /** How the dashboard reads and shows a token's scope. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { AUDIENCES, OPERATION_GROUPS, ROOT_SCOPE } from "../../src/lib/auth/scope.ts";
+import { AUDIENCES, OPERATION_GROUPS, ROOT_SCOPE } from "../../src/domain/auth/scope.ts";
 
 const { ABILITIES, AUDIENCE_LABELS, describeAbilities, parseMatchers } = await import(
   join(import.meta.dir, "../../public/app/auth/scope.js")

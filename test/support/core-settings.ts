@@ -1,6 +1,7 @@
 /** Settings of a node without sockets: small caches, and uploads only when a test asks for one. */
 
-import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { BACKLOG_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/domain/limits.ts";
+import { MIB } from "../../src/lib/units.ts";
 import type { NodeCoreSettings } from "../../src/node/core/options.ts";
 
 export const NO_ADDRESSES = { pico: null, durableStreams: null, admin: null };

@@ -2,10 +2,11 @@
  * A metadata log without SQL, for testing the layers above it. Each proposal becomes its own row, which the real `apply`
  * applies in the next microtask. `hold` delays rows, like a database that is down or unresponsive.
  */
+
+import { formatRegistration, type RegistrationName } from "../../src/domain/identity/registration.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ClockReading } from "../../src/lib/clock-reading.ts";
 import { PicoError } from "../../src/lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
 import { apply } from "../../src/metadata/apply/apply.ts";
 import type { Addresses, Command, Outcome, WalLocation } from "../../src/metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../src/metadata/commands/features.ts";

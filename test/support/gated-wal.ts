@@ -1,6 +1,7 @@
 /** A WAL store whose creates can be blocked or made to fail. Other calls pass through. */
+
+import type { RegistrationName } from "../../src/domain/identity/registration.ts";
 import type { WalStore } from "../../src/engine/wal/wal-store.ts";
-import type { RegistrationName } from "../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "../simulation/variants/wal-store-wrapper.ts";
 
 export class GatedWal extends WalStoreWrapper {

@@ -1,7 +1,8 @@
 /** A complete in-process node with in-memory stores and real listeners on free loopback ports. */
 
-import { BACKLOG_BYTES_DEFAULT, MIB, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
+import { BACKLOG_BYTES_DEFAULT, PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/domain/limits.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import { type Settings, schemeOf } from "../../src/node/config/settings.ts";
 import { type RunningNode, startNode } from "../../src/node/node.ts";

@@ -1,5 +1,5 @@
 /** What `--secure` adds to a protocol suite: TLS on every listener, and a bearer token on every request. */
-import { formatToken, generateToken } from "../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { TestAuthority } from "./certificates.ts";
 

@@ -2,8 +2,9 @@
  * Checks all invariants of a metadata state, in time proportional to its size. For tests and simulations. Throws an
  * `InvariantError` that names the first violation.
  */
+
+import { HASH_SPACE } from "../../src/domain/key-hash.ts";
 import { assert } from "../../src/lib/assert.ts";
-import { HASH_SPACE } from "../../src/lib/key-hash.ts";
 import type { RegistrationEntry } from "../../src/metadata/state/entries.ts";
 import { encodeRowValue } from "../../src/metadata/state/state-format.ts";
 import { RowSum } from "../../src/metadata/state/state-hash.ts";

@@ -6,9 +6,9 @@ import { createDurableStreamsListener } from "../../src/api/http/durable-streams
 import { createPicoListener } from "../../src/api/http/pico/listener.ts";
 import type { ProtocolContext, ProtocolSettings } from "../../src/api/http/pipeline/context.ts";
 import { RequestBodies } from "../../src/api/http/server/request-body.ts";
+import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/domain/limits.ts";
 import { WorkQueue } from "../../src/lib/async/work-queue.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { PAGE_BYTES_DEFAULT, REQUEST_BYTES_DEFAULT } from "../../src/lib/limits.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { CATCH_UP_BYTES } from "../../src/node/config/limits.ts";
 import type { OwnershipGate } from "../../src/services/streams/ownership-gate.ts";

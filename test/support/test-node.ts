@@ -3,6 +3,9 @@
  * new incarnation on the same store and state, as after `kill -9`.
  */
 
+import { formatRegistration, type RegistrationName } from "../../src/domain/identity/registration.ts";
+import { BACKLOG_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../src/domain/memory/memory-budgets.ts";
 import { Engine, type EngineSettings } from "../../src/engine/engine.ts";
 import { DeleteGuard } from "../../src/engine/gc/delete-guard.ts";
 import { BlockCache } from "../../src/engine/read/block-cache.ts";
@@ -15,11 +18,9 @@ import { DiskSpace } from "../../src/io/disk/disk-space.ts";
 import { MemoryObjectStore } from "../../src/io/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { formatRegistration, type RegistrationName } from "../../src/lib/identity/registration.ts";
-import { BACKLOG_BYTES_DEFAULT, MIB, SEGMENT_BYTES_DEFAULT } from "../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../src/lib/memory-budgets.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import type { Logger } from "../../src/lib/telemetry/log.ts";
+import { MIB } from "../../src/lib/units.ts";
 import { OPEN_GATE, type OwnershipGate } from "../../src/services/streams/ownership-gate.ts";
 import type { AskForConsent } from "../../src/services/streams/service/deadlines.ts";
 import { StreamIdAllocator } from "../../src/services/streams/service/id-allocator.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { BATCH_HEADERS_MAX } from "../../src/domain/limits.ts";
 import type { NewRecord } from "../../src/engine/records/record.ts";
 import { ByteWriter } from "../../src/lib/bytes.ts";
 import { isPicoError } from "../../src/lib/errors.ts";
-import { BATCH_HEADERS_MAX } from "../../src/lib/limits.ts";
 import {
   encodePicoBinaryAppend,
   encodePicoBinaryHeader,

@@ -4,9 +4,10 @@
  *
  * Leader epochs are always `NO_LEADER_EPOCH`. They let a client detect a truncated log, and ours never loses a visible record.
  */
+
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { KafkaAddress } from "../../metadata/membership/heartbeat-payload.ts";

@@ -1,12 +1,12 @@
 /** What the handler of a Kafka API is given, and what it must do. */
 
+import type { MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
+import type { ResponseBudget } from "../../domain/memory/response-budget.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
 import type { WorkQueue } from "../../lib/async/work-queue.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
-import type { ResponseBudget } from "../../lib/response-budget.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { Auditor } from "../../services/audit/acts.ts";

@@ -1,7 +1,7 @@
 /** The limits of the Kafka listener that clients can observe. `docs/reference/kafka.md` lists them. */
 
-import { KIB, MIB } from "../../lib/limits.ts";
-import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
+import type { MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 
 export const CONNECTIONS_MAX = 10_000;
 /** Requests of one connection that are in progress at once. librdkafka sends one per partition every 5 ms, and all wait for the next WAL write. */

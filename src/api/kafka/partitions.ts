@@ -1,6 +1,7 @@
 /** Finds the streams behind Kafka's topics and partitions, and checks that the client may use them and that this node leads them. */
+
+import type { Permission } from "../../domain/auth/scope.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
-import type { Permission } from "../../lib/auth/scope.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView } from "../../metadata/log/refresh-view.ts";

@@ -1,5 +1,5 @@
 /** The name under which a transactional id is stored, by its coordinator and by the partitions that ask the coordinator about it. */
-import { TRANSACTIONAL_ID_BYTES_MAX } from "../../lib/limits.ts";
+import { TRANSACTIONAL_ID_BYTES_MAX } from "../../domain/limits.ts";
 import type { Grant } from "../../services/auth/grant.ts";
 import { kafkaRootOf } from "../../wire/kafka-name.ts";
 import { KafkaError } from "./wire/errors.ts";

@@ -6,7 +6,7 @@
  */
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { isObject, tryParseJson } from "../../lib/json-value.ts";
+import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
 import { TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { type Attribute, isAttributeName, isAttributeType, isBinary } from "./message-attributes.ts";
 import { FORBIDDEN_CHARACTER } from "./wire/protocol.ts";

@@ -2,8 +2,8 @@
  * The attributes of a queue. Those that mean something to every client are the queue's settings. The others, which only this listener
  * applies, are stored as its labels.
  */
-import { isObject, tryParseJson } from "../../lib/json-value.ts";
-import { KIB, MIB } from "../../lib/limits.ts";
+import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { DEAD_LETTER_QUEUE_LABEL, QUEUE_LEASE_MS_MAX, type QueueSettingsInput } from "../../wire/queue-settings.ts";
 import { nameInArn } from "./addresses.ts";
 import type { Call, Queue } from "./call.ts";

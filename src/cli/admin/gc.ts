@@ -1,5 +1,5 @@
 /** `pico admin gc`: shows the garbage collection backlog, and pauses GC while the object store is being copied. */
-import { GC_HOLD_SECONDS_MAX } from "../../lib/limits.ts";
+import { GC_HOLD_SECONDS_MAX } from "../../domain/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";

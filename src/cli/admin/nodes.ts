@@ -1,7 +1,7 @@
 /** `pico admin nodes`: the nodes of the cluster. */
 
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { NodesResponse } from "../../node/admin/schemas/cluster.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

@@ -1,9 +1,9 @@
 /** `pico admin scrub`: starts a scrub on a node and waits for its result. */
 
+import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../domain/limits.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../lib/limits.ts";
 import type { ScrubRunResponse } from "../../node/admin/schemas/scrub.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

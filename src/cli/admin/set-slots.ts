@@ -1,5 +1,5 @@
 /** `pico admin set-slots`: sets a node's capacity weight. */
-import { SLOTS_MAX } from "../../lib/limits.ts";
+import { SLOTS_MAX } from "../../domain/limits.ts";
 import { type CommandDefinition, NODE_OPERAND, readNodeOperand } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { requireNumber } from "../framework/flag-values.ts";

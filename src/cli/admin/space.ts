@@ -1,7 +1,7 @@
 /** `pico admin space`: the streams and topics that take the most space. */
 
+import { ADMIN_ITEMS_MAX } from "../../domain/limits.ts";
 import { formatBytes } from "../../lib/format-count.ts";
-import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
 import { SPACE_ITEMS_DEFAULT, type Space, type SpaceItem } from "../../node/admin/schemas/space.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

@@ -2,9 +2,9 @@
 
 import fs from "node:fs/promises";
 import { resolve } from "node:path";
-import { AUDIENCES, type Audience, OPERATION_GROUPS, type OperationGroup, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
+import { AUDIENCES, type Audience, OPERATION_GROUPS, type OperationGroup, PERMISSIONS, type ScopeInput } from "../../domain/auth/scope.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { isObject } from "../../lib/json-value.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { parsePrefix, readStreamPrefixes, readWords } from "../connection/scope-flags.ts";

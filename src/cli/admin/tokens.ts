@@ -1,6 +1,6 @@
 /** `pico admin tokens`: lists, issues and revokes the cluster's tokens. */
-import { type Matcher, OPERATION_GROUPS, PERMISSIONS, type ScopeInput } from "../../lib/auth/scope.ts";
-import type { TokenLimits } from "../../lib/auth/token-limits.ts";
+import { type Matcher, OPERATION_GROUPS, PERMISSIONS, type ScopeInput } from "../../domain/auth/scope.ts";
+import type { TokenLimits } from "../../domain/auth/token-limits.ts";
 import { parseTokenId } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition, OperandDefinition } from "../framework/command-definition.ts";
 import type { CommandGroup } from "../framework/command-group.ts";

@@ -1,7 +1,7 @@
 /** `pico admin transfer`: moves a stream, or one segment of a topic, to another node. */
 
+import { NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../domain/limits.ts";
 import { sleep } from "../../lib/clock.ts";
-import { NODE_ID_MAX, NODE_ID_MIN, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import type { TransferResponse } from "../../node/admin/schemas/transfer.ts";
 import { type CommandCall, type CommandDefinition, STREAM_OPERAND } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

@@ -1,6 +1,6 @@
 /** `pico append`: each line of the input becomes a record. */
 
-import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../lib/limits.ts";
+import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { RETRY_FLAG, readClientSettings, readRetryMs } from "../connection/client-flags.ts";
 import { openStream } from "../connection/open-stream.ts";

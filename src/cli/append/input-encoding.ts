@@ -1,7 +1,7 @@
 /** Recognises text that is not UTF-8, and converts the encodings that `pico append --encoding` accepts. */
 
-import { LINE_FEED } from "../../lib/ascii.ts";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { LINE_FEED } from "../../lib/encoding/ascii.ts";
 
 export const INPUT_ENCODINGS = ["utf-8", "utf-16le", "utf-16be", "windows-1252"] as const;
 export type InputEncoding = (typeof INPUT_ENCODINGS)[number];

@@ -1,9 +1,9 @@
 /** Turns the input of `pico append` into numbered lines of valid UTF-8. Holds at most one unfinished line. */
 import { isUtf8 } from "node:buffer";
-import { LINE_FEED } from "../../lib/ascii.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../domain/limits.ts";
 import { concatBytes, EMPTY_BYTES, utf8Encoder } from "../../lib/bytes.ts";
+import { LINE_FEED } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { REQUEST_BYTES_DEFAULT } from "../../lib/limits.ts";
 import { compressionOf } from "./compression.ts";
 import {
   couldBeWindows1252,

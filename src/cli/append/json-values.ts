@@ -5,8 +5,8 @@
  * A value on one line is kept byte for byte. A value on several loses the white space between its tokens, so that it prints as one line.
  */
 
-import { BACKSLASH, QUOTE } from "../../lib/ascii.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
+import { BACKSLASH, QUOTE } from "../../lib/encoding/ascii.ts";
 import { type InputRemedy, InvalidInput } from "./invalid-input.ts";
 
 const LITERAL = /^(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;

@@ -1,7 +1,7 @@
 /** Splits chunks of input into lines, without their `\n` or `\r\n`. The last line may lack one. Buffers at most one unfinished line. */
 
-import { CARRIAGE_RETURN, LINE_FEED } from "../../lib/ascii.ts";
 import { concatBytes } from "../../lib/bytes.ts";
+import { CARRIAGE_RETURN, LINE_FEED } from "../../lib/encoding/ascii.ts";
 
 /** A line exceeds the limit. `split` has yielded all the lines before it. */
 export class LineTooLong extends Error {

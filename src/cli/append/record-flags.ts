@@ -1,7 +1,7 @@
 /** The flags of `pico append` that give records a key and headers. */
 import type { PicoHeaderInput } from "../../client/pico/record-input.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";
 import { unsupported } from "../framework/format-error.ts";

@@ -1,5 +1,5 @@
 /** Takes a record's key from a field of its JSON value. */
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import { InvalidInput } from "./invalid-input.ts";
 

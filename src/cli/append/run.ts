@@ -6,7 +6,7 @@ import { isStreamError, type StreamError, type StreamErrorCode } from "../../cli
 import { utf8Decoder } from "../../lib/bytes.ts";
 import { messageOf } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { LineProducer, LineTarget } from "../connection/stream-client.ts";
 import { describeError, remedyOf } from "../framework/format-error.ts";
 import type { DataInput } from "../framework/program-process.ts";

@@ -1,5 +1,5 @@
 /** `pico auth generate`: makes a bootstrap token. */
-import { formatToken, generateToken } from "../../lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../domain/auth/token-format.ts";
 import { parseTokenId } from "../connection/credential.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

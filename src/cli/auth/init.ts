@@ -1,6 +1,6 @@
 /** `pico auth init`: makes a root token without having one, by showing the node a token signed with the cluster secret alone. */
 
-import { ROOT_SCOPE } from "../../lib/auth/scope.ts";
+import { ROOT_SCOPE } from "../../domain/auth/scope.ts";
 import type { PicoError } from "../../lib/errors.ts";
 import { readStoredSecret } from "../../node/backends/stored-secret.ts";
 import type { MetadataSettings } from "../../node/config/settings.ts";

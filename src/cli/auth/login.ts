@@ -1,5 +1,5 @@
 /** `pico auth login` and `pico auth logout`: store and remove the token of the current profile. */
-import { parseToken } from "../../lib/auth/token-format.ts";
+import { parseToken } from "../../domain/auth/token-format.ts";
 import { isProfileTarget } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { parseEndpoint } from "../framework/flag-values.ts";

@@ -3,9 +3,9 @@
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
-import { STREAM_PERMISSIONS } from "../../lib/auth/scope.ts";
+import { STREAM_PERMISSIONS } from "../../domain/auth/scope.ts";
+import { SIGNED_TOKEN_SECONDS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { SIGNED_TOKEN_SECONDS_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { LIMIT_FLAGS, readLimits } from "../connection/limit-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";

@@ -4,7 +4,7 @@ import { parseJson } from "../../client/core/values.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

@@ -2,7 +2,7 @@
 import { isStreamError, type StreamError } from "../../client/core/stream-error.ts";
 import { DurableStreamsClient } from "../../client/durable-streams/client.ts";
 import { PicoClient } from "../../client/pico-client.ts";
-import { formatToken, generateToken, parseToken } from "../../lib/auth/token-format.ts";
+import { formatToken, generateToken, parseToken } from "../../domain/auth/token-format.ts";
 import { type ClientSettings, readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { readGivenToken } from "../connection/credential.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";

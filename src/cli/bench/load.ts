@@ -8,7 +8,7 @@
  *   from the actual send would hide the wait that a slow server imposes (coordinated omission).
  */
 import { type Clock, settlesWithin, sleep } from "../../lib/clock.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { LoadTarget } from "./bench-stream.ts";
 import { type CpuTime, cpuTimeBetween, type Host } from "./host.ts";
 import { Latencies, type LatencySummary } from "./latencies.ts";

@@ -1,5 +1,5 @@
 /** Formats progress and results. Sizes count the bodies of records, without keys or framing. */
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { LatencySummary } from "./latencies.ts";
 import type { LoadResult, Progress } from "./load.ts";
 import type { BenchSettings } from "./settings.ts";

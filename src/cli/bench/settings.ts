@@ -1,6 +1,8 @@
 /** The flags of `pico bench`, and their parsed settings. */
+
+import { BATCH_RECORDS_MAX, REQUEST_BYTES_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { BATCH_RECORDS_MAX, MIB, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { type ClientSettings, readClientSettings } from "../connection/client-flags.ts";
 import { parseStreamOperand } from "../connection/open-stream.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";

@@ -1,6 +1,6 @@
 /** Chooses the token that a command sends: the flag, then the variable, then the profile's stored token. */
 import { ifDenied } from "../../client/http/denied.ts";
-import { parseToken, TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
+import { parseToken, TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { isLoopback } from "../../node/config/settings.ts";

@@ -1,5 +1,5 @@
 /** The flags for a token's limits, which `pico admin tokens issue` and `pico auth sign` share. */
-import { inheritLimits, TOKEN_LIMITS, type TokenLimits } from "../../lib/auth/token-limits.ts";
+import { inheritLimits, TOKEN_LIMITS, type TokenLimits } from "../../domain/auth/token-limits.ts";
 import { listSettings } from "../../wire/setting.ts";
 import type { FlagDefinition } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";

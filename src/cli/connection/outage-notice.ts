@@ -8,7 +8,7 @@
 import type { Fetch } from "../../client/core/environment.ts";
 import type { RetryOptions } from "../../client/core/retry.ts";
 import type { StreamError } from "../../client/core/stream-error.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { describeError } from "../framework/format-error.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import type { ProgressLine } from "../framework/progress-line.ts";

@@ -2,10 +2,11 @@
  * Adds the original's records after the target's own, for `--append`. Each partition of the target remembers how far each run has got
  * (`append-runs.ts`), and accepts only the part that starts there.
  */
+
+import type { ImportProducer } from "../../domain/import-producer.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { AppendRuns, type Destination, findRouting, type Routing } from "./append-runs.ts";
 import { withCreationTime } from "./as-jobs.ts";

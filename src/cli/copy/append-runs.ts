@@ -13,8 +13,9 @@
  * A run also covers the jobs that it leaves out because they had ended. Its id then ends with `-skips-<first such offset>-at-<the backup's
  * time>`, because those jobs may be unfinished in an earlier backup.
  */
+
+import type { ImportProducer } from "../../domain/import-producer.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";

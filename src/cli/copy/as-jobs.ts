@@ -1,8 +1,8 @@
 /** What `--append` does differently if the records become jobs of a queue. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { formatRef, refPrefixOf } from "../../wire/jobs.ts";
 import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";

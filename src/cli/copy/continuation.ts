@@ -1,6 +1,6 @@
 /** Decides whether a partition of the target is the beginning of the original's, so that a copy can go on at its tail. */
 
-import type { JsonObject } from "../../lib/json-value.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { RETENTION_SETTINGS } from "../../wire/stream-settings.ts";
 import type { CopyPlan } from "./copy-plan.ts";

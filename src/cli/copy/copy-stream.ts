@@ -4,10 +4,10 @@
  */
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
+import { isDefaultType, mimeOf } from "../../lib/encoding/mime.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import { isDefaultType, mimeOf } from "../../lib/mime.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { unlessDenied } from "../connection/credential.ts";
 import { describeError } from "../framework/format-error.ts";

@@ -1,10 +1,10 @@
 /** `pico copy`. Prints a report on stdout, and progress and refusals on stderr. */
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
+import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
 import type { MemoryLimit } from "../../io/memory-limit.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { budgetsOf } from "../../node/config/settings.ts";
 import { formatMoment } from "../../node/ops/backup/report.ts";
 import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";

@@ -1,6 +1,6 @@
 /** Says so if retention or expiry is about to remove what a copy has stored. */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { DUE_WITHIN_MS } from "../../node/ops/restore/due-streams.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../wire/rfc3339.ts";

@@ -4,8 +4,8 @@
  * Invariant: nothing is written unless every partition of the target is the beginning of the original's.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { formatCount } from "../../lib/format-count.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { type Continuation, findContinuation, hasSizeLimit, type Mismatch } from "./continuation.ts";
 import type { CopyPlan } from "./copy-plan.ts";

@@ -1,9 +1,9 @@
 /** Describes the stream or topic that is copied, as it is when the copy begins. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { IMPORT_PRODUCER_PREFIX } from "../../domain/import-producer.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
-import { IMPORT_PRODUCER_PREFIX } from "../../lib/import-producer.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { type Extent, RemotePartition } from "./remote-partition.ts";

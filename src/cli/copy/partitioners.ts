@@ -2,10 +2,11 @@
  * Finds out how a topic's producers choose the partition of a key. Kafka's clients disagree about that, and a record that `--append` puts
  * elsewhere would be out of order with its key's others, and would survive their compaction.
  */
+
+import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { hashKey, partitionOf } from "../../lib/key-hash.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import { PARTITIONS_AT_ONCE } from "./original.ts";
 import type { JsonRecord, RemotePartition } from "./remote-partition.ts";
 

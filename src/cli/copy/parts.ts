@@ -1,7 +1,8 @@
 /** Reads a range of the original in parts that each fit one request, and uploads their payloads. */
 import { PayloadDownload, type PayloadReference } from "../../client/payload/download.ts";
 import { uploadPayload } from "../../client/payload/upload.ts";
-import { BATCH_HEADERS_MAX, BATCH_PAYLOADS_MAX, MIB } from "../../lib/limits.ts";
+import { BATCH_HEADERS_MAX, BATCH_PAYLOADS_MAX } from "../../domain/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { JsonRecord, Page, RemotePartition } from "./remote-partition.ts";
 import type { RemoteStream } from "./remote-stream.ts";
 

@@ -2,9 +2,9 @@
 import { isStreamError } from "../../client/core/stream-error.ts";
 import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import type { HttpRequest, HttpResponse, Transport } from "../../client/http/transport.ts";
+import type { ImportProducer } from "../../domain/import-producer.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 import { isLoopback } from "../../node/config/settings.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";

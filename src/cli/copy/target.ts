@@ -1,8 +1,8 @@
 /** Creates the target of a copy like the original, and gives it the original's settings. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
+import { isDefaultType } from "../../lib/encoding/mime.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
-import { isDefaultType } from "../../lib/mime.ts";
 import { PICO_HEADERS } from "../../wire/header-names.ts";
 import { parsePicoTimestamp } from "../../wire/rfc3339.ts";
 import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";

@@ -1,6 +1,6 @@
 /** Distributes records over files: one series for each topic segment, in which a file ends at midnight UTC or at its size limit. */
 
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { FileFormat } from "../../metadata/commands/file-commands.ts";
 import type { FileRecord } from "../../services/export/formats/columns.ts";
 import type { CreateEncoder, FileEncoder } from "../../services/export/formats/encoder.ts";

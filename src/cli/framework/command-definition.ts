@@ -1,5 +1,5 @@
 /** A declarative command: its arguments, its help and its handler. `program.ts` lists all commands. */
-import { NODE_ID_MAX, NODE_ID_MIN } from "../../lib/limits.ts";
+import { NODE_ID_MAX, NODE_ID_MIN } from "../../domain/limits.ts";
 import type { FlagDefinition } from "./flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "./flag-values.ts";
 import type { ProgramProcess } from "./program-process.ts";

@@ -1,5 +1,5 @@
 /** Removes tokens from messages, which may quote one that was typed in the wrong place. */
-import { parseToken } from "../../lib/auth/token-format.ts";
+import { parseToken } from "../../domain/auth/token-format.ts";
 
 const STORED_TOKEN = /[\w-]{2,128}\.[\w-]{43}(?![\w-])/g;
 /** A JSON Web Token, whose header starts with `{"`. */

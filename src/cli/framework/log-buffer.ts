@@ -11,8 +11,8 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
-import { MIB } from "../../lib/limits.ts";
 import type { LogDestination } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import type { DataOutput } from "./program-process.ts";
 
 /** The buffer's capacity in characters, and how long to wait for it to flush at exit. */

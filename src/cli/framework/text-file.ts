@@ -2,7 +2,7 @@
 
 import { decodeSavedText } from "../../io/storage/file/named-file.ts";
 import { concatBytes } from "../../lib/bytes.ts";
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import type { DataInput } from "./program-process.ts";
 
 const INPUT_BYTES_MAX = 1 * MIB;

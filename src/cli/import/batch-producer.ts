@@ -10,7 +10,7 @@
  */
 import { isStreamError } from "../../client/core/stream-error.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
+import type { ImportProducer } from "../../domain/import-producer.ts";
 import type { Batch } from "./batches.ts";
 
 const ELASTIC_EPOCH = 0;

@@ -3,9 +3,9 @@
  * by number. Stored producer ids hold these hashes, so neither the batches nor the hashes may ever change.
  */
 import { PRODUCER_BATCH_BYTES } from "../../client/core/limits.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../lib/limits.ts";
 import { encodePicoBinaryAppend, encodePicoBinaryHeader, PICO_BINARY_HEADER_BYTES } from "../../wire/pico-binary-batch.ts";
 
 /** The lengths and counts in a binary batch. */

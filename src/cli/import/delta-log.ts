@@ -2,7 +2,7 @@
 import { basename, join, resolve } from "node:path";
 import { listDirectory } from "../../io/storage/file/path-info.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import type { ReadOptions } from "./input/reader.ts";
 import { RecordScanner, type RecordScannerDeps } from "./record-scanner.ts";
 import { percentDecoded, type Source } from "./sources.ts";

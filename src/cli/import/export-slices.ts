@@ -1,5 +1,5 @@
 /** Divides exported files into the rounds (`key-rounds.ts`) that keep a key in order although it has moved between partitions. */
-import { BATCH_RECORDS_MAX } from "../../lib/limits.ts";
+import { BATCH_RECORDS_MAX } from "../../domain/limits.ts";
 import { type Cut, findCuts, KeyPage, UNORDERED_KEYS_NOTE } from "../append/key-rounds.ts";
 import type { RecordOrigin } from "./input/reader.ts";
 import type { RecordScanner } from "./record-scanner.ts";

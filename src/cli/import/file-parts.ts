@@ -8,7 +8,7 @@
  * `end`. `head` and `copy` identify the file: the hash of its first record, and a number that tells such files apart. Numbers are in
  * base 36, so that the id fits one producer slot.
  */
-import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../lib/import-producer.ts";
+import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../domain/import-producer.ts";
 import type { CheckedFile, Part } from "./part.ts";
 
 const HEAD_DIGITS = 8;

@@ -2,8 +2,8 @@
 import fs from "node:fs/promises";
 import { join } from "node:path";
 import { utf8Decoder } from "../../lib/bytes.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { messageOf } from "../../lib/errors.ts";
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import { compareNames, HIDDEN_NAME } from "./sources.ts";
 

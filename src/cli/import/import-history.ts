@@ -4,11 +4,11 @@ import { pathOf, withQuery } from "../../client/core/stream-path.ts";
 import { parseJson } from "../../client/core/values.ts";
 import type { Transport } from "../../client/http/transport.ts";
 import type { PicoTopic } from "../../client/pico/topic.ts";
+import type { ImportProducer } from "../../domain/import-producer.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
 import { utf8Decoder } from "../../lib/bytes.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 
 export interface ImportHistory {
   /** Null if the server is too old to list them. */

@@ -4,7 +4,7 @@
  *
  * The id does not show which files it covers, so they are found by hashing likely lists of files.
  */
-import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../lib/import-producer.ts";
+import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../domain/import-producer.ts";
 import { Batcher } from "./batches.ts";
 import { InvalidFile } from "./input/invalid-file.ts";
 import type { Part } from "./part.ts";

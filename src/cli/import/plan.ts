@@ -1,5 +1,5 @@
 /** Checks the files of an import, and divides them into parts: those that earlier runs began or finished, and new ones for the rest. */
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../lib/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../domain/limits.ts";
 import { UNORDERED_KEYS_NOTE } from "../append/key-rounds.ts";
 import { Batcher } from "./batches.ts";
 import type { OrderedSources } from "./export-order.ts";

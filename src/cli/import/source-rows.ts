@@ -1,10 +1,10 @@
 /** Reads one file as the records to append, with their keys, and names the file in every error. */
 
+import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../domain/limits.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
+import { isJson, membersOf } from "../../lib/encoding/json-text.ts";
 import { messageOf } from "../../lib/errors.ts";
-import { isJson, membersOf } from "../../lib/json-text.ts";
-import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
 import { quoteNotFinite } from "../../services/values/json-body.ts";
 import { InvalidInput } from "../append/invalid-input.ts";
 import { keyOfValue } from "../append/record-key.ts";

@@ -1,5 +1,5 @@
 /** Splits a page of a Durable Streams JSON stream into its values. Parsing and printing them again would round large numbers. */
-import { BACKSLASH, COMMA, QUOTE } from "../../lib/ascii.ts";
+import { BACKSLASH, COMMA, QUOTE } from "../../lib/encoding/ascii.ts";
 
 const OPENING_BRACKETS = [0x5b, 0x7b];
 const CLOSING_BRACKETS = [0x5d, 0x7d];

@@ -1,6 +1,6 @@
 /** The content types of common file extensions. */
 import { extname } from "node:path";
-import { mimeOf } from "../../lib/mime.ts";
+import { mimeOf } from "../../lib/encoding/mime.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../wire/header-names.ts";
 
 /** The first extension of a type is the one that files get. */

@@ -4,7 +4,7 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { parseToken } from "../../lib/auth/token-format.ts";
+import { parseToken } from "../../domain/auth/token-format.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { findConfigPath, readCurrentProfile, requireConfigPath } from "./config-file.ts";

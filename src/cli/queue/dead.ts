@@ -1,7 +1,7 @@
 /** `pico queue dead` and `pico queue redrive`. */
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import type { DeadLetter } from "../../client/queue/core/message.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
 import { escapeField } from "../output/escaped-bytes.ts";

@@ -1,5 +1,5 @@
 /** Parses JSON without rounding its numbers. */
-import { depthOf, toJsonLine } from "../../lib/json-text.ts";
+import { depthOf, toJsonLine } from "../../lib/encoding/json-text.ts";
 
 /** Results, and the steps that 0.6.0 has stored, may be deep enough to overflow the stack. */
 const PARSED_DEPTH_MAX = 1000;

@@ -1,8 +1,8 @@
 /** The `pico queue` commands for single jobs. */
 import { encodePicoJsonRecord } from "../../api/http/codec/pico-json-batch.ts";
 import { JobError, type JobStatus, type PicoJob } from "../../client/queue/job.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { LISTED_STATES } from "../../wire/jobs.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";

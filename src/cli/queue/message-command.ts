@@ -12,7 +12,7 @@ import { PermanentError, type QueueMessage, SnoozeError } from "../../client/que
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 
 /** EX_DATAERR of `sysexits.h`: the input is wrong, so a retry cannot help. */

@@ -1,6 +1,7 @@
 /** `pico queue steps` and `pico queue signal`. */
+
+import { depthOf, isJson } from "../../lib/encoding/json-text.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { depthOf, isJson } from "../../lib/json-text.ts";
 import { type JobStep, STEP_NAME_CHARACTERS_MAX, STEP_VALUE_DEPTH_MAX } from "../../wire/jobs.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 import { RETRY_FLAG } from "../connection/client-flags.ts";

@@ -2,8 +2,8 @@
 import { resolve } from "node:path";
 import type { QueueMessage } from "../../client/queue/core/message.ts";
 import { headingOf, WORK_CONCURRENCY_MAX } from "../../client/queue/working/work-options.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { QUEUE_DELAY_MS_MAX, QUEUE_LEASE_MS_MAX, QUEUE_LEASE_MS_MIN } from "../../wire/queue-settings.ts";
 import { RETRY_FLAG, readRetryMs } from "../connection/client-flags.ts";
 import { OutageNotice } from "../connection/outage-notice.ts";

@@ -1,8 +1,8 @@
 /** What `pico backup` and `pico restore --from` share: their locations, their progress and their report. */
 
+import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { createLogger, type Logger } from "../../lib/telemetry/log.ts";
 import { ignoredParameterWarnings } from "../../node/config/s3-parameters.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";

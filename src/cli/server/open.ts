@@ -5,8 +5,8 @@
  * selects the backup, and `--memory-limit`. The variables of the others do not reach it.
  */
 
+import { MemoryGuard, systemMemory } from "../../domain/memory/memory-guard.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MemoryGuard, systemMemory } from "../../lib/memory-guard.ts";
 import { budgetsOf, type StorageSettings } from "../../node/config/settings.ts";
 import { formatMoment } from "../../node/ops/backup/report.ts";
 import { type OpenedGeneration, openGeneration } from "../../node/ops/open/open-generation.ts";

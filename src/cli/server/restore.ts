@@ -2,9 +2,9 @@
 
 import { PicoError } from "../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/backends/copy-warnings.ts";
-import { ORPHANS_ADVICE } from "../../node/backends/obstacles.ts";
 import type { StorageSettings } from "../../node/config/settings.ts";
+import { RECOVERY_NOTE, REHEARSAL_NOTE } from "../../node/consistency/copy-warnings.ts";
+import { ORPHANS_ADVICE } from "../../node/consistency/obstacles.ts";
 import { restoreFromBackup } from "../../node/ops/restore/from-backup.ts";
 import type { RestoreProgress } from "../../node/ops/restore/options.ts";
 import type { RestoreReport } from "../../node/ops/restore/restore.ts";

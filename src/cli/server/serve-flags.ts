@@ -9,8 +9,8 @@ import {
   OUTBOX_POLL_MS_DEFAULT,
   PAGE_BYTES_DEFAULT,
   SSE_SECONDS_DEFAULT,
-} from "../../lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
+} from "../../domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { SCRUB_INTERVAL_SECONDS_DEFAULT, STOP_TIMEOUT_SECONDS_DEFAULT, UPLOAD_INTERVAL_MS_DEFAULT } from "../../node/config/limits.ts";
 import { PROTOCOL_FLAG } from "../connection/client-flags.ts";
 import { defineFlag, type FlagDefinition, flagGroup } from "../framework/flag-definition.ts";

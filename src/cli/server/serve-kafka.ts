@@ -1,8 +1,8 @@
 /** Reads the Kafka flags of `pico serve`. Without any of them, the listener must never keep a node from starting. */
 
 import { hostname } from "node:os";
+import { GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX, PARTITIONS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { GROUP_SESSION_MS_MIN, KAFKA_SESSION_MS_MAX, PARTITIONS_MAX } from "../../lib/limits.ts";
 import {
   formatListenAddress,
   isWildcardAddress,

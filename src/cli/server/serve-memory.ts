@@ -1,6 +1,6 @@
 /** `--memory-limit`, for every command that divides its memory into budgets. */
 import type { MemoryLimit } from "../../io/memory-limit.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { defineFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 import { parseSize } from "../framework/quantities.ts";

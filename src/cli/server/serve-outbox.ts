@@ -1,8 +1,8 @@
 /** Reads the outbox flags of `pico serve`. */
 import { resolve } from "node:path";
+import { OUTBOX_POLL_MS_DEFAULT } from "../../domain/limits.ts";
 import type { PostgresConfig } from "../../io/sql/postgres/config.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OUTBOX_POLL_MS_DEFAULT } from "../../lib/limits.ts";
 import { hidePostgresUrl, isPostgresUrl, outboxConfigFromUrl } from "../../node/config/postgres-uri.ts";
 import type { Settings } from "../../node/config/settings.ts";
 import { type FlagValues, invalidFlagValue, type RawValue } from "../framework/flag-values.ts";

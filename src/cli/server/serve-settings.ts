@@ -3,13 +3,9 @@
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
 import { isWebhookTarget } from "../../api/http/webhooks/policy.ts";
-import type { MemoryLimit } from "../../io/memory-limit.ts";
-import { pathOfUrlPath } from "../../io/storage/file/paths.ts";
-import { PicoError } from "../../lib/errors.ts";
 import {
   FAILOVER_TIMEOUT_MS_DEFAULT,
   LONG_POLL_SECONDS_DEFAULT,
-  MIB,
   NODE_ID_MAX,
   NODE_ID_MIN,
   PAGE_BYTES_DEFAULT,
@@ -17,8 +13,12 @@ import {
   REQUEST_BYTES_MAX,
   SLOTS_MAX,
   SSE_SECONDS_DEFAULT,
-} from "../../lib/limits.ts";
+} from "../../domain/limits.ts";
+import type { MemoryLimit } from "../../io/memory-limit.ts";
+import { pathOfUrlPath } from "../../io/storage/file/paths.ts";
+import { PicoError } from "../../lib/errors.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import { type BucketUri, hideCredentials, parseBucketUri, STORAGE_ID_DEFAULT } from "../../node/config/bucket-uri.ts";
 import {
   CATCH_UP_BYTES,

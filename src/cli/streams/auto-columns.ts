@@ -1,9 +1,9 @@
 /** `--columns auto`: chooses columns from the latest records, and says what it has not taken and which columns no longer suit. */
 import type { DecodedRecord } from "../../client/pico/records.ts";
+import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../domain/typed-column.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
-import { TYPED_COLUMNS_MAX, type TypedColumn } from "../../lib/typed-column.ts";
+import { MIB } from "../../lib/units.ts";
 import { formatColumns } from "../../services/export/formats/column-list.ts";
 import { type DeclaredField, type OmittedFields, proposeColumns } from "../../services/export/formats/column-proposal.ts";
 import { type Finding, reviewColumns } from "../../services/export/formats/column-review.ts";

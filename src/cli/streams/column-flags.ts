@@ -1,8 +1,8 @@
 /** The flags for typed columns. `--columns` only adds, because a column that is dropped by mistake gets its values back only by a backfill. */
 import { ifDenied } from "../../client/http/denied.ts";
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
+import type { TypedColumn } from "../../domain/typed-column.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { TypedColumn } from "../../lib/typed-column.ts";
 import { describeReplacedValues, readColumns } from "../../services/export/formats/column-list.ts";
 import { COLUMN_SETTINGS } from "../../wire/stream-settings.ts";
 import type { ClientSettings } from "../connection/client-flags.ts";

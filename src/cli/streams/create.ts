@@ -1,6 +1,7 @@
 /** `pico create`: creates a stream if it does not exist. */
+
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { byName, type Setting } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, FILES_SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";

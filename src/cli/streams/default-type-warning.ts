@@ -1,4 +1,4 @@
-import { OCTET_STREAM } from "../../lib/mime.ts";
+import { OCTET_STREAM } from "../../lib/encoding/mime.ts";
 import type { ProgramProcess } from "../framework/program-process.ts";
 import { shellQuote } from "../framework/shell-quote.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";

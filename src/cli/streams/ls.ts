@@ -2,8 +2,8 @@
 
 import type { PicoListItem } from "../../client/pico/list.ts";
 import { PicoClient } from "../../client/pico-client.ts";
+import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { LIST_LIMIT_MAX, OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import { rejectStreamUrl } from "../connection/stream-url.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";

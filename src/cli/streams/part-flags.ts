@@ -1,8 +1,8 @@
 /** The flags that select one segment or partition of a topic. */
 import type { PartSelector } from "../../client/core/stream-path.ts";
 import type { TopicShape } from "../../client/topic/settings.ts";
+import { PARTITIONS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { PARTITIONS_MAX } from "../../lib/limits.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import type { FlagValues } from "../framework/flag-values.ts";
 import { shellQuote } from "../framework/shell-quote.ts";

@@ -1,6 +1,7 @@
 /** The flags that `pico read` and `pico tail` share: where to start, and how to print records. */
+
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { formatTimestamp, parsePicoTimestamp, parseTimestamp } from "../../wire/rfc3339.ts";
 import type { ReadStart } from "../connection/stream-client.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";

@@ -1,5 +1,5 @@
 /** The flags of `pico create` and `pico topic set` that give a topic's kind and size. */
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../lib/limits.ts";
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../domain/limits.ts";
 import { defineCallFlag, type FlagDefinition } from "../framework/flag-definition.ts";
 import { type FlagValues, invalidFlagValue } from "../framework/flag-values.ts";
 

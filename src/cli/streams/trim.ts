@@ -1,6 +1,7 @@
 /** `pico trim`: drops the oldest records of a stream. */
+
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openStream, openTopic } from "../connection/open-stream.ts";
 import { requireTopic } from "../connection/topic-detection.ts";

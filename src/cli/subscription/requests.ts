@@ -5,7 +5,7 @@ import { readDocument } from "../../client/group/documents.ts";
 import { type HttpRequest, Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { readClientSettings, toClientOptions } from "../connection/client-flags.ts";
 import type { CommandCall, OperandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

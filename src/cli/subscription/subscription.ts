@@ -1,9 +1,9 @@
 /** `pico subscription`: lists, describes, creates, changes and deletes subscriptions. */
 import { queryOf } from "../../client/core/stream-path.ts";
 import { readObjects } from "../../client/core/values.ts";
+import { LIST_LIMIT_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX } from "../../domain/limits.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
-import { LIST_LIMIT_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX } from "../../lib/limits.ts";
 import type { CommandCall, CommandDefinition } from "../framework/command-definition.ts";
 import type { CommandGroup } from "../framework/command-group.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";

@@ -1,7 +1,7 @@
 /** Draws a topic's segments as a table, and lists its latest decisions. */
 import type { TopicDecision, TopicLayout, TopicSegment } from "../../client/topic/layout.ts";
+import { HASH_SPACE } from "../../domain/key-hash.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
-import { HASH_SPACE } from "../../lib/key-hash.ts";
 import { toPlainLine } from "../framework/terminal-text.ts";
 import { alignColumns } from "../output/table.ts";
 

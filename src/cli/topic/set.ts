@@ -1,7 +1,7 @@
 /** `pico topic set`: changes a topic's settings. */
 import type { TopicSettingsChanges } from "../../client/topic/settings.ts";
+import { isDefaultType } from "../../lib/encoding/mime.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { isDefaultType } from "../../lib/mime.ts";
 import { COMMON_SETTINGS, DECODING_SETTINGS, FILES_SETTINGS, SCALING_SETTINGS, SETTINGS } from "../../wire/stream-settings.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import { openTopic } from "../connection/open-stream.ts";

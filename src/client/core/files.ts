@@ -1,5 +1,5 @@
 /** The settings and the status of a stream's or topic's continuous export as files. */
-import type { ColumnType, TypedColumn } from "../../lib/typed-column.ts";
+import type { ColumnType, TypedColumn } from "../../domain/typed-column.ts";
 
 export type { ColumnType, TypedColumn };
 

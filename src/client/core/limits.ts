@@ -1,5 +1,5 @@
 /** Limits and defaults shared by the client's modules. */
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 
 /** Timeout for one attempt, including the body (for an event stream, up to the headers). Longer than a long poll waits. */
 export const CLIENT_TIMEOUT_MS = 65_000;

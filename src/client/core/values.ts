@@ -1,6 +1,6 @@
 /** Reads the JSON values of responses, for both protocol clients. */
 
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { malformed } from "./stream-error.ts";
 
 export function parseJson(text: string): unknown {

@@ -1,7 +1,7 @@
 /** Builds and checks the Durable Streams request bodies of JSON streams. */
 
-import { CLOSE_BRACKET, COMMA, OPEN_BRACKET } from "../../lib/ascii.ts";
-import { mimeOf } from "../../lib/mime.ts";
+import { CLOSE_BRACKET, COMMA, OPEN_BRACKET } from "../../lib/encoding/ascii.ts";
+import { mimeOf } from "../../lib/encoding/mime.ts";
 import { StreamError } from "../core/stream-error.ts";
 
 /** Joins JSON texts into an array. The server stores each element as a record (Durable Streams protocol, section 9.1). */

@@ -1,7 +1,7 @@
 /** Plain, long-poll and SSE reads (Durable Streams protocol, sections 5.6 to 5.8). Each call makes one attempt. */
 import { EMPTY_BYTES, utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { OCTET_STREAM } from "../../lib/mime.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
+import { OCTET_STREAM } from "../../lib/encoding/mime.ts";
 import { DURABLE_STREAMS_HEADERS as NAMES } from "../../wire/header-names.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";

@@ -1,5 +1,5 @@
 /** A page of a Durable Streams stream: bytes, or the JSON values of a JSON stream. */
-import { isJsonMime, mimeOf } from "../../lib/mime.ts";
+import { isJsonMime, mimeOf } from "../../lib/encoding/mime.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
 import { parseJson } from "../core/values.ts";

@@ -1,6 +1,6 @@
 /** Parses the JSON documents of the routes under `/_groups`. Every function throws `malformed_answer`. */
 
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 import { malformed } from "../core/stream-error.ts";
 import { parseJson, readInteger, readObjects, readOptionalInteger } from "../core/values.ts";
 

@@ -1,6 +1,6 @@
 /** The options of a group's consumer, and their defaults. */
 
-import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../lib/limits.ts";
+import { GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN } from "../../domain/limits.ts";
 import { IS_BROWSER, printWarning } from "../core/environment.ts";
 import { checkSignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";

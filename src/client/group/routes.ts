@@ -1,6 +1,8 @@
 /** The requests under `/_groups`. Each method of `GroupRoutes` makes one attempt, and is safe to retry. */
+
+import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { GROUP_NAME_BYTES_MAX, KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, readOutcome, StreamError } from "../core/stream-error.ts";
 import { queryOf } from "../core/stream-path.ts";

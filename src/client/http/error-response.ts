@@ -1,6 +1,6 @@
 /** Error handling shared by both protocols: chooses the code and decides whether to retry. */
 
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
 import { type ErrorResponse, isRead } from "./transport.ts";
 

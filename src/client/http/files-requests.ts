@@ -1,6 +1,6 @@
 /** The requests that concern only a stream's or topic's files, the same in both protocols. */
 
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import type { FilesCreateOptions, FilesStatus } from "../core/files.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, readOutcome, StreamError } from "../core/stream-error.ts";

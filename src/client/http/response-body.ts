@@ -1,6 +1,6 @@
 /** Reads response bodies up to a size limit, or discards them. */
 import { concatBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { malformed } from "../core/stream-error.ts";
 
 /**

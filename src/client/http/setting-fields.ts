@@ -1,6 +1,6 @@
 /** Checks the fields of a stream's settings, in requests and in responses. */
 
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { byName, describeType, isNumberType, isValid, type Setting, type SettingValue, typeOfValue } from "../../wire/setting.ts";
 import { FILES_SETTINGS, SETTINGS, STREAM_SETTINGS } from "../../wire/stream-settings.ts";
 import type { FilesSettings, FilesStatus } from "../core/files.ts";

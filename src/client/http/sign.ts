@@ -1,7 +1,7 @@
 /** `POST /_sys/sign`, the same in both protocols: short-lived tokens for web pages. */
 
-import type { TokenLimits } from "../../lib/auth/token-limits.ts";
-import { isObject } from "../../lib/json-value.ts";
+import type { TokenLimits } from "../../domain/auth/token-limits.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";

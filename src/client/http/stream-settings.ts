@@ -1,7 +1,7 @@
 /** The headers of settings, and `/_streams/{name}`. Both are the same in both protocols, except for the header names. */
 
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { type ProtocolHeaders, settingHeader } from "../../wire/header-names.ts";
 import { byName, isNumberType, parseText } from "../../wire/setting.ts";
 import { COMMON_SETTINGS, type CommonValues, HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";

@@ -8,8 +8,8 @@
  * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
 
-import { KIB } from "../../lib/limits.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
+import { KIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
 import { explainReason } from "../core/abort.ts";
 import { Deadline, TimedOut } from "../core/deadline.ts";

@@ -3,9 +3,9 @@
  * records that are not valid UTF-8 arrive unchanged.
  */
 
-import { CARRIAGE_RETURN, COLON, LINE_FEED, SPACE } from "../../lib/ascii.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { MIB } from "../../lib/limits.ts";
+import { CARRIAGE_RETURN, COLON, LINE_FEED, SPACE } from "../../lib/encoding/ascii.ts";
+import { MIB } from "../../lib/units.ts";
 import { StreamError } from "../core/stream-error.ts";
 
 /** The largest event held in memory. */

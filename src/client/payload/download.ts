@@ -1,7 +1,7 @@
 /** Downloads a payload and verifies it against its record. */
 
+import { PAYLOADS_PATH, type PayloadReference } from "../../domain/claim-check.ts";
 import { concatBytes } from "../../lib/bytes.ts";
-import { PAYLOADS_PATH, type PayloadReference } from "../../lib/claim-check.ts";
 import { eitherSignal } from "../core/abort.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";

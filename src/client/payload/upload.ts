@@ -1,6 +1,6 @@
 /** Reserves a payload and uploads its bytes, to the object store or to the node, whichever the reservation names. */
-import { PAYLOADS_PATH } from "../../lib/claim-check.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { PAYLOADS_PATH } from "../../domain/claim-check.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../wire/header-names.ts";
 import { Deadline } from "../core/deadline.ts";
 import { globalUpload, IS_BROWSER } from "../core/environment.ts";

@@ -1,6 +1,6 @@
 /** Folds the pages of a stream or topic into the latest record of each key. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { encodeBase64 } from "../core/base64.ts";
 import { StreamError } from "../core/stream-error.ts";
 import type { FollowOptions, Page } from "../core/stream-handle.ts";

@@ -1,6 +1,6 @@
 /** Parses the Pico protocol's list of streams. */
 
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { parseTimestamp } from "../../wire/rfc3339.ts";
 import { byName, isNumberType, listField } from "../../wire/setting.ts";
 import { HEADER_SETTINGS, type HeaderValues } from "../../wire/stream-settings.ts";

@@ -3,9 +3,10 @@
  *
  * Whatever the table cannot hold is rejected here, because a failed statement would abort the application's whole transaction.
  */
+
+import { OUTBOX_ROW_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { OUTBOX_ROW_BYTES_MAX } from "../../lib/limits.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { binaryOf, describeValue, invalidInput, remedyFor, TEXT_REMEDY } from "../core/input.ts";
 import { StreamError } from "../core/stream-error.ts";
 import { toNewRecord } from "./record-input.ts";

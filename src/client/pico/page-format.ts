@@ -4,8 +4,8 @@
  * Event times are only in JSON too, and so is the decoding of a record that looks as if it had a schema.
  */
 
+import { resemblesClaimCheck } from "../../domain/claim-check.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { resemblesClaimCheck } from "../../lib/claim-check.ts";
 import { decodeBase64, encodeBase64 } from "../core/base64.ts";
 import type { HttpResponse } from "../http/transport.ts";
 import type { PicoPageOptions } from "./page.ts";

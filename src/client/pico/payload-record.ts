@@ -1,7 +1,7 @@
 /** The append of a record that refers to a payload. */
 
-import { baseNameOf, FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../lib/file-name.ts";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { baseNameOf, FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../domain/file-name.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { PICO_JSON_BATCH_TYPE } from "../../wire/header-names.ts";
 import { encodeBase64 } from "../core/base64.ts";
 import { invalidInput, toBytes } from "../core/input.ts";

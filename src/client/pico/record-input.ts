@@ -1,7 +1,8 @@
 /** Pico records as programs write them. Each function keeps all of its input, or throws `bad_request` with the remedy. */
+
+import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../lib/limits.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import {
   type BytesInput,
   binaryOf,

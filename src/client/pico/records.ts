@@ -1,9 +1,9 @@
 /** Pico records as programs read them. */
 
+import type { TypedColumn } from "../../domain/typed-column.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
-import type { TypedColumn } from "../../lib/typed-column.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { decodePicoBinaryPage } from "../../wire/pico-binary-batch.ts";
 import { decodeBase64 } from "../core/base64.ts";
 import { malformed } from "../core/stream-error.ts";

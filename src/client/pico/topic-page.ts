@@ -3,7 +3,7 @@
  * id before each record's sequence number.
  */
 import { ByteReader, utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { Page } from "../core/stream-handle.ts";
 import { parseJson, readInteger } from "../core/values.ts";

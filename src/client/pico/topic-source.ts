@@ -6,7 +6,7 @@
  */
 
 import { utf8Decoder } from "../../lib/bytes.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES } from "../../wire/header-names.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
 import type { From } from "../core/stream-handle.ts";

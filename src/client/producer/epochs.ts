@@ -1,5 +1,5 @@
 /** Chooses epochs for writers that do not store theirs, and reports an epoch that was used twice. */
-import { OFFSET_MAX } from "../../lib/limits.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { ClientRandom, ClientSeams } from "../core/environment.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";

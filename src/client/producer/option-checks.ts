@@ -1,7 +1,7 @@
 /** Validates the options of a producer. */
 
+import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { BATCH_RECORDS_MAX, OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
 import { checkSignal } from "../core/option-names.ts";
 import { StreamError } from "../core/stream-error.ts";
 

@@ -1,8 +1,8 @@
 /** One job of a queue, as its sender or an operator sees it. */
 
 import { utf8Decoder } from "../../lib/bytes.ts";
-import { elementsOf, membersOf } from "../../lib/json-text.ts";
-import type { JsonObject } from "../../lib/json-value.ts";
+import { elementsOf, membersOf } from "../../lib/encoding/json-text.ts";
+import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { type JobEnd, type JobOutcome, type JobState, type JobStep, type JobWait, parseRef } from "../../wire/jobs.ts";
 import { brandErrorClass } from "../core/error-brand.ts";
 import { invalidInput } from "../core/input.ts";

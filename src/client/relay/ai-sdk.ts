@@ -1,5 +1,5 @@
 /** All that a relay knows about the chunks of Vercel's AI SDK. To the rest of it, values are any JSON. */
-import { isObject, type JsonObject } from "../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
 
 /**
  * Ends an answer that was stopped or replaced. After a plain end, a page with `sendAutomaticallyWhen` would send its request again, and so

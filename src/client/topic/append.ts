@@ -1,7 +1,7 @@
 /** An append to a topic over the Pico protocol: the request, its response, and where each record went. */
 
-import { isObject } from "../../lib/json-value.ts";
-import { type HashRange, partitionOf } from "../../lib/key-hash.ts";
+import { type HashRange, partitionOf } from "../../domain/key-hash.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { PICO_HEADERS as NAMES, PICO_BINARY_BATCH_TYPE } from "../../wire/header-names.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { ProducerStamp } from "../core/stream-handle.ts";

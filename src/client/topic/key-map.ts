@@ -1,5 +1,5 @@
 /** Maps key hashes to the active segments of one version of a topic's layout. */
-import { type HashRange, partitionOf, rangeIndexOf } from "../../lib/key-hash.ts";
+import { type HashRange, partitionOf, rangeIndexOf } from "../../domain/key-hash.ts";
 import { malformed } from "../core/stream-error.ts";
 import type { TopicLayout } from "./layout.ts";
 

@@ -5,8 +5,8 @@
  * - A batch takes the free lane with the lowest number. Segments remember every id, so lanes open only when they are needed.
  */
 
+import { hashKeyless } from "../../domain/key-hash.ts";
 import { assert } from "../../lib/assert.ts";
-import { hashKeyless } from "../../lib/key-hash.ts";
 import { joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import { CLIENT_ATTEMPTS_MAX } from "../core/limits.ts";
 import type { RetryOptions } from "../core/retry.ts";

@@ -8,9 +8,9 @@
  * - In a Cloudflare Worker, the requests that wait for the producer send its batches in turns (see `producer/turns.ts`).
  */
 
+import { hashKey } from "../../domain/key-hash.ts";
+import { PRODUCER_ID_BYTES_MAX } from "../../domain/limits.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
-import { hashKey } from "../../lib/key-hash.ts";
-import { PRODUCER_ID_BYTES_MAX } from "../../lib/limits.ts";
 import { encodePicoNewRecord } from "../../wire/pico-binary-batch.ts";
 import { eitherSignal } from "../core/abort.ts";
 import { type ClientTimer, HAS_ISOLATED_REQUESTS } from "../core/environment.ts";

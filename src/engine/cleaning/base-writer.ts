@@ -8,11 +8,11 @@
  * - Cleaning uses the event loop for at most half of the time.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
+import type { TrafficMeter } from "../../domain/memory/memory-governor.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { isPicoError, type PicoError, unavailable } from "../../lib/errors.ts";
-import { KIB, MIB } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
-import type { TrafficMeter } from "../../lib/memory-governor.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { type Cleaning, DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import type { Engine } from "../engine.ts";
 import { type BlockCodec, inlineCodec } from "../objects/block-codec.ts";

@@ -7,11 +7,12 @@
  * - The record just below that end is never dropped. It may be the stream's last, which some Kafka programs wait for before they start.
  * - The batches cover every offset from the trim point to that end, so a missing object is never taken for a gap.
  */
+
+import type { TrafficMeter } from "../../domain/memory/memory-governor.ts";
 import type { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { KIB } from "../../lib/limits.ts";
-import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
+import { KIB } from "../../lib/units.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { COMPRESSIONS } from "../kafka-batch/compression.ts";
 import { unwrapBatch } from "../kafka-batch/wrapping.ts";

@@ -9,15 +9,16 @@
  * - The first error ends a round. No further delete is sent in it.
  */
 
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { DeleteOutcome, ObjectStore } from "../../io/storage/object-store.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import { objectKey } from "../../metadata/state/entries.ts";

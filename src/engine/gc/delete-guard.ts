@@ -12,12 +12,13 @@
  * - The guard sends no request to the store until a caller asks for a delete or a marker.
  */
 
+import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import type { DeleteFailure, ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { LOST_HISTORY } from "../../metadata/log/tailer.ts";

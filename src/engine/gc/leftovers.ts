@@ -1,7 +1,8 @@
 /** Frees the space of data objects that nothing needs, for a node that starts on a nearly full disk and cannot wait for the collector. */
+
+import { sameRegistration } from "../../domain/identity/registration.ts";
+import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
-import { sameRegistration } from "../../lib/identity/registration.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import type { DeleteGuard } from "./delete-guard.ts";

@@ -11,10 +11,10 @@
  * - If no trim is pending and there are no leftovers, no request is sent.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

@@ -2,7 +2,7 @@
 import { promisify } from "node:util";
 import { gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
 import { type Job, waitFor } from "../../lib/async/work-queue.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
 import { decompressLz4 } from "./lz4.ts";
 import { decompressSnappy } from "./snappy.ts";

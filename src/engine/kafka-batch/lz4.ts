@@ -4,7 +4,7 @@
 
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { decodeLz4Block } from "../../lib/lz4-block.ts";
+import { decodeLz4Block } from "../../lib/encoding/lz4-block.ts";
 import { expandsTooFar, undecodable } from "./batch-errors.ts";
 
 const FRAME_MAGIC = 0x184d2204;

@@ -1,8 +1,8 @@
 /** Checks the uncompressed records of a Kafka batch, and converts them to our stored form in one pass, with no object per record. */
 
+import { BATCH_HEADERS_MAX } from "../../domain/limits.ts";
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
 import { BATCH_BYTES_TARGET, type CreateTimes, PackedBatch, PackedRecords, RECORD_FRAMING_BYTES } from "../records/packed-records.ts";
 import { BatchError, tooLarge } from "./batch-errors.ts";
 import { TIMESTAMP_MS_MAX } from "./batch-format.ts";

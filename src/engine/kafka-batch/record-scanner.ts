@@ -5,9 +5,9 @@
  */
 
 import { isUtf8 } from "node:buffer";
-import { CLAIMED_SUBJECT_HEADER, isSubjectHeader, SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
+import { CLAIMED_SUBJECT_HEADER, isSubjectHeader, SUBJECT_HEADER } from "../../domain/auth/subject-header.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { type ByteWriter, utf8Decoder } from "../../lib/bytes.ts";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { BatchError } from "./batch-errors.ts";
 
 /** Up to this length, a loop is faster than creating a view to copy from. */

@@ -3,7 +3,7 @@ import { assert } from "../../lib/assert.ts";
 import { runInline, type Steps } from "../../lib/async/work-queue.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { PackedRecords, WrappedBatch } from "../records/packed-records.ts";
 import { encodePackedBatch, encodeWrappedBatch } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, RecordBatchView, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";

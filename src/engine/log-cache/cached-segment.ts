@@ -1,6 +1,7 @@
 /** WAL segments in the log cache, and the positions by which the cache's index refers to their bytes. */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { RecordBatchView } from "../records/record-batch-view.ts";
 import type { WalSegment } from "../wal/segment.ts";
 import { SEGMENT_HEADER_BYTES } from "../wal/segment-format.ts";

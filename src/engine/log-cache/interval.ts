@@ -2,8 +2,9 @@
  * The segments of a WAL between two upload cuts, and the streams that they change. An upload needs each stream's tail state
  * as of the cut. That state is captured here, so that no entry has to be decoded again.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { TailFold } from "../records/tail-fold.ts";
 import type { CachedSegment } from "./cached-segment.ts";
 import type { StreamChanges, StreamLog } from "./stream-log.ts";

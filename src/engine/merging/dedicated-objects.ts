@@ -6,8 +6,9 @@
  *
  * Invariant: an object that may hold the newest tail state of an existing stream is never reported as dead.
  */
+
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import { DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
 import type { ObjectEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";

@@ -7,7 +7,7 @@
  *
  * Shares overlap only while views differ. That wastes work but is safe, because `apply` accepts only the first merge of an object.
  */
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { ObjectEntry, RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";

@@ -9,18 +9,18 @@
  * - Merging uses the event loop for at most half of the time.
  */
 
+import type { MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
+import type { TrafficMeter } from "../../domain/memory/memory-governor.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
-import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
-import type { TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import { type Command, DEDICATED_LEVEL, type ObjectSummary } from "../../metadata/commands/command.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

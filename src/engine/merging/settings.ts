@@ -1,8 +1,9 @@
 /** Thresholds and resource limits of merging. Simulations and tests use smaller values. */
 
+import { OBJECT_BYTES_TARGET } from "../../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
-import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { BLOCK_BYTES_TARGET, DEDICATED_BYTES_MIN, INDEX_LEAF_BYTES } from "../objects/limits.ts";
 import type { GatherLimits } from "./dedicated-objects.ts";
 import type { MergeLimits } from "./plan.ts";

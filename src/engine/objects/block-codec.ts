@@ -1,9 +1,9 @@
 /** Compresses and decompresses the record blocks of data objects. A compressed block is one zstd frame. */
 import { promisify } from "node:util";
 import { zstdDecompress, zstdDecompressSync } from "node:zlib";
+import { zstdContentBytes } from "../../lib/encoding/zstd-frame.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { KIB } from "../../lib/limits.ts";
-import { zstdContentBytes } from "../../lib/zstd-frame.ts";
+import { KIB } from "../../lib/units.ts";
 import type { IndexEntry } from "./format.ts";
 import { COMPRESSED_BLOCK_BYTES_MAX } from "./limits.ts";
 

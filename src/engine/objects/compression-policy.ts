@@ -1,5 +1,5 @@
 /** Decides whether an upload or a merge compresses its blocks. */
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { FeatureSource } from "../../metadata/log/enable-feature.ts";
 import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";

@@ -1,5 +1,5 @@
 /** Limits and defaults of `engine/objects/`. */
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 
 /** Target sizes of a block and of an index leaf in a data object. */
 export const BLOCK_BYTES_TARGET = 64 * KIB;

@@ -2,7 +2,7 @@
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { ObjectSummary, RecordPosition } from "../../metadata/commands/command.ts";
 import type { BlockCompressor } from "./block-codec.ts";
 import { BlockSectionWriter } from "./block-section-writer.ts";

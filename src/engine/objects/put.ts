@@ -9,6 +9,8 @@
  *   if the commit's result was lost.
  */
 
+import { OBJECT_CREATE_MS_MAX } from "../../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
@@ -16,10 +18,9 @@ import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { MIB, OBJECT_CREATE_MS_MAX } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import type { ObjectSummary } from "../../metadata/commands/command.ts";
 import type { Metadata, Proposal } from "../../metadata/log/metadata.ts";
 import { objectKey } from "../../metadata/state/entries.ts";

@@ -5,7 +5,7 @@
  * Invariant: a record that is not needed now never will be. Trim points never decrease, a new fork inherits its source's
  * trim point, and a deleted stream cannot be forked. A stale result therefore only retains too much.
  */
-import { OFFSET_MAX } from "../../lib/limits.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { firstNeededOffset } from "../../metadata/state/file-export.ts";
 import { needsOwnRecords } from "../../metadata/state/final-export.ts";

@@ -2,7 +2,7 @@
  * Keeps the buffers of stored objects for the next ones. Reusing a buffer saves a page fault for every 4 KiB, which costs more than
  * filling the page. Several are kept, because dedicated objects are stored side by side.
  */
-import { OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+import { OBJECT_BYTES_TARGET } from "../../domain/limits.ts";
 import { freeBuffer } from "../../lib/memory.ts";
 
 /** Pages that are never written cost nothing, and the next object may be a little larger. */

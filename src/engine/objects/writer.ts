@@ -17,9 +17,10 @@
  * - A block is at most `BLOCK_BYTES_TARGET` long, unless it holds a single record, wrapped or sparse batch, or tail state.
  * - The object id is assigned last, by `seal`, so no ids need to be reserved before the number of objects is known.
  */
+
+import { OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { OBJECT_BYTES_TARGET, OFFSET_MAX } from "../../lib/limits.ts";
 import { compressionOf, SMALL_BATCH_BYTES } from "../kafka-batch/wrapping.ts";
 import { mergeRecordBatches } from "../records/record-batch.ts";
 import { BATCH_HEADER_BYTES, type RecordBatchView, RecordCursor, TIME_PREFIX_BYTES } from "../records/record-batch-view.ts";

@@ -9,9 +9,10 @@
  * - Unread prefetched bytes, including those in flight, never exceed `prefetchBytesMax`. They are less than half of the cache,
  *   so they are rarely evicted before they are used. Those that `expirePrefetched` has given up on count as ordinary entries.
  */
+
+import type { GarbageMeter } from "../../domain/memory/memory-governor.ts";
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import type { GarbageMeter } from "../../lib/memory-governor.ts";
 import { READ_AHEAD_BYTES_MAX } from "./limits.ts";
 
 /** The share of the block cache that read-ahead may take. While a block waits, as much is read and as much again is prefetched. */

@@ -3,6 +3,7 @@
  * to it, so corrupt bytes are never returned as data. Blocks are cached decompressed, and every limit on memory counts them so.
  */
 
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
@@ -11,7 +12,6 @@ import { concatBytes } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import { type BlockCodec, decompressBlock, inlineCodec } from "../objects/block-codec.ts";
 import { checkHead, DataObjectHead, headStart } from "../objects/footer.ts";

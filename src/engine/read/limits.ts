@@ -1,5 +1,5 @@
 /** Limits and defaults of `engine/read/`. */
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 
 /** How many data objects one search for a stream reads concurrently. */
 export const OBJECT_READS_MAX = 32;

@@ -9,11 +9,11 @@
  * first and the last is omitted.
  */
 
+import { PAGE_BYTES_MAX } from "../../domain/limits.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { ByteReader } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import { objectKey } from "../../metadata/state/entries.ts";
 import type { DataObjectHead } from "../objects/footer.ts";
 import { DIRECTORY_ENTRY_BYTES, findPart, IndexEntries, type IndexEntry, PART_COUNT_BYTES } from "../objects/format.ts";

@@ -2,8 +2,9 @@
  * Collects the slices of one page: consecutive records, up to a record limit and a byte limit. Empty records and headers count
  * as zero bytes but still cost time and memory, so framing has its own limit.
  */
+
+import { PAGE_FRAMING_BYTES_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
-import { PAGE_FRAMING_BYTES_MAX } from "../../lib/limits.ts";
 import type { Compression } from "../kafka-batch/compression.ts";
 import { compressionOf } from "../kafka-batch/wrapping.ts";
 import { firstRangeAbove, type OffsetRanges } from "../records/offset-ranges.ts";

@@ -6,9 +6,9 @@
  * such buffer is charged in full, however little of it is used, but only once for all the pages that share it.
  */
 
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { assert } from "../../lib/assert.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import type { PageSlice } from "./page-builder.ts";
 
 /** The memory that a cached page takes in addition to its bytes. */

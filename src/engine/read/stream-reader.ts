@@ -14,7 +14,7 @@
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

@@ -3,8 +3,8 @@
  * one decompression. Only durable batches are read, so a stream and an offset always name the same one.
  */
 
+import { AMPLE_BUDGETS } from "../../domain/memory/memory-budgets.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { AMPLE_BUDGETS } from "../../lib/memory-budgets.ts";
 import { unwrapBatch } from "../kafka-batch/wrapping.ts";
 import type { RecordBatchView } from "../records/record-batch-view.ts";
 

@@ -7,8 +7,9 @@
  *             u64 producer id, varint epoch, varint last used (ms since 1970), varint count of batches, oldest first; each:
  *             varint sequence of the first record, varint count of records, varint offset of the first record
  */
+
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../domain/limits.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../lib/limits.ts";
 
 /** Kafka's clients have at most this many batches in flight per partition. */
 const REMEMBERED_BATCHES_MAX = 5;

@@ -4,7 +4,7 @@
  * so keyed records for a topic must not be packed.
  */
 import { ByteWriter, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { NewRecord } from "./record.ts";
 
 /**

@@ -11,7 +11,7 @@ import {
   PRODUCER_SLOT_BYTES,
   PRODUCERS_MAX,
   SERVER_PRODUCERS_RESERVED,
-} from "../../lib/limits.ts";
+} from "../../domain/limits.ts";
 import type { ProducerState } from "./tail-state.ts";
 
 /** The producers with which a queue appends its schedules' ticks and its dead letters. */

@@ -44,10 +44,11 @@
  *
  * Returned values share memory with the source bytes and keep them alive. Copy anything that you retain.
  */
+
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
 import { ByteReader, decodeUtf8 } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { RecordHeader, StoredRecord } from "./record.ts";
 
 export const BATCH_HEADER_BYTES = 29;

@@ -17,9 +17,10 @@
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
+
+import type { HashRange } from "../../domain/key-hash.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { HashRange } from "../../lib/key-hash.ts";
 import { decodeKafkaProducers, encodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { decodeFinished, decodeTransactionState, encodeFinished, encodeTransactionState } from "./transaction-format.ts";

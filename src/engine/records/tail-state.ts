@@ -3,7 +3,7 @@
  * upload cut and in every data object that holds the stream, so it can always be rebuilt. Of two tail states, the one with
  * the higher change number is newer.
  */
-import type { HashRange } from "../../lib/key-hash.ts";
+import type { HashRange } from "../../domain/key-hash.ts";
 import type { KafkaProducers } from "./kafka-producers.ts";
 import type { FinishedTransactions, TransactionState } from "./transactions.ts";
 

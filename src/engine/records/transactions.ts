@@ -7,7 +7,7 @@
  * - A state is final below its stable offset: every later one says the same about those offsets.
  * - A producer has at most one open transaction, with a higher number than its last finished one.
  */
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../lib/limits.ts";
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../domain/limits.ts";
 import type { KafkaStamp } from "./kafka-producers.ts";
 import { mergeRanges, type OffsetRanges, RangeList, rangesFrom } from "./offset-ranges.ts";
 

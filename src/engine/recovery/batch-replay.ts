@@ -8,11 +8,11 @@
  * are, and the upload starts at the current committed position.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { WalInterval } from "../log-cache/interval.ts";
 import { LogCache } from "../log-cache/log-cache.ts";

@@ -12,10 +12,11 @@
  * Known limit: nothing shows what a stream has lost after its last surviving entry. It assigns those offsets again, unless they
  * were exported.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

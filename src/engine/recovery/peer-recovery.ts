@@ -10,12 +10,14 @@
  *
  * Known limit: two concurrent recoveries may hold an estimated 350 MiB.
  */
+
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { RECOVERY_END_MS } from "../../domain/limits.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { MIB, RECOVERY_END_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import { stopping } from "../objects/put.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal/wal-store.ts";

@@ -10,10 +10,10 @@
  * command is rejected until that position is the WAL's last number.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";

@@ -6,8 +6,9 @@
  * Any other recovery keeps the WAL whole until the registration has ended, because its first entries have the tail states. A drain that was
  * interrupted takes them from the data objects instead.
  */
+
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";

@@ -8,8 +8,9 @@
  * Known limit: prefetched segments that the recovery does not need stay in memory until it ends.
  * If the store loses durable segments between the prefetch and the fence, two recovering nodes may disagree on where the WAL ends.
  */
+
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { InvariantError } from "../../lib/assert.ts";
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { type PrefetchedWal, startPrefetch, type TakeoverOptions } from "./wal-takeover.ts";
 

@@ -19,14 +19,14 @@
  * the fence.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { SEGMENT_BYTES_DEFAULT } from "../../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import { assert } from "../../lib/assert.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { SEGMENT_BYTES_DEFAULT } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { cacheCostBytes } from "../log-cache/log-cache.ts";

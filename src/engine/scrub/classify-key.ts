@@ -6,7 +6,7 @@
  * newer database, a newer version or another application, so it is reported but never deleted.
  */
 
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
 import { type ObjectEntry, parseObjectKey } from "../../metadata/state/entries.ts";
 import { parsePayloadKey } from "../../metadata/state/payload-key.ts";

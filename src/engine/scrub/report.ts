@@ -1,5 +1,5 @@
 /** The request, progress and findings of a scrub. Lists are truncated, but counts are complete. */
-import { ADMIN_ITEMS_MAX } from "../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../domain/limits.ts";
 import type { KeyClassification, OrphanReason, UnexplainedReason } from "./classify-key.ts";
 
 export interface ScrubRequest {

@@ -1,6 +1,7 @@
 /** Schedules scrubs on the lease holder: one shortly after startup and then one per interval. In between it only reads the clock. */
+
+import { SCRUB_AGE_SECONDS_DEFAULT } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { SCRUB_AGE_SECONDS_DEFAULT } from "../../lib/limits.ts";
 import type { ScrubRequest } from "./report.ts";
 import type { Scrubber } from "./scrubber.ts";
 

@@ -14,16 +14,18 @@
  * - Memory is bounded by the ids of the live objects, `SCRUB_ORPHANS_MAX` orphans and one read of one object.
  */
 
+import type { ClaimCheck } from "../../domain/claim-check.ts";
+import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../../domain/limits.ts";
 import type { ListedObject, ListPage, ObjectStore } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
-import type { ClaimCheck } from "../../lib/claim-check.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { MIB, OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
+import { MIB } from "../../lib/units.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type ObjectEntry, objectKey } from "../../metadata/state/entries.ts";
 import { classifyKey, type KeyClassification } from "./classify-key.ts";

@@ -5,7 +5,7 @@
 import { concatBytes, utf8Encoder } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { checkHead, DataObjectHead, headStart, type ObjectIdentity } from "../objects/footer.ts";
 import { DATA_OBJECT_MAGIC, IndexEntries, type IndexEntry } from "../objects/format.ts";
 import { OBJECT_HEAD_READ_BYTES } from "../objects/limits.ts";

@@ -1,8 +1,8 @@
 /** Compares the payloads of one stream or topic with the records that refer to them. */
 
+import { type ClaimCheck, pathOfClaimCheck } from "../../domain/claim-check.ts";
 import { hashChunks, readChunks } from "../../io/storage/chunks.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
-import { type ClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
 import { isPicoError } from "../../lib/errors.ts";
 import { payloadsPrefix } from "../../metadata/state/payload-key.ts";
 import type { ScrubReport } from "./report.ts";

@@ -5,8 +5,9 @@
  * Known limit: the maximum also covers records that were trimmed, aborted or compacted away. If one of those has reached the time, the search
  * reads on from there until it finds a match.
  */
+
+import { WORK_SLICE_BYTES } from "../../lib/async/time-slicer.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { WORK_SLICE_BYTES } from "../../lib/limits.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { StreamReader } from "../read/stream-reader.ts";
 import { searchByTime } from "./time-search.ts";

@@ -15,7 +15,7 @@
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { ObjectReader } from "../read/object-reader.ts";
 import type { LocatedBatch, StreamReader } from "../read/stream-reader.ts";

@@ -11,10 +11,11 @@
  * - Rounds never overlap, and the committed position only increases.
  * - A stream's first entry after each cut carries its full tail state. Appends see a cut as soon as its segment is sealed.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { WalTrimmer } from "../gc/wal-trimmer.ts";
 import type { CachedSegment } from "../log-cache/cached-segment.ts";
 import { WalInterval } from "../log-cache/interval.ts";

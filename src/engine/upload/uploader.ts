@@ -14,6 +14,9 @@
  * - The objects of a failed attempt are abandoned, unless its commit may have been applied.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { OBJECT_BYTES_TARGET } from "../../domain/limits.ts";
+import type { MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { assert } from "../../lib/assert.ts";
@@ -21,13 +24,11 @@ import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { KIB, MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
-import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { DEDICATED_LEVEL } from "../../metadata/commands/command.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

@@ -5,7 +5,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { ByteWriter } from "../../lib/bytes.ts";
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { type WalPosition, WalSegment } from "./segment.ts";
 import { reserveSegmentHeader, SEGMENT_HEADER_BYTES } from "./segment-format.ts";
 

@@ -10,9 +10,10 @@
  * - Nothing is created before the command log has been read. A node that was fenced, or whose commands are lost too, stops there.
  * - A tombstone at one of these numbers stops the writer.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { describeSegment } from "./segment-format.ts";
 import type { WalReplicas, WalStore } from "./wal-store.ts";

@@ -25,11 +25,12 @@
  * The checksum comes first and is verified before any other field is trusted, including the version. A flipped bit
  * therefore always throws `corrupt`, and `incompatible` always means an intact segment from a newer release.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { SEGMENT_BYTES_MAX } from "../../domain/limits.ts";
 import { ByteReader, type ByteWriter } from "../../lib/bytes.ts";
 import { checksum64 } from "../../lib/checksum.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { SEGMENT_BYTES_MAX } from "../../lib/limits.ts";
 
 export const SEGMENT_HEADER_BYTES = 56;
 const TOMBSTONE_BODY_BYTES = 12;

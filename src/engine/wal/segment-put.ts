@@ -5,11 +5,12 @@
  * lost response needs no special handling, because the next create returns `exists` and a read shows whose bytes are
  * stored. A read that finds nothing decides nothing, and corrupt bytes are never attributed to another writer.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Random } from "../../lib/random.ts";
 import { POSTGRES_WAL_RETRY_MS_MAX, WAL_BAD_READS_MAX, WAL_RETRY_MS_MAX, WAL_RETRY_MS_MIN } from "./limits.ts";
 import type { WalRepair } from "./repair.ts";

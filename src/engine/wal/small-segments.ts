@@ -2,8 +2,9 @@
  * Reads the small segments of a WAL many at a time. A minute of light appends leaves thousands, and a request for each would take
  * seconds. This is only a shortcut: the caller reads each segment that it did not get by itself, and only that read shows a missing one.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StoredSegment, WalStore } from "./wal-store.ts";
 
 /** The most segments that one request asks for. */

@@ -5,9 +5,10 @@
  * registration. The acks are then held until a segment sent after that moment is confirmed: its number was free, so no
  * tombstone precedes it. A slow store alone must not stop appends, so a recently accepted heartbeat is also sufficient.
  */
+
+import { FENCE_SAFETY_MARGIN_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ageMs, type ClockReading } from "../../lib/clock-reading.ts";
-import { FENCE_SAFETY_MARGIN_MS } from "../../lib/limits.ts";
 
 export interface StaleAckGuardOptions {
   readonly clock: Clock;

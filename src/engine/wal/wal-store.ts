@@ -12,9 +12,9 @@
  * - Tombstones are stored like segments, and `trim` never deletes one.
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { TableBloat } from "../../io/sql/postgres/table-bloat.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 
 /**
  * The `upTo` that trims a whole WAL. Use it once the registration has ended, when it has a tombstone unless it ended
@@ -34,7 +34,7 @@ export interface WalReplicas {
   listSegments(registration: RegistrationName, above: number): Promise<readonly number[]>;
 }
 
-/** Small texts beside the WALs, which say that a registration belongs to a copy of the cluster (`node/backends/copy-marks.ts`). */
+/** Small texts beside the WALs, which say that a registration belongs to a copy of the cluster (`node/consistency/copy-marks.ts`). */
 export interface CopyMarks {
   /** Does nothing if the registration has a mark. */
   create(registration: RegistrationName, bytes: Uint8Array): Promise<unknown>;

@@ -6,7 +6,7 @@
  * - With a budget of writes per second, a segment also waits until the budget allows it. Up to a second's worth can be saved up,
  *   so a node that stays under its budget never waits.
  */
-import { KIB, MIB } from "../../lib/limits.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 
 /** A bucket is slow if its writes typically take this long. With a faster one, waiting would cost more time than it is worth. */
 export const SLOW_WRITE_MS = 10;

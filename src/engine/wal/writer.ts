@@ -29,14 +29,15 @@
  * - A fenced, failed or abandoned writer stops permanently: nothing more counts as durable, even if creates are still in
  *   flight, and all waiters are rejected.
  */
+
+import { fencedError } from "../../domain/identity/fenced-error.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
 import type { ByteWriter } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../lib/clock-reading.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { fencedError } from "../../lib/identity/fenced-error.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import { WAL_STALL_MS } from "./limits.ts";

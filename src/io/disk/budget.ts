@@ -11,7 +11,9 @@
  * - The *slack* stays free, so that small writes need not wait for the reserve to shrink.
  * - The backlog takes its size in the WAL, and again when it is uploaded.
  */
-import { MIB, OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
+
+import { OBJECT_BYTES_TARGET } from "../../domain/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { DiskContent, DiskUsage } from "./disk.ts";
 
 const MARGIN_BYTES = 16 * MIB;

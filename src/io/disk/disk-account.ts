@@ -7,8 +7,8 @@
  * - A disk that cannot be measured rejects nothing.
  */
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import { type DiskBudget, NO_DEMAND, planBudget, planReserve, type SpaceDemand, type WritePurpose } from "./budget.ts";
 import type { Disk, DiskUsage } from "./disk.ts";
 import { describeRemedy } from "./remedy.ts";

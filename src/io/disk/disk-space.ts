@@ -2,10 +2,12 @@
  * The space on a node's disks. Writers ask here first, so that new data stops while there is still space to delete old data (`budget.ts`).
  * Whatever is not on a local disk has no limit.
  */
+
+import { BACKLOG_BYTES_DEFAULT } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { BACKLOG_BYTES_DEFAULT, MIB } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import { NO_DEMAND, type SpaceDemand, type WritePurpose } from "./budget.ts";
 import type { Disk, DiskContent, DiskUsage } from "./disk.ts";
 import { DiskAccount, type DiskStats } from "./disk-account.ts";

@@ -1,8 +1,8 @@
 /** Disks on `node:fs`. */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { KIB, MIB } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { isPathMissing, withFileErrors } from "../storage/file/errors.ts";
 import type { Disk, DiskContent, DiskUsage } from "./disk.ts";
 

@@ -11,7 +11,7 @@
  *   effect. `insertBatch` is idempotent, so retrying it resolves an unknown outcome.
  * - All times come from the database's clock, in ms since 1970.
  */
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 
 /** One row of the command log: a batch of commands of one registration. */
 export interface LogRow {

@@ -1,6 +1,6 @@
 /** Reads and verifies objects that are too large to hold in memory. */
 import { PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import type { Digest, ObjectStore } from "./object-store.ts";
 
 const READ_CHUNK_BYTES = MIB;

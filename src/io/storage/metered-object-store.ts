@@ -2,8 +2,9 @@
  * Wraps an object store to record the count, latency and size of its calls, since each one costs money and time. It also logs
  * read outages. Failed creates and deletes are logged by the callers that retry them.
  */
+
+import { STORE_QUIET_PERIOD_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { STORE_QUIET_PERIOD_MS } from "../../lib/limits.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";

@@ -2,8 +2,9 @@
  * Validation of object keys. A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of
  * which is `.` or `..`. Keys are ASCII, so string order equals byte order.
  */
+
+import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../../lib/limits.ts";
 
 const OBJECT_KEY_BYTES_MAX = 512;
 

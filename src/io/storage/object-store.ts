@@ -14,8 +14,9 @@
  * - A key has at most 512 bytes and consists of `/`-separated segments of `[A-Za-z0-9._-]`, none of which is `.` or `..`.
  *   Callers must not use a key that is also a directory of another key (`a` and `a/b`), because some stores reject that.
  */
+
+import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../lib/limits.ts";
 
 export interface ListedObject {
   readonly key: string;

@@ -3,7 +3,13 @@
  * whichever comes first. Bytes alone underestimate many small entries, and steps alone underestimate a slow step.
  */
 import { type Clock, sleep } from "../clock.ts";
-import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../limits.ts";
+import { MIB } from "../units.ts";
+
+/** Long-running work yields to the event loop after this many bytes or steps, which take a millisecond or two. */
+export const WORK_SLICE_BYTES = 1 * MIB;
+export const WORK_SLICE_STEPS = 512;
+/** It also yields after this much time, because one step can be slow (walking thousands of forks, for example). */
+export const WORK_SLICE_MS = 10;
 
 /** Limits background work to half of the event loop's time: each slice is followed by a pause of the same length. */
 export interface Throttle {

@@ -4,8 +4,10 @@
  */
 import type { Clock } from "../clock.ts";
 import { messageOf } from "../errors.ts";
-import { PROBLEM_CHARACTERS_MAX } from "../limits.ts";
 import { boundedText } from "../plain-text.ts";
+
+/** Maximum length of each recorded warning or error, and of a loop's last error. */
+export const PROBLEM_CHARACTERS_MAX = 500;
 
 export interface LoopStats {
   /** Lower case with underscores; never changes. */

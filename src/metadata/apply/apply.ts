@@ -9,7 +9,7 @@
  * - Commands from an unknown, fenced or ended registration change nothing.
  * - Each batch of a registration takes effect once, even if the log contains it twice.
  */
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { MetadataState } from "../tables/state.ts";

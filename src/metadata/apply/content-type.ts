@@ -5,7 +5,7 @@
  * - A type changes at most once, from the default to another.
  * - All segments of a topic have its type. A fork has its own, so it keeps it when its source changes.
  */
-import { isDefaultType } from "../../lib/mime.ts";
+import { isDefaultType } from "../../lib/encoding/mime.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { ApplyContext } from "./context.ts";

@@ -6,7 +6,7 @@
  *   they were trimmed while the export was off. So no record is in two files.
  * - Turning the export on never makes a record needed again that was not (`firstNeededOffset`).
  */
-import { FILES_INTERVAL_MS_DEFAULT } from "../../lib/limits.ts";
+import { FILES_INTERVAL_MS_DEFAULT } from "../../domain/limits.ts";
 import type { Outcome } from "../commands/command.ts";
 import type { FilesChange } from "../commands/file-commands.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";

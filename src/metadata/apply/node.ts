@@ -8,8 +8,8 @@
  * - A registration ends only after its whole WAL is committed.
  */
 
-import { sameRegistration } from "../../lib/identity/registration.ts";
-import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../domain/limits.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry } from "../state/entries.ts";

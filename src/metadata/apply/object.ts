@@ -8,7 +8,7 @@
  *   failed node, sees a different position and is rejected.
  * - A command on several objects changes all of them or none.
  */
-import { sameRegistration } from "../../lib/identity/registration.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
 import { DEDICATED_LEVEL, type ObjectSummary, type Outcome } from "../commands/command.ts";
 import { supports } from "../commands/features.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";

@@ -7,7 +7,7 @@
  * - Release, acquire and hand-over preserve the deadline, so a change of owner never shortens a stream's lifetime.
  * - A transfer is pending until the target owns the stream, the transfer's deadline passes, or either node is gone.
  */
-import { sameRegistration } from "../../lib/identity/registration.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { RegistrationEntry, StreamEntry } from "../state/entries.ts";

@@ -6,7 +6,7 @@
  * - Only the owner of all parents seals them, and it becomes the owner of the children.
  * - A reshape never takes the number of segments above the maximum or below the minimum.
  */
-import type { HashRange } from "../../lib/key-hash.ts";
+import type { HashRange } from "../../domain/key-hash.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import type { SegmentEntry } from "../state/entries.ts";

@@ -10,8 +10,8 @@
  *   later.
  */
 
-import { sameRegistration } from "../../lib/identity/registration.ts";
-import { STREAM_IDS_PER_RESERVATION } from "../../lib/limits.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../domain/limits.ts";
 import type { ForkOrigin, Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { isCompacted, isProtected } from "../commands/stream-options.ts";

@@ -1,5 +1,5 @@
 /** Applies the commands about tokens. A token never changes: it is issued once, and removed once. */
-import { hasExpired } from "../../lib/auth/scope.ts";
+import { hasExpired } from "../../domain/auth/scope.ts";
 import type { Outcome } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { TOKENS_MAX } from "../commands/token-commands.ts";

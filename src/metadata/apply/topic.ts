@@ -7,9 +7,9 @@
  * - A sealed segment is removed only after its parents, and only when it has no records left to read or export, unless the topic is being deleted.
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { HASH_SPACE, type HashRange } from "../../domain/key-hash.ts";
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { HASH_SPACE, type HashRange } from "../../lib/key-hash.ts";
 import type { Outcome, StreamSettings } from "../commands/command.ts";
 import { type CommandOf, done, rejected } from "../commands/outcome.ts";
 import { changeRetention, withRetention } from "../commands/retention.ts";

@@ -33,7 +33,7 @@ import { TOPIC_COMMANDS } from "./topic-commands.ts";
 /** Where a registration's WAL is and whether another node can take it over by fencing. */
 export const WalLocation = struct({
   kind: enumeration("WAL kind", { local: 1, object: 2, postgres: 3 }),
-  /** Shown to operators, and used to determine which nodes share the WAL (`lib/identity/wal-identity.ts`). Contains no secrets. */
+  /** Shown to operators, and used to determine which nodes share the WAL (`domain/identity/wal-identity.ts`). Contains no secrets. */
   description: text,
 });
 export type WalLocation = ValueOf<typeof WalLocation>;

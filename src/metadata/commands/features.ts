@@ -5,8 +5,9 @@
  * A node states its command version when it registers. Once the log contains a command of some version, nodes with a lower one can no
  * longer register. A feature that stores data outside the log therefore needs a command too, which `enableFeature` proposes.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 
 /** `version` is the command version that introduced the feature, and is permanent. `label` names the feature in errors. */
 const FEATURES = {

@@ -11,9 +11,10 @@
  * | `changes` | for each field a flag, then the value if the field is present |
  * | `tagged` | for each field that is present its u8 tag and its value, then a 0. Tags are permanent, and are never reused |
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 
 export interface Codec<T> {
   write(writer: ByteWriter, value: T): void;

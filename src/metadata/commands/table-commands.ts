@@ -1,5 +1,5 @@
 /** The commands for typed columns and Iceberg tables. A scope is a plain stream or a whole topic. */
-import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../lib/typed-column.ts";
+import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../domain/typed-column.ts";
 import type { CommandDefinitions, CommandIn } from "./definition.ts";
 import { type Codec, enumeration, flag, list, optional, struct, text, type ValueOf, varint } from "./field-format.ts";
 

@@ -1,5 +1,5 @@
 /** The commands about tokens. No command holds a token's secret. */
-import type { Scope } from "../../lib/auth/scope.ts";
+import type { Scope } from "../../domain/auth/scope.ts";
 import type { CommandDefinitions } from "./definition.ts";
 import { type Codec, struct, text, type ValueOf } from "./field-format.ts";
 

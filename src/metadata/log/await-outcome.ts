@@ -1,7 +1,8 @@
 /** Keeps a request from waiting indefinitely for the database. */
+
+import { PROPOSAL_WAIT_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
 import type { Outcome } from "../commands/command.ts";
 import type { Proposal } from "./metadata.ts";
 

@@ -4,11 +4,12 @@
  * It is not enough that every live node supports the feature, because an older node could start a moment later and misread the data.
  * So a command of the feature's version goes into the log first. It changes nothing, except that older nodes can no longer register.
  */
+
+import { PROPOSAL_WAIT_MS } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { unavailable } from "../../lib/errors.ts";
-import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
 import type { Command } from "../commands/command.ts";
 import type { Feature } from "../commands/features.ts";
 import { hasFeature, labelOf, olderNodeError, olderNodeId, supports, versionOf } from "../commands/features.ts";

@@ -1,7 +1,7 @@
 /** The interface of the metadata log that other modules depend on. `../metadata-log.ts` implements it. */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { ClockReading } from "../../lib/clock-reading.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";

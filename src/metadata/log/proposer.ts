@@ -13,16 +13,17 @@
  * commands queue after them or are rejected, and the backlog fills up.
  */
 
+import { fencedError } from "../../domain/identity/fenced-error.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../domain/limits.ts";
 import type { BatchInsert, BatchOutcome, LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
-import { fencedError } from "../../lib/identity/fenced-error.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { COMMANDS_PER_BATCH_MAX, MIB, PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { DurationHistogram } from "../../lib/telemetry/duration-histogram.ts";
+import { MIB } from "../../lib/units.ts";
 import type { Command, Outcome } from "../commands/command.ts";
 import { BATCH_OVERHEAD_BYTES, encodeBatch, encodeCommand } from "../commands/command-format.ts";
 import { rejected } from "../commands/outcome.ts";

@@ -1,5 +1,5 @@
 /** Brings the view up to date before a response that any node gives from its own view. */
-import { sameRegistration } from "../../lib/identity/registration.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { Metadata } from "./metadata.ts";
 
 type ViewSource = Pick<Metadata, "view" | "registration" | "catchUp">;

@@ -8,10 +8,10 @@
  * - An error while decoding or applying a row stops the tailer permanently, and the state is not used again.
  */
 
+import { LOG_PAGE_ROWS } from "../../domain/limits.ts";
 import type { LogPage, LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { LOG_PAGE_ROWS } from "../../lib/limits.ts";
 import { apply, type CommandRow, isRepeat } from "../apply/apply.ts";
 import type { Outcome } from "../commands/command.ts";
 import { decodeBatch } from "../commands/command-format.ts";

@@ -5,8 +5,9 @@
  * within that range, so a slow reading (after a process pause, for example) does not degrade it. If the database clock jumps
  * relative to the monotonic clock, it is considered unsteady for a while and expiry pauses.
  */
+
+import { DATABASE_CLOCK_JUMP_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { DATABASE_CLOCK_JUMP_MS } from "../../lib/limits.ts";
 
 /** How long expiry pauses after the database's clock has jumped. */
 export const DATABASE_CLOCK_STEADY_MS = 60_000;

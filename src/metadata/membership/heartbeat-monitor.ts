@@ -6,10 +6,10 @@
  * Invariant: memory is bounded by the number of registrations that have not ended.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { HEARTBEAT_POLL_MS } from "../../domain/limits.ts";
 import type { Heartbeat, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_POLL_MS } from "../../lib/limits.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 import type { View } from "../state/view.ts";
 import { type HeartbeatObservation, type HeartbeatPoll, observe } from "./failure-detector.ts";

@@ -3,8 +3,8 @@
  * recovery and stepping down. Other builds may send more or fewer fields, so a missing or malformed field decodes as null.
  */
 
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { StateMark } from "./divergence-check.ts";
 import { decodeTraffic, encodeTraffic, type TrafficReport } from "./heartbeat-traffic.ts";
 

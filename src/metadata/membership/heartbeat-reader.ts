@@ -3,9 +3,9 @@
  * time bounds how long its sender can still rely on it.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import type { Heartbeat, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import { decodeLoad } from "./heartbeat-payload.ts";
 
 interface Sighting {

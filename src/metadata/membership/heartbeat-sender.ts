@@ -4,11 +4,11 @@
  * and the node must stop.
  */
 
+import { fencedError } from "../../domain/identity/fenced-error.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type ClockReading, readClocks } from "../../lib/clock-reading.ts";
-import { fencedError } from "../../lib/identity/fenced-error.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { DatabaseClock } from "./database-clock.ts";
 
 /** The data that a heartbeat carries in addition to its counter. */

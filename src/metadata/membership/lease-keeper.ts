@@ -6,10 +6,10 @@
  * The lease provides only liveness, not safety: every command that the holder proposes has a precondition.
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { Lease, SqlStore } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ageMs, NEVER_SENT, readClocks } from "../../lib/clock-reading.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { LEASE_TTL_MS } from "./limits.ts";
 
 export interface LeaseKeeperOptions {

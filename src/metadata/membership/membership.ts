@@ -3,13 +3,13 @@
  * (snapshots, truncation and maintenance).
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { FAST_HEARTBEAT_MS, HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { LogRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { assert } from "../../lib/assert.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { FAST_HEARTBEAT_MS, HEARTBEAT_POLL_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Command } from "../commands/command.ts";

@@ -14,11 +14,11 @@
  *   cannot restart the wait forever.
  */
 
+import { formatRegistration, sameRegistration } from "../../domain/identity/registration.ts";
+import { HEARTBEAT_TRUST_MS } from "../../domain/limits.ts";
 import type { Heartbeat, Presence, SqlStore } from "../../io/sql/sql-store.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
-import { formatRegistration, sameRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_TRUST_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { Addresses } from "../commands/command.ts";
 import type { RegistrationEntry } from "../state/entries.ts";

@@ -6,15 +6,17 @@
  * Garbage collection waits for `cover`, so every object that a restore from the mirror refers to still exists.
  */
 
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN } from "../../domain/limits.ts";
 import type { SqlStore } from "../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, MIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
+import { MIB } from "../../lib/units.ts";
 import { type GcHoldSource, isGcHeld } from "../log/gc-hold.ts";
 import type { View } from "../state/view.ts";
 import { LogMirror, MIRROR_CHUNKS_MAX } from "./log-mirror.ts";

@@ -10,11 +10,12 @@
  *   deletes are retried.
  */
 
+import { OBJECT_DELETE_KEYS_MAX } from "../../domain/limits.ts";
 import type { SnapshotHead, SnapshotRow, SqlStore } from "../../io/sql/sql-store.ts";
 import { type DeleteFailure, listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { equalBytes } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { MIB, OBJECT_DELETE_KEYS_MAX } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { RowSum } from "../state/state-hash.ts";
 import {
   checksumOf,

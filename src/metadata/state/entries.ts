@@ -3,7 +3,7 @@
  * Each is stored as one snapshot row (`state-format.ts`).
  */
 
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { Addresses, ForkOrigin, ObjectSummary, Outcome, StreamSettings, WalLocation } from "../commands/command.ts";
 import type { TokenDefinition } from "../commands/token-commands.ts";
 import type { CompactedBase } from "./compacted-base.ts";

@@ -5,9 +5,9 @@
  * minute, by this node's monotonic clock. A newly seen node counts as live for a minute, even without a heartbeat.
  */
 
+import { formatRegistration } from "../../domain/identity/registration.ts";
 import type { Heartbeat } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { formatRegistration } from "../../lib/identity/registration.ts";
 import type { View } from "./view.ts";
 
 /** A node whose heartbeat has stalled for this long no longer holds back truncation. */

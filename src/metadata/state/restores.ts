@@ -8,8 +8,8 @@
  * restore from a rehearsal makes an ordinary copy.
  */
 
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { RESTORE_WAL } from "../../lib/identity/wal-identity.ts";
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { RESTORE_WAL } from "../../domain/identity/wal-identity.ts";
 import { supports } from "../commands/features.ts";
 import type { RegistrationEntry } from "./entries.ts";
 import type { View } from "./view.ts";

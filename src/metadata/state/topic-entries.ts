@@ -2,7 +2,7 @@
  * A topic's entries in the metadata state. The topic's own entry lists only its active segments. Each segment is a stream with a
  * hidden name, whose entry also holds its range, parents and seal, so a long history makes no row larger.
  */
-import type { HashRange } from "../../lib/key-hash.ts";
+import type { HashRange } from "../../domain/key-hash.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import type { ReshapeAction, Scaling } from "../commands/topic-commands.ts";
 import type { TableExport } from "./table-export.ts";

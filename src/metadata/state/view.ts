@@ -2,7 +2,7 @@
  * Read-only, in-memory queries over the metadata state, independent of its layout. The returned entries are immutable; the view
  * itself always reflects the latest applied row. Two lookups of a stream may return equal but distinct entries.
  */
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, SegmentEntry, StreamEntry, TokenEntry } from "./entries.ts";
 import type { PayloadScopeEntry } from "./payload-scope.ts";
 import type { TopicEntry } from "./topic-entries.ts";

@@ -9,8 +9,9 @@
  *
  * Known limit: ended registrations are never pruned.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { RegistrationEntry } from "../state/entries.ts";
 
 interface Slot {

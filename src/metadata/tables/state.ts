@@ -10,9 +10,10 @@
  * - A stream's trim point never decreases, and its owner is a known registration.
  * - Every change to a row is reported to the hash and the dirty set before it is made.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { OFFSET_MAX } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { OFFSET_MAX } from "../../lib/limits.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { DirtyRows } from "../state/dirty-rows.ts";
 import type { NodeEntry, ObjectEntry, RegistrationEntry, StreamEntry, TokenEntry } from "../state/entries.ts";

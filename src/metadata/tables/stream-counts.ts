@@ -4,8 +4,8 @@
  * each source, and the stream of each compacted base.
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { isCompacted } from "../commands/stream-options.ts";
 import type { StreamEntry } from "../state/entries.ts";
 import { needsOwnRecords } from "../state/final-export.ts";

@@ -4,9 +4,10 @@
  *
  * Invariant: a name belongs to at most one stream, and the name index and the counts hold exactly the current entries.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { assert } from "../../lib/assert.ts";
 import { PagedIdMap } from "../../lib/collections/paged-id-map.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { StreamSettings } from "../commands/command.ts";
 import { isHiddenStream, type StreamEntry } from "../state/entries.ts";
 import { NameIndex } from "./name-index.ts";

@@ -10,7 +10,7 @@ import { probeObjectStore, type UndeletedProbe } from "../../io/storage/object-s
 import type { BucketSettings } from "../../io/storage/s3/bucket-settings.ts";
 import type { S3ObjectStore } from "../../io/storage/s3/s3-object-store.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { type RetryDeps, retryAtStartup } from "./startup-retry.ts";
+import { type RetryDeps, retryAtStartup } from "../retries/startup-retry.ts";
 
 export interface BucketCheckDeps extends RetryDeps {
   readonly store: S3ObjectStore;

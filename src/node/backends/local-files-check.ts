@@ -1,10 +1,10 @@
 /** The checks of a node's own files that come before it opens anything. */
 import { dirname, join } from "node:path";
+import { sameRegistration } from "../../domain/identity/registration.ts";
 import { ReadOnlySqliteSource } from "../../io/sql/sqlite/read-only-source.ts";
 import { findUnwritable, ownUserName } from "../../io/storage/file/ownership.ts";
 import { isMissingOrEmpty, isSameFile } from "../../io/storage/file/path-info.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { sameRegistration } from "../../lib/identity/registration.ts";
 import { decodeBatch } from "../../metadata/commands/command-format.ts";
 import type { Settings } from "../config/settings.ts";
 

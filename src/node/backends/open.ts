@@ -22,17 +22,17 @@ import { systemClock } from "../../lib/clock.ts";
 import { systemRandom } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { MetadataSettings, Settings, StorageSettings } from "../config/settings.ts";
-import { awaitDatabase } from "./await-database.ts";
+import { assertDatabaseNotMissing } from "../consistency/missing-database.ts";
+import { LocalFiles } from "../consistency/moved-files.ts";
+import { awaitDatabase } from "../retries/await-database.ts";
+import type { RetryDeps } from "../retries/startup-retry.ts";
 import { checkBucket } from "./bucket-check.ts";
 import { openDiskSpace } from "./disks.ts";
 import { defaultFilesRoot, LazyFileStore } from "./file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, type IncarnationLock, NO_INCARNATION_LOCK } from "./incarnation-lock.ts";
 import { assertMayWrite, checkIgnoredDatabase } from "./local-files-check.ts";
-import { assertDatabaseNotMissing } from "./missing-database.ts";
-import { LocalFiles } from "./moved-files.ts";
 import { NodeIdLock } from "./node-id-lock.ts";
 import { openPostgresWal } from "./postgres-wal.ts";
-import type { RetryDeps } from "./startup-retry.ts";
 
 /** Where a node keeps its state. */
 export interface Backends {

@@ -1,15 +1,15 @@
 /** Opens a WAL in Postgres. */
 
+import { postgresWalLocation, withWalIdentity } from "../../domain/identity/wal-identity.ts";
 import type { WalStore } from "../../engine/wal/wal-store.ts";
 import { type DurabilityRisk, describeUnsafeWal } from "../../io/sql/postgres/durability.ts";
 import type { PostgresSegmentTable } from "../../io/sql/postgres/segment-table.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { postgresWalLocation, withWalIdentity } from "../../lib/identity/wal-identity.ts";
 import type { WalSettings } from "../config/settings.ts";
-import { awaitDatabase } from "./await-database.ts";
-import type { ListedWal } from "./consistency-check.ts";
-import type { RetryDeps } from "./startup-retry.ts";
+import type { ListedWal } from "../consistency/consistency-check.ts";
+import { awaitDatabase } from "../retries/await-database.ts";
+import type { RetryDeps } from "../retries/startup-retry.ts";
 
 type PostgresWalSettings = Extract<WalSettings, { kind: "postgres" }>;
 

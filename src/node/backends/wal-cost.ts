@@ -1,7 +1,7 @@
 /** Tells the operator if a WAL in a bucket makes many billed requests for little data. */
 import { type Clock, sleep } from "../../lib/clock.ts";
-import { MIB } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { MIB } from "../../lib/units.ts";
 import type { Settings } from "../config/settings.ts";
 
 const PUTS_PER_SECOND_MAX = 10;

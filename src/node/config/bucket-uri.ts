@@ -4,8 +4,10 @@
  * The id identifies the bucket and is a signed 16-bit integer. It is optional for the `s3` scheme. Parameters are not
  * percent-decoded, and the first occurrence of a name wins. Only `s3` checks for unknown names.
  */
+
+import { SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENTS_IN_FLIGHT_LOCAL, SEGMENTS_IN_FLIGHT_OBJECT } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MIB, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENTS_IN_FLIGHT_LOCAL, SEGMENTS_IN_FLIGHT_OBJECT } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { POSTGRES_CONNECTIONS_MAX } from "./limits.ts";
 
 /** Default number of concurrent segment writes to a Postgres WAL. */

@@ -1,5 +1,5 @@
 /** Limits and defaults of `config/`. */
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 
 /** A Durable Streams catch-up response ends with the record that reaches this size, unless `--max-chunk-size` is given. */
 export const CATCH_UP_BYTES = 16 * MIB;

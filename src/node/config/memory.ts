@@ -1,8 +1,8 @@
 /** What a node's start and `pico doctor` say about its memory. */
 
+import { AMPLE_MEMORY_BYTES, MEMORY_BYTES_MIN } from "../../domain/memory/memory-budgets.ts";
 import type { MemoryLimit } from "../../io/memory-limit.ts";
 import { formatBytes } from "../../lib/format-count.ts";
-import { AMPLE_MEMORY_BYTES, MEMORY_BYTES_MIN } from "../../lib/memory-budgets.ts";
 import type { LogFields } from "../../lib/telemetry/log.ts";
 import { backlogBytesOf, budgetsOf, type Settings } from "./settings.ts";
 

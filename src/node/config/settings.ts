@@ -4,15 +4,15 @@
  */
 
 import { dirname, join } from "node:path";
+import type { Token } from "../../domain/auth/token-format.ts";
+import { AMPLE_BUDGETS, budgetsFor, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { MemoryLimit } from "../../io/memory-limit.ts";
 import type { RegistryConfig } from "../../io/registry-connection.ts";
 import { formatPostgresLocation, type PostgresConfig } from "../../io/sql/postgres/config.ts";
 import { containsPath } from "../../io/storage/file/paths.ts";
 import type { S3Config } from "../../io/storage/s3/transport/config.ts";
 import type { TlsSettings } from "../../io/tls/sources.ts";
-import type { Token } from "../../lib/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { AMPLE_BUDGETS, budgetsFor, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { LogFormat, LogLevel } from "../../lib/telemetry/log.ts";
 import type { OutboxSettings } from "../../services/outbox/rounds.ts";
 import type { RoutingMode } from "../../services/ownership/router.ts";

@@ -3,13 +3,13 @@
  * the object store. They are created before the node registers, and write nothing until then.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import { Engine } from "../../engine/engine.ts";
 import { DeleteGuard } from "../../engine/gc/delete-guard.ts";
 import { BlockCache } from "../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../engine/read/object-reader.ts";
 import { Uploader } from "../../engine/upload/uploader.ts";
 import { DiskSpace } from "../../io/disk/disk-space.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { MetadataLog } from "../../metadata/metadata-log.ts";
 import { Mirror } from "../../metadata/mirror/mirror.ts";
 import { CountedStore } from "../../services/ownership/step-down/counted-store.ts";

@@ -1,7 +1,8 @@
 /** Measures a serving node's disks every second, and tells their budgets what the node has stored. */
+
+import { OBJECT_BYTES_TARGET } from "../../domain/limits.ts";
 import type { SpaceDemand } from "../../io/disk/budget.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
-import { OBJECT_BYTES_TARGET } from "../../lib/limits.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import { firstNeededOffset } from "../../metadata/state/file-export.ts";

@@ -1,7 +1,8 @@
 /** The last steps of a graceful stop, once everything is uploaded and no stream is served. */
+
+import { PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../domain/limits.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { PROPOSAL_RETRY_MAX_MS, PROPOSAL_RETRY_MIN_MS } from "../../lib/limits.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";
 import type { Streams } from "../../services/streams/service/streams.ts";

@@ -11,14 +11,14 @@
  * it during a database outage that it would otherwise survive.
  */
 
+import { fencedError } from "../../domain/identity/fenced-error.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { ObjectStore } from "../../io/storage/object-store.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { ageMs } from "../../lib/clock-reading.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { fencedError } from "../../lib/identity/fenced-error.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import type { NodeContext } from "./components.ts";
 import { canBeTakenOver } from "./options.ts";

@@ -8,13 +8,14 @@
  *
  * An address that a registration has recorded needs no confirmation, because a node has passed this check there.
  */
+
+import { otherAddressOf } from "../../domain/identity/wal-identity.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { otherAddressOf } from "../../lib/identity/wal-identity.ts";
 import { awaitHeartbeatStall, type PredecessorMonitorDeps } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { emptyPeerMessage } from "../../services/ownership/peer-channel.ts";
-import type { Obstacle } from "../backends/obstacles.ts";
+import type { Obstacle } from "../consistency/obstacles.ts";
 import type { NodeContext } from "./components.ts";
 
 /** How long a recorded node has to respond. */

@@ -13,6 +13,8 @@
  * fences itself.
  */
 
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import { cleaningLimitsFor } from "../../engine/cleaning/base-writer.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { BlockCache } from "../../engine/read/block-cache.ts";
@@ -23,8 +25,6 @@ import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { sharedAbortController } from "../../lib/async/shared-abort.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError, unavailable } from "../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Addresses } from "../../metadata/commands/command.ts";
 import { isLostHistory } from "../../metadata/log/tailer.ts";
@@ -69,7 +69,7 @@ import { Subscriptions } from "../../services/subscriptions/subscriptions.ts";
 import { Autoscaler } from "../../services/topics/policy/autoscaler.ts";
 import { Topics } from "../../services/topics/service/topics.ts";
 import { Transactions } from "../../services/transactions/transactions.ts";
-import { findCopyWarning } from "../backends/copy-warnings.ts";
+import { findCopyWarning } from "../consistency/copy-warnings.ts";
 import { createComponents, type NodeContext } from "./components.ts";
 import { endRegistration } from "./end-registration.ts";
 import { createFenceNoticeWatch } from "./fence-notice.ts";

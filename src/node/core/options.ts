@@ -1,5 +1,7 @@
 /** What a node is given: its settings, and its interfaces to the outside world. */
 
+import type { Token } from "../../domain/auth/token-format.ts";
+import type { GarbageMeter, TrafficMeter } from "../../domain/memory/memory-governor.ts";
 import type { CleaningLimits } from "../../engine/cleaning/base-writer.ts";
 import type { EngineSettings } from "../../engine/engine.ts";
 import type { MergeSettings } from "../../engine/merging/settings.ts";
@@ -7,9 +9,7 @@ import type { BlockCodec } from "../../engine/objects/block-codec.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import type { PortProbe } from "../../io/port-probe.ts";
 import type { RegistryConnection } from "../../io/registry-connection.ts";
-import type { Token } from "../../lib/auth/token-format.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { GarbageMeter, TrafficMeter } from "../../lib/memory-governor.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";

@@ -2,9 +2,10 @@
  * Stores a marker while a node cannot reach its database. The outage may end in a failover to a standby that lacks commands. A running
  * node would notice that, but one that is restarted in the meantime has only the markers to compare the log with.
  */
+
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { ageMs } from "../../lib/clock-reading.ts";
-import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";
 import type { NodeContext } from "./components.ts";
 

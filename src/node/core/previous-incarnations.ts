@@ -6,14 +6,14 @@
  * start.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { HEARTBEAT_POLL_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../domain/limits.ts";
 import type { TailState } from "../../engine/records/tail-state.ts";
 import { logLostSegments } from "../../engine/recovery/hole-bridge.ts";
 import { type RecoveryProgress, SelfRecovery } from "../../engine/recovery/self-recovery.ts";
 import { WalDrain } from "../../engine/recovery/wal-drain.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_POLL_MS, RECOVERY_END_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../lib/limits.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { initialTailState } from "../../services/streams/sessions/session-table.ts";

@@ -4,16 +4,16 @@
  * heartbeats.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Addresses, Outcome } from "../../metadata/commands/command.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import { persistedSlots } from "../../metadata/membership/persisted-slots.ts";
 import { awaitHeartbeatStall, predecessorAliveError, probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { bootstrapCommands } from "../../services/auth/bootstrap.ts";
-import { markStore } from "../backends/copy-marks.ts";
-import { tieStoreToDatabase } from "../backends/first-marker.ts";
+import { markStore } from "../consistency/copy-marks.ts";
+import { tieStoreToDatabase } from "../consistency/first-marker.ts";
 import { recreateRegistrations } from "../ops/restore/registrations.ts";
 import { assertNodeIdFree, NodeIdTakenError } from "./automatic-id.ts";
 import type { NodeContext } from "./components.ts";

@@ -17,9 +17,9 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
 import { awaitHeartbeatStall } from "../../metadata/membership/predecessor-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
-import { hasWalLocation, type ListedWal, startRefusal } from "../backends/consistency-check.ts";
-import { nodeMarkerPrefix } from "../backends/first-marker.ts";
-import type { Obstacle } from "../backends/obstacles.ts";
+import { hasWalLocation, type ListedWal, startRefusal } from "../consistency/consistency-check.ts";
+import { nodeMarkerPrefix } from "../consistency/first-marker.ts";
+import type { Obstacle } from "../consistency/obstacles.ts";
 import type { NodeContext } from "./components.ts";
 
 /** The content is for operators who come across the object; no program reads it. */

@@ -1,10 +1,10 @@
 /** The checks before a node registers. They find every obstacle first, and then refuse the start once, or log what it accepts. */
 import { isPicoError } from "../../lib/errors.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
-import { findStoreObstacles, hasWalLocation, startRefusal } from "../backends/consistency-check.ts";
-import { acceptMissingObjects } from "../backends/missing-objects.ts";
-import { describeAccepted, type Obstacle, ORPHANS_ADVICE } from "../backends/obstacles.ts";
-import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../backends/wal-holes.ts";
+import { findStoreObstacles, hasWalLocation, startRefusal } from "../consistency/consistency-check.ts";
+import { acceptMissingObjects } from "../consistency/missing-objects.ts";
+import { describeAccepted, type Obstacle, ORPHANS_ADVICE } from "../consistency/obstacles.ts";
+import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../consistency/wal-holes.ts";
 import { findPossibleClone } from "./moved-database.ts";
 import { awaitPredecessor, type RegistrationDeps } from "./registration.ts";
 import { acceptUnsharedStores, findUnsharedStores } from "./shared-store-check.ts";

@@ -14,18 +14,18 @@
  * work. Meanwhile reads are served from the replayed WAL, if its lock proves that no other process is writing to it.
  */
 
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../../domain/limits.ts";
 import { deleteLeftoverObjects } from "../../engine/gc/leftovers.ts";
 import { type RetryPolicy, retry } from "../../lib/async/retry.ts";
 import { sleep } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { START_RETRY_MS_MAX, START_RETRY_MS_MIN } from "../../lib/limits.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import type { Addresses } from "../../metadata/commands/command.ts";
 import { postNotice } from "../../metadata/log/notices.ts";
 import { LOSS_WAIT_MS, lossNoticeName, servesAfterLossAtMs } from "../../services/coordination/history-break.ts";
-import { markRun } from "../backends/copy-marks.ts";
+import { markRun } from "../consistency/copy-marks.ts";
 import type { NodeContext } from "./components.ts";
 import { replaceLostMarkers } from "./lost-history.ts";
 import { PreviousIncarnations } from "./previous-incarnations.ts";

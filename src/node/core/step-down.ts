@@ -1,9 +1,9 @@
 /** Wires up the watch that detects that this node alone has lost the store, and hands over its streams if it has. */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { ALL_NUMBERS } from "../../engine/wal/wal-store.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { canTakeOver } from "../../services/ownership/failover-plan.ts";
 import { StoreWatch } from "../../services/ownership/step-down/store-watch.ts";
 import type { NodeContext } from "./components.ts";

@@ -6,14 +6,14 @@
  * streams return 503 until that node starts.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { followMove } from "../../domain/identity/wal-identity.ts";
+import { OWNERSHIP_CHECK_VALID_MS } from "../../domain/limits.ts";
 import { warmCache } from "../../engine/recovery/cache-warming.ts";
 import { type RecoveredWal, type RecoveryAttempt, recoverPeer } from "../../engine/recovery/peer-recovery.ts";
 import { WalPrefetcher } from "../../engine/recovery/wal-prefetch.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { followMove } from "../../lib/identity/wal-identity.ts";
-import { OWNERSHIP_CHECK_VALID_MS } from "../../lib/limits.ts";
 import { isTransientError } from "../../lib/transient-error.ts";
 import { lastReportedDurableNumber } from "../../metadata/membership/heartbeat-payload.ts";
 import { ExitWatch } from "../../services/ownership/exit-watch.ts";

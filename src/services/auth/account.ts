@@ -3,7 +3,7 @@
  * and a stored token's is its issuer, if that has limits. Everything is checked against, and charged to, the whole chain.
  */
 import { hash } from "node:crypto";
-import type { LimitName, TokenLimits } from "../../lib/auth/token-limits.ts";
+import type { LimitName, TokenLimits } from "../../domain/auth/token-limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Holder } from "../../lib/fair-shares.ts";

@@ -2,8 +2,8 @@
  * The accounts of a node's tokens. An account is found by its token's id, limits and issuers, so a token that is issued again with
  * the same limits continues its account. The account of a revoked issuer lasts as long as the tokens that count against it.
  */
-import type { LimitedIssuer } from "../../lib/auth/scope.ts";
-import { LIMIT_NAMES, type LimitName, type TokenLimits } from "../../lib/auth/token-limits.ts";
+import type { LimitedIssuer } from "../../domain/auth/scope.ts";
+import { LIMIT_NAMES, type LimitName, type TokenLimits } from "../../domain/auth/token-limits.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";

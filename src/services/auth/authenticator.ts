@@ -2,8 +2,8 @@
  * Turns credentials into grants, from this node's view. A credential is verified once; after that a check is two lookups in memory.
  * No check sends the database a request, not even for an unknown token.
  */
-import { type Audience, ROOT_SCOPE, type Scope } from "../../lib/auth/scope.ts";
-import { parseToken } from "../../lib/auth/token-format.ts";
+import { type Audience, ROOT_SCOPE, type Scope } from "../../domain/auth/scope.ts";
+import { parseToken } from "../../domain/auth/token-format.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";

@@ -1,6 +1,6 @@
 /** The bootstrap token is stored by the row that registers the node, so a node that is ready accepts it. */
-import { ROOT_SCOPE } from "../../lib/auth/scope.ts";
-import type { Token } from "../../lib/auth/token-format.ts";
+import { ROOT_SCOPE } from "../../domain/auth/scope.ts";
+import type { Token } from "../../domain/auth/token-format.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { Command } from "../../metadata/commands/command.ts";
 import type { View } from "../../metadata/state/view.ts";

@@ -1,5 +1,5 @@
 /** What one credential may do: the result of authentication, against which a request is authorized. A check reads only memory. */
-import { hasExpired, type Permission, type Scope } from "../../lib/auth/scope.ts";
+import { hasExpired, type Permission, type Scope } from "../../domain/auth/scope.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import type { Account } from "./account.ts";

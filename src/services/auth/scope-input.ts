@@ -1,8 +1,8 @@
 /** Turns the id and the scope that a client sent into checked values. */
 
-import { AUDIENCES, type GroupFlags, type Matcher, type Scope, type ScopeInput } from "../../lib/auth/scope.ts";
-import { TOKEN_ID_BYTES_MAX } from "../../lib/auth/token-format.ts";
-import { inheritLimits } from "../../lib/auth/token-limits.ts";
+import { AUDIENCES, type GroupFlags, type Matcher, type Scope, type ScopeInput } from "../../domain/auth/scope.ts";
+import { TOKEN_ID_BYTES_MAX } from "../../domain/auth/token-format.ts";
+import { inheritLimits } from "../../domain/auth/token-limits.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 import { permissionsOf } from "./scope-rules.ts";

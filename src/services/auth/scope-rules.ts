@@ -1,7 +1,7 @@
 /** What a scope allows, and whether one scope lies within another. */
 
-import { type Matcher, OPERATION_GROUPS, type OperationGroup, type Permission, type Scope } from "../../lib/auth/scope.ts";
-import { findHigherLimit } from "../../lib/auth/token-limits.ts";
+import { type Matcher, OPERATION_GROUPS, type OperationGroup, type Permission, type Scope } from "../../domain/auth/scope.ts";
+import { findHigherLimit } from "../../domain/auth/token-limits.ts";
 
 export const GROUP_NAMES = Object.keys(OPERATION_GROUPS) as readonly OperationGroup[];
 const ACCESS_KINDS = ["read", "write"] as const;

@@ -5,8 +5,8 @@
 
 import { createHmac } from "node:crypto";
 import { decodeProtectedHeader, errors, jwtVerify, SignJWT } from "jose";
-import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
-import type { TokenLimits } from "../../lib/auth/token-limits.ts";
+import type { Audience, Matcher, Permission } from "../../domain/auth/scope.ts";
+import type { TokenLimits } from "../../domain/auth/token-limits.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 
 const ALGORITHM = "HS256";

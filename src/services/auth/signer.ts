@@ -1,7 +1,7 @@
 /** Makes signed tokens on behalf of a stored one. The tokens are not stored. */
 
-import type { Audience, Matcher, Permission } from "../../lib/auth/scope.ts";
-import { findHigherLimit, inheritLimits, type TokenLimits } from "../../lib/auth/token-limits.ts";
+import type { Audience, Matcher, Permission } from "../../domain/auth/scope.ts";
+import { findHigherLimit, inheritLimits, type TokenLimits } from "../../domain/auth/token-limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Authenticator } from "./authenticator.ts";
 import type { Grant } from "./grant.ts";

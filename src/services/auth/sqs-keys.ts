@@ -3,7 +3,7 @@
  * of a token is stored. So the secret key is derived, like that of signed tokens: nothing is stored, and it ends with the token.
  */
 import { createHmac } from "node:crypto";
-import type { Audience } from "../../lib/auth/scope.ts";
+import type { Audience } from "../../domain/auth/scope.ts";
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import type { TokenEntry } from "../../metadata/state/entries.ts";
 

@@ -1,11 +1,12 @@
 /** Stamps the subject of a signed token on records. Every path from a client's bytes to a stream passes through here, except Kafka's. */
+
+import { CLAIMED_SUBJECT_HEADER, isSubjectHeader, SUBJECT_HEADER } from "../../domain/auth/subject-header.ts";
+import { BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { type NewRecords, PackedRecords } from "../../engine/records/packed-records.ts";
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { assert } from "../../lib/assert.ts";
-import { CLAIMED_SUBJECT_HEADER, isSubjectHeader, SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { ByteReader, utf8Encoder } from "../../lib/bytes.ts";
 import { invalidBody } from "../../lib/errors.ts";
-import { BATCH_RECORDS_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 
 /** Renames any subject header that the records have, and adds one with `subject` unless that is null. Throws `bad_request`. */
 export function stampSubject<Sent extends NewRecord>(records: readonly Sent[], subject: string | null): readonly Sent[] {

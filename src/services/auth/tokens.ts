@@ -1,7 +1,8 @@
 /** Issues, lists and revokes stored tokens, and removes expired ones. Any node can. A null `caller` means that auth is off. */
+
+import { hasExpired, type ScopeInput } from "../../domain/auth/scope.ts";
+import { formatToken, generateToken } from "../../domain/auth/token-format.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
-import { hasExpired, type ScopeInput } from "../../lib/auth/scope.ts";
-import { formatToken, generateToken } from "../../lib/auth/token-format.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";

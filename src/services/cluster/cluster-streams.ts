@@ -2,14 +2,15 @@
  * Reads and writes streams and topics, whichever nodes own them. `StreamService` serves only this node's streams, because a client can
  * be redirected. A coordinator cannot: a queue on node 1 may read a topic on nodes 2 and 3, and append its dead letters on node 4.
  */
+
+import { decodeClaimCheck, pathOfClaimCheck } from "../../domain/claim-check.ts";
+import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
 import { assert } from "../../lib/assert.ts";
-import { decodeClaimCheck, pathOfClaimCheck } from "../../lib/claim-check.ts";
+import { OCTET_STREAM } from "../../lib/encoding/mime.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { sameRegistration } from "../../lib/identity/registration.ts";
-import { MIB } from "../../lib/limits.ts";
-import { OCTET_STREAM } from "../../lib/mime.ts";
+import { MIB } from "../../lib/units.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

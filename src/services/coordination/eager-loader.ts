@@ -3,11 +3,11 @@
  * those whose streams this node owns, and acquires the unowned ones.
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";

@@ -5,7 +5,7 @@
  * A restore shows by its registration. A loss that an operator has accepted shows by a notice, whose creation ends all running
  * coordinators, so that each asks again when it is loaded. A copy that other tools have made looks like a crash of all nodes.
  */
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { lastRestore } from "../../metadata/state/restores.ts";
 import type { View } from "../../metadata/state/view.ts";

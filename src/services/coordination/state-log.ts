@@ -5,10 +5,12 @@
  *
  * A record is a JSON object with the `version` of its format. The store's checksums cover the bytes, so only the version is checked.
  */
+
+import { PAGE_BYTES_MAX } from "../../domain/limits.ts";
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { KIB, PAGE_BYTES_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { KIB } from "../../lib/units.ts";
 import type { Precondition, ReadPage, StreamService } from "../streams/stream-service.ts";
 
 const SNAPSHOT_AFTER_BYTES = 256 * KIB;

@@ -5,15 +5,17 @@
  * A file is due when its first record is as old as the interval or is from an earlier day, when the unexported records would fill it,
  * when the stream has ended, and on a flush. A delete or an expiry starts a last flush (`final-exports.ts`).
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { KIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
+import { KIB } from "../../lib/units.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { ExportFormat } from "../../metadata/commands/file-commands.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";

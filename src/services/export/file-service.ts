@@ -2,7 +2,7 @@
  * The operations on the export of streams and topics as files. Any node serves them. They throw `not_found` for an unknown name, and
  * `unavailable` while a node of an older version is live.
  */
-import type { TypedColumn } from "../../lib/typed-column.ts";
+import type { TypedColumn } from "../../domain/typed-column.ts";
 import type { ExportFormat, FilesChange } from "../../metadata/commands/file-commands.ts";
 import type { SettingValue } from "../../wire/setting.ts";
 import type { TableStore } from "./iceberg/table-directory.ts";

@@ -13,13 +13,13 @@
  * decides its bytes. The plan's size is there for older releases, which compare only that.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import { Semaphore } from "../../lib/async/semaphore.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import type { Random } from "../../lib/random.ts";
+import { MIB } from "../../lib/units.ts";
 import { FILE_SIZE_UNKNOWN } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import { hasFeature, supports } from "../../metadata/commands/features.ts";

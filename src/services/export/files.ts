@@ -1,11 +1,12 @@
 /** Implements `FileService` for one node. */
+
+import { PROPOSAL_WAIT_MS } from "../../domain/limits.ts";
+import type { TypedColumn } from "../../domain/typed-column.ts";
 import { decodeUtf8 } from "../../lib/bytes.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
+import { isDefaultType, OCTET_STREAM } from "../../lib/encoding/mime.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { PROPOSAL_WAIT_MS } from "../../lib/limits.ts";
-import { isDefaultType, OCTET_STREAM } from "../../lib/mime.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
-import type { TypedColumn } from "../../lib/typed-column.ts";
 import { streamsOfScope } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";

@@ -4,11 +4,12 @@
  *
  * No request can name such a stream any more, so nobody could free its records by hand. A failing export is therefore given up in the end.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { exportErrorOf, isFlushComplete } from "../../metadata/apply/files.ts";
 import { tableExportOf } from "../../metadata/apply/table-scope.ts";

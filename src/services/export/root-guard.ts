@@ -7,8 +7,9 @@
  * root. `pico restore` posts it for a root that it has filled, and `pico admin claim-files` for that of a running node. A rehearsal can
  * claim none, and reads none either, because a check of its tables would pass on the original's files.
  */
+
+import { formatRegistration } from "../../domain/identity/registration.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { formatRegistration } from "../../lib/identity/registration.ts";
 import { isRehearsal, markingRestore } from "../../metadata/state/restores.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { FileStore } from "./file-service.ts";

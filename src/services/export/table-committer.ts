@@ -3,16 +3,16 @@
  * of its first segment, or the lease holder while that has none. Two at once only waste work (`iceberg/next-version.ts`).
  */
 
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import type { MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
-import type { MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { TableCommand } from "../../metadata/commands/table-commands.ts";
 import { tryEnableFeature } from "../../metadata/log/enable-feature.ts";

@@ -7,10 +7,11 @@
  * - A member learns of its units only once they are stored as its own, so a successor never gives one of them a second holder.
  * - The coordinator stays in memory while it has members, because only it can notice that a session has expired.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { GROUP_UNITS_MAX } from "../../domain/limits.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { GROUP_UNITS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";

@@ -6,11 +6,12 @@
  * holder the unowned ones. A group is not loaded if its mark shows that it stays. One whose mark is missing or incomplete is loaded, and so
  * gets a new one.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

@@ -2,7 +2,7 @@
  * Applies a token to a request about a group. The token must cover every stream that the request names, and every stream that the group
  * already has. A group whose name begins with a slash also belongs to that part of the namespace, as a stream does.
  */
-import { GROUP_NAME_BYTES_MAX } from "../../lib/limits.ts";
+import { GROUP_NAME_BYTES_MAX } from "../../domain/limits.ts";
 import { isText } from "../../wire/json-object.ts";
 import { checkStreamName } from "../../wire/stream-name.ts";
 import type { Grant } from "../auth/grant.ts";

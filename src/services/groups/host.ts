@@ -1,5 +1,5 @@
 /** Hosts this node's groups, and tells each when the partitions or segments that it subscribes to have changed. */
-import { GROUPS_IN_MEMORY_MAX } from "../../lib/limits.ts";
+import { GROUPS_IN_MEMORY_MAX } from "../../domain/limits.ts";
 import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";

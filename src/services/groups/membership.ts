@@ -8,8 +8,9 @@
  *
  * Invariant: no two members hold the same unit. A member holds a unit until it gives it up, leaves or times out.
  */
+
+import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { GROUP_MEMBERS_MAX, GROUP_SUBSCRIPTION_BYTES_MAX } from "../../lib/limits.ts";
 import { type Assignor, assignRanges, assignUnits, type UnitsByName } from "./assign.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { TopicFilter } from "./classic/protocol.ts";

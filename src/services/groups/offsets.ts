@@ -1,6 +1,7 @@
 /** A group's committed offsets, by stream id. They are kept for as long as their stream exists. */
+
+import { GROUP_METADATA_BYTES_MAX, GROUP_OFFSETS_MAX } from "../../domain/limits.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { GROUP_METADATA_BYTES_MAX, GROUP_OFFSETS_MAX } from "../../lib/limits.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { findUnit } from "../cluster/units.ts";

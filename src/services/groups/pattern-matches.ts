@@ -2,7 +2,7 @@
  * Keeps a pattern's matches within the limits of its group. Streams appear and topics grow without a member's doing, so that must not end
  * the member or keep another out. Matches get the room that explicit names leave, and give way at the next heartbeat if it shrinks.
  */
-import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../lib/limits.ts";
+import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../domain/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { explicitNames, type Membership } from "./membership.ts";

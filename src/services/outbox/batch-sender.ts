@@ -3,11 +3,11 @@
  * even its batch, so each outcome names the epoch that was sent.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { OpenBatch, OutboxRow, RowVersion } from "../../io/sql/outbox/outbox-database.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { type ErrorCode, isPicoError, messageOf } from "../../lib/errors.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { stampSubject } from "../auth/subject.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";
 import { MISSING_KEY } from "../streams/sessions/key-rule.ts";

@@ -1,6 +1,7 @@
 /** Decides which rows go into new batches, and which fail. Pure. */
+
+import { BATCH_HEADERS_MAX } from "../../domain/limits.ts";
 import type { FailedRow, OpenBatch, OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
-import { BATCH_HEADERS_MAX } from "../../lib/limits.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";
 import type { Attempt, RowRecord } from "./batch-sender.ts";

@@ -7,10 +7,9 @@
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { sleep } from "../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
-import { PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
-import { type LoopStats, LoopStatsRecorder } from "../../lib/telemetry/loop-stats.ts";
+import { type LoopStats, LoopStatsRecorder, PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { KEPT_REMEDY } from "./change-parts.ts";
 import type { OutboxProblem, OutboxStatus } from "./outbox-status.ts";
 import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "./rounds.ts";

@@ -11,6 +11,8 @@
  *   visible whenever the other is. So the rows of one scan may be claimed over many rounds, and these share the cost of passing over
  *   deleted and waiting rows.
  */
+
+import { OUTBOX_WAITING_STREAMS_MAX } from "../../domain/limits.ts";
 import {
   LOCKED,
   type OpenBatch,
@@ -25,9 +27,10 @@ import {
 import { assert } from "../../lib/assert.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { MIB, OUTBOX_WAITING_STREAMS_MAX, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
+import { MIB } from "../../lib/units.ts";
 import { type FeatureSource, tryEnableFeature } from "../../metadata/log/enable-feature.ts";
 import { MESSAGE_HEADERS } from "../../wire/queue-settings.ts";
 import type { ClusterStreams } from "../cluster/cluster-streams.ts";

@@ -2,12 +2,13 @@
  * Decides what a row may append. `ClusterStreams` checks no rights and reaches hidden streams too, so these rules stand in for those of
  * an HTTP request. A problem is returned as the text for the row's `error`. Pure.
  */
+
+import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import type { OutboxRow } from "../../io/sql/outbox/outbox-database.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { OUTBOX_ROW_BYTES_MAX, RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import { isCompacted } from "../../metadata/commands/stream-options.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { pathOfKafkaName } from "../../wire/kafka-name.ts";

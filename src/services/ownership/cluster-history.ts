@@ -3,9 +3,9 @@
  * events for the time since it started. Moves between the same two nodes in quick succession are merged into one event.
  */
 
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { HISTORY_EVENTS_MAX } from "../../domain/limits.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { HISTORY_EVENTS_MAX } from "../../lib/limits.ts";
 import type { Command, Outcome } from "../../metadata/commands/command.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 

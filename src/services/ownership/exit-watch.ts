@@ -8,11 +8,12 @@
  * These are hints, and either of the last two can be wrong. Safety does not depend on them (`ownership-check.ts`), so a wrong
  * verdict costs one needless failover. In doubt, the failover timeout applies.
  */
+
+import { formatRegistration, type RegistrationName } from "../../domain/identity/registration.ts";
+import { HEARTBEAT_TRUST_MS } from "../../domain/limits.ts";
 import type { PortProbe } from "../../io/port-probe.ts";
 import type { Presence } from "../../io/sql/sql-store.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { formatRegistration, type RegistrationName } from "../../lib/identity/registration.ts";
-import { HEARTBEAT_TRUST_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { ObservedNode } from "../../metadata/membership/heartbeat-monitor.ts";
 import { probeAddressOf } from "../../metadata/membership/predecessor-monitor.ts";

@@ -3,9 +3,9 @@
  * for two to decide the same: a fence is applied once, and one of two recovering nodes yields.
  */
 
-import { type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { isSameWal } from "../../lib/identity/wal-identity.ts";
-import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../lib/limits.ts";
+import { type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { isSameWal } from "../../domain/identity/wal-identity.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../domain/limits.ts";
 import { type HeartbeatObservation, isSilent } from "../../metadata/membership/failure-detector.ts";
 import type { RecoveryReport } from "../../metadata/membership/heartbeat-monitor.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";

@@ -7,13 +7,14 @@
  * seemed to have exited, and has sent no heartbeat since, even if it has woken up. Fencing is permanent, so any node can retry the
  * recovery until the registration has ended.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { followMove } from "../../domain/identity/wal-identity.ts";
+import { HEARTBEAT_POLL_MS } from "../../domain/limits.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { followMove } from "../../lib/identity/wal-identity.ts";
-import { HEARTBEAT_POLL_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../lib/telemetry/loop-stats.ts";
 import type { Outcome } from "../../metadata/commands/command.ts";

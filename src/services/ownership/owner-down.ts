@@ -1,5 +1,5 @@
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import type { RouteUnavailable } from "./router.ts";
 
 /** `lost` means fenced or silent. `unreachable` means that no connection could be made, which may also happen to a healthy node. */

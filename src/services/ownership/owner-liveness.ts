@@ -1,5 +1,5 @@
 /** What a node knows about the health of its peers, so that it does not send clients or streams to a dead node. */
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 
 export interface OwnerLiveness {
   /**

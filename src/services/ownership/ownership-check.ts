@@ -18,10 +18,11 @@
  * last clock check and the socket write. The other is a virtual machine paused with both clocks frozen: it trusts its last
  * evidence until the remaining validity runs out or its next heartbeat is rejected.
  */
+
+import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS, OWNERSHIP_CHECK_VALID_MS } from "../../domain/limits.ts";
 import { type Clock, settlesWithin } from "../../lib/clock.ts";
 import { ageMs, type ClockReading, isTakenSince, readClocks } from "../../lib/clock-reading.ts";
 import { messageOf, type PicoError, unavailable } from "../../lib/errors.ts";
-import { FENCE_SAFETY_MARGIN_MS, HEARTBEAT_TRUST_MS, OWNERSHIP_CHECK_VALID_MS } from "../../lib/limits.ts";
 import type { OwnershipGate } from "../streams/ownership-gate.ts";
 
 /** How long a response waits for evidence that this node is not fenced. */

@@ -5,10 +5,10 @@
  * A new message type needs a feature (`features.ts`), because an older node does not know it.
  */
 
-import { OPEN_BRACE } from "../../lib/ascii.ts";
 import { assert } from "../../lib/assert.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { OPEN_BRACE } from "../../lib/encoding/ascii.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { supports } from "../../metadata/commands/features.ts";
 import type { View } from "../../metadata/state/view.ts";

@@ -7,10 +7,11 @@
  * - The owner was fenced a short time ago, or will be soon. A recovery that is stuck therefore fails requests at once.
  * - An unreachable owner has sent no heartbeat since. If it has, the fault is in the network, and no node will fence it.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
-import { OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { RegistrationEntry } from "../../metadata/state/entries.ts";
 import { canTakeOver } from "./failover-plan.ts";

@@ -1,5 +1,5 @@
 /** Decides which node serves a request. Routing happens before the body is read or the method is checked. */
-import type { RegistrationName } from "../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 
 /** The listener that received a request. A redirect points to the owner's listener for the same protocol. */
 export type ListenerKind = "pico" | "durableStreams";

@@ -11,10 +11,11 @@
  * Known limit: while a WAL's database is unavailable, the error for a create may say that other nodes accept streams even though
  * none does.
  */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../../domain/limits.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { DATABASE_CLOCK_JUMP_MS, OWNER_SILENCE_MS } from "../../lib/limits.ts";
 import { isTransferPending } from "../../metadata/apply/ownership.ts";
 import { COMMAND_VERSION } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

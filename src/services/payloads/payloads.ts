@@ -1,16 +1,16 @@
 /** Implements `PayloadService` for one node, on top of the object store and the command log. */
 
+import { encodeClaimCheck } from "../../domain/claim-check.ts";
+import { BATCH_PAYLOADS_MAX } from "../../domain/limits.ts";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../domain/memory/memory-budgets.ts";
 import type { NewRecord } from "../../engine/records/record.ts";
 import type { DiskSpace, PlannedWrite } from "../../io/disk/disk-space.ts";
 import { CLUSTER_SECRET_BYTES, type SqlStore } from "../../io/sql/sql-store.ts";
 import { readChunks, wrongSize } from "../../io/storage/chunks.ts";
 import type { ObjectStore, Presigner } from "../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
-import { encodeClaimCheck } from "../../lib/claim-check.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { invalidBody, isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { BATCH_PAYLOADS_MAX } from "../../lib/limits.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../lib/memory-budgets.ts";
 import { type Random, randomHex } from "../../lib/random.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
 import { awaitOutcome } from "../../metadata/log/await-outcome.ts";

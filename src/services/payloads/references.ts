@@ -1,6 +1,7 @@
 /** Finds out which of a scope's payloads are still needed, and which periods may have lost a reference. */
+
+import type { ClaimCheck } from "../../domain/claim-check.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { ClaimCheck } from "../../lib/claim-check.ts";
 import { isPicoError, messageOf, unavailable } from "../../lib/errors.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";

@@ -15,24 +15,19 @@
  * - A scope in which nothing is due costs no request to the store.
  */
 
+import { pathOfClaimCheck } from "../../domain/claim-check.ts";
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX } from "../../domain/limits.ts";
 import type { DeleteFailure } from "../../engine/gc/collector.ts";
 import type { DeleteGuard } from "../../engine/gc/delete-guard.ts";
 import type { DiskSpace } from "../../io/disk/disk-space.ts";
 import { listAll, type ObjectStore } from "../../io/storage/object-store.ts";
 import { backoffMs } from "../../lib/async/backoff.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
-import { pathOfClaimCheck } from "../../lib/claim-check.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../lib/errors.ts";
-import {
-  GC_RETRY_MS_MAX,
-  GC_RETRY_MS_MIN,
-  OBJECT_DELETE_KEYS_MAX,
-  OBJECT_LIST_LIMIT_MAX,
-  PROBLEM_CHARACTERS_MAX,
-} from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
 import type { Random } from "../../lib/random.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
 import { scopeExists } from "../../metadata/apply/payload.ts";
 import type { PayloadCommand } from "../../metadata/commands/payload-commands.ts";
 import { isGcHeld } from "../../metadata/log/gc-hold.ts";

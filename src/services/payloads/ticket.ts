@@ -4,9 +4,9 @@
  *     pt1.<the fields as a JSON array, base64url>.<HMAC-SHA256 of everything before this dot, base64url>
  */
 import { timingSafeEqual } from "node:crypto";
+import { TICKET_PREFIX } from "../../domain/claim-check.ts";
 import type { Digest } from "../../io/storage/object-store.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { TICKET_PREFIX } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { PayloadName } from "../../metadata/state/payload-key.ts";
 

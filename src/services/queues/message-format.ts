@@ -1,10 +1,10 @@
 /** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
 
+import { SUBJECT_HEADER } from "../../domain/auth/subject-header.ts";
+import { FILE_NAME_HEADER } from "../../domain/file-name.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
-import { SUBJECT_HEADER } from "../../lib/auth/subject-header.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { FILE_NAME_HEADER } from "../../lib/file-name.ts";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
 import {
   firstRefOf,
   formatCopyId,

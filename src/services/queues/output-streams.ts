@@ -1,8 +1,8 @@
 /** The streams that hold the output of jobs: their names and events, and how reports and pages travel between nodes. Pure. */
 import type { NewRecord } from "../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
-import { elementsOf, membersOf, toJsonLine } from "../../lib/json-text.ts";
-import { isObject, tryParseJson } from "../../lib/json-value.ts";
+import { elementsOf, membersOf, toJsonLine } from "../../lib/encoding/json-text.ts";
+import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { formatRef, JOB_OUTCOMES, type JobEvent, type JobOrigin, type JobOutcome, parseRef } from "../../wire/jobs.ts";
 import type { OutputPage, Report } from "./queue-service.ts";

@@ -3,7 +3,7 @@
  * begins with a slash belongs to that part of the namespace. A token that sets a queue up must also be allowed to do whatever the
  * queue will do on its behalf.
  */
-import type { Permission } from "../../lib/auth/scope.ts";
+import type { Permission } from "../../domain/auth/scope.ts";
 import { defaultDeadLetters, type QueueSettings } from "../../wire/queue-settings.ts";
 import type { Payer } from "../auth/account.ts";
 import type { Grant } from "../auth/grant.ts";

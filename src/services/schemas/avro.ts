@@ -2,10 +2,11 @@
  * Turns Avro straight into JSON with the writer's schema (https://avro.apache.org/docs/1.12.0/specification/). It ignores what only
  * a reader's schema needs, such as defaults and aliases, so it accepts the slightly invalid schemas that registries hold.
  */
+
+import { DEFAULT_DECIMAL, nearestDecimalType } from "../../domain/typed-column.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { isJson } from "../../lib/json-text.ts";
-import { isObject } from "../../lib/json-value.ts";
-import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
+import { isJson } from "../../lib/encoding/json-text.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { readWholeBytes } from "./avro-whole-bytes.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";

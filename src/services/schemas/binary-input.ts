@@ -1,5 +1,5 @@
 /** Reads the numbers that Avro and Protobuf are made of, and never past the end. */
-import { shortestFloat } from "../../lib/shortest-float.ts";
+import { shortestFloat } from "../../lib/encoding/shortest-float.ts";
 
 /** A record does not match its schema, or is beyond a limit. */
 export class Undecodable extends Error {}

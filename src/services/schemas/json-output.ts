@@ -1,8 +1,8 @@
 /** Writes JSON as UTF-8, with every digit of each value. Strings are copied as bytes, and many small documents share one buffer. */
 import { isUtf8 } from "node:buffer";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { DEPTH_MAX } from "../../lib/json-text.ts";
-import { KIB } from "../../lib/limits.ts";
+import { DEPTH_MAX } from "../../lib/encoding/json-text.ts";
+import { KIB } from "../../lib/units.ts";
 import { type BinaryInput, type Integer, Undecodable } from "./binary-input.ts";
 import { TYPE_STEP, type TypeName, type TypeNaming } from "./type-names.ts";
 

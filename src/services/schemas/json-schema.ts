@@ -1,7 +1,7 @@
 /** Records with a JSON Schema are JSON already, and are read like bodies without a schema. The schema only gives the types of their columns. */
 import { utf8Encoder } from "../../lib/bytes.ts";
-import { hasHalfSurrogate, membersOf, toJsonLine } from "../../lib/json-text.ts";
-import { isObject } from "../../lib/json-value.ts";
+import { hasHalfSurrogate, membersOf, toJsonLine } from "../../lib/encoding/json-text.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { jsonOf } from "../values/json-body.ts";
 import { Undecodable } from "./binary-input.ts";
 import { type CompiledSchema, type SchemaSource, type Shape, unionShape, type ValueDecoder } from "./schema.ts";

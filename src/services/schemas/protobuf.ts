@@ -3,8 +3,8 @@
  * limit on the output could apply. Import this file on first use.
  */
 import protobuf from "protobufjs";
+import { DEFAULT_DECIMAL, nearestDecimalType } from "../../domain/typed-column.ts";
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
-import { DEFAULT_DECIMAL, nearestDecimalType } from "../../lib/typed-column.ts";
 import { type BinaryInput, Undecodable } from "./binary-input.ts";
 import { type JsonOutput, memberPrefix, typePrefix } from "./json-output.ts";
 import { addBuiltInTypes } from "./protobuf-imports.ts";

@@ -4,11 +4,13 @@
  *
  * A frame is a zero byte and a 32-bit id, or a one and a GUID. It starts the key or the body, or is in a header.
  */
+
+import type { ColumnType } from "../../domain/typed-column.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import { messageOf } from "../../lib/errors.ts";
-import { KIB, MIB, PROBLEM_CHARACTERS_MAX } from "../../lib/limits.ts";
 import { boundedText } from "../../lib/plain-text.ts";
-import type { ColumnType } from "../../lib/typed-column.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../lib/telemetry/loop-stats.ts";
+import { KIB, MIB } from "../../lib/units.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
 import { compileAvro } from "./avro.ts";
 import { Ambiguous, BinaryInput, Undecodable } from "./binary-input.ts";

@@ -5,9 +5,9 @@
  * the id, and otherwise uses the default context without saying so. A registry without contexts ignores the parameter.
  */
 import type { RegistryConnection } from "../../io/registry-connection.ts";
+import { isJson } from "../../lib/encoding/json-text.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, type PicoError, unavailable } from "../../lib/errors.ts";
-import { isJson } from "../../lib/json-text.ts";
-import { isObject } from "../../lib/json-value.ts";
 import { contextOf, DEFAULT_CONTEXT, isQualified, normalizeContext, qualify } from "./context-names.ts";
 import type { SchemaSource } from "./schema.ts";
 

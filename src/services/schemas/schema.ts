@@ -1,5 +1,5 @@
 /** What the decoders of Avro, Protobuf and JSON Schema have in common. */
-import type { ColumnType } from "../../lib/typed-column.ts";
+import type { ColumnType } from "../../domain/typed-column.ts";
 import type { BinaryInput } from "./binary-input.ts";
 import type { JsonOutput } from "./json-output.ts";
 

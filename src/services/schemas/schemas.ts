@@ -14,7 +14,7 @@ import { Semaphore } from "../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
 import { normalizeContext } from "./context-names.ts";
 import { findSchema, type SchemaQuery } from "./find-schema.ts";

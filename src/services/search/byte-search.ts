@@ -1,6 +1,6 @@
 /** Looks for text in the bytes of a record, as they are and with the escapes of JSON resolved. */
 import type { Steps } from "../../lib/async/work-queue.ts";
-import { KIB } from "../../lib/limits.ts";
+import { KIB } from "../../lib/units.ts";
 import type { EncodedRecord } from "../schemas/record-decoder.ts";
 import { compileContains, fold } from "./text-folding.ts";
 

@@ -1,7 +1,7 @@
 /** Gives a filter what a record's schemas make of it. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
-import { isJson } from "../../lib/json-text.ts";
-import { MIB } from "../../lib/limits.ts";
+import { isJson } from "../../lib/encoding/json-text.ts";
+import { MIB } from "../../lib/units.ts";
 import { type EncodedRecord, hasHeaderFrame } from "../schemas/record-decoder.ts";
 import type { RecordPart } from "../schemas/schema.ts";
 import type { FilteredRecord } from "./record-filter.ts";

@@ -4,7 +4,7 @@ import type { RecordBatchView, RecordCursor } from "../../engine/records/record-
 import type { Steps } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { compileTextSearch, type SearchedRecord, STEP_BYTES } from "./byte-search.ts";
 import { ConditionEvaluator, type Verdict } from "./condition-evaluator.ts";
 import type { Misfit } from "./condition-order.ts";

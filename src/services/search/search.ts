@@ -3,13 +3,13 @@
  * does a short part of the search, and all state is in its cursor: any node can continue it, and it stops when the client stops asking.
  */
 
+import { hashKey, partitionOf } from "../../domain/key-hash.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { RecordCursor } from "../../engine/records/record-batch-view.ts";
 import { type Job, type WorkQueue, waitFor } from "../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { hashKey, partitionOf } from "../../lib/key-hash.ts";
-import { MIB } from "../../lib/limits.ts";
+import { MIB } from "../../lib/units.ts";
 import { hasFeature, requireFeature, supports } from "../../metadata/commands/features.ts";
 import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";

@@ -9,6 +9,8 @@
  *   `not_found`, `gone` or `unavailable`.
  * - A `MaybePromise` is a plain value if it is available without waiting.
  */
+
+import type { ClaimCheck } from "../../domain/claim-check.ts";
 import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import type { KafkaStamp } from "../../engine/records/kafka-producers.ts";
@@ -17,7 +19,6 @@ import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
 import type { AppendRun } from "../../engine/wal/append-entries.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
-import type { ClaimCheck } from "../../lib/claim-check.ts";
 import { PicoError } from "../../lib/errors.ts";
 import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";

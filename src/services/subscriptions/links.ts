@@ -2,7 +2,7 @@
  * How far a subscription has got in each stream, and which streams have more. Streams are known by id, so a new stream of the same name
  * does not inherit a cursor. A stream without a cursor counts from its start.
  */
-import { SUBSCRIPTION_WAKE_STREAMS_MAX } from "../../lib/limits.ts";
+import { SUBSCRIPTION_WAKE_STREAMS_MAX } from "../../domain/limits.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";

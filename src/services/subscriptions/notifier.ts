@@ -1,8 +1,8 @@
 /** Tells workers of a wake: calls the webhook, or appends an event to the wake stream, wherever that is. */
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { parseRetryAfter } from "../../lib/encoding/retry-after.ts";
 import { isPicoError, messageOf } from "../../lib/errors.ts";
-import { parseRetryAfter } from "../../lib/retry-after.ts";
 import { hasFeature } from "../../metadata/commands/features.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { isRehearsal } from "../../metadata/state/restores.ts";

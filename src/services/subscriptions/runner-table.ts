@@ -1,6 +1,7 @@
 /** Hosts this node's subscriptions, and passes each runner the appends and events that concern it. */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";

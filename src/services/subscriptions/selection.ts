@@ -1,8 +1,9 @@
 /** The streams and topics that a subscription follows: those that it names, and those that its pattern matches. */
+
+import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../domain/limits.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { SUBSCRIPTION_EXPLICIT_STREAMS_MAX } from "../../lib/limits.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { streamsOf } from "../cluster/units.ts";
 import { Pattern } from "./pattern.ts";

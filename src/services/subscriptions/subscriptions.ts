@@ -1,8 +1,9 @@
 /** Implements `SubscriptionService` for one node. */
+
+import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../domain/limits.ts";
 import type { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { SUBSCRIPTION_INITIAL_STREAMS_MAX, SUBSCRIPTIONS_PER_NODE_MAX } from "../../lib/limits.ts";
 import { requireFeature } from "../../metadata/commands/features.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";

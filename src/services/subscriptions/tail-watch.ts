@@ -4,9 +4,10 @@
  * Changes are missed before a feed begins, when a node drops them, and when a node ends before it has reported them. Each of these is
  * reported as a gap.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../domain/identity/registration.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../lib/identity/registration.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { OutageLog } from "../../lib/telemetry/outage-log.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

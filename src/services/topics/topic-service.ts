@@ -4,12 +4,13 @@
  *
  * `listener` is the listener that received the request. Owners are reached at their listener of the same kind.
  */
+
+import type { ImportProducer } from "../../domain/import-producer.ts";
+import type { HashRange } from "../../domain/key-hash.ts";
 import type { NewRecords } from "../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../engine/records/record.ts";
 import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
-import type { ImportProducer } from "../../lib/import-producer.ts";
-import type { HashRange } from "../../lib/key-hash.ts";
 import type { StreamSettings } from "../../metadata/commands/command.ts";
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
 import type { OptionsChange, StreamOptions } from "../../metadata/commands/stream-options.ts";

@@ -1,7 +1,8 @@
 /** The hidden streams that hold the transactional ids, and the nodes that should own them. */
+
+import type { RegistrationName } from "../../domain/identity/registration.ts";
+import { TRANSACTION_COORDINATORS, TRANSFER_TIMEOUT_MS } from "../../domain/limits.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
-import type { RegistrationName } from "../../lib/identity/registration.ts";
-import { TRANSACTION_COORDINATORS, TRANSFER_TIMEOUT_MS } from "../../lib/limits.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { OwnerLiveness } from "../ownership/owner-liveness.ts";
 

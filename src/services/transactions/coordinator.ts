@@ -6,11 +6,12 @@
  * - A decision is durable before its first marker is sent. A successor therefore sends the same markers again, never the opposite ones.
  * - An id's entry does not change while its markers are in flight, so its next transaction cannot overtake them.
  */
+
+import type { Matcher } from "../../domain/auth/scope.ts";
+import { TRANSACTIONAL_ID_IDLE_MS } from "../../domain/limits.ts";
 import { assert } from "../../lib/assert.ts";
-import type { Matcher } from "../../lib/auth/scope.ts";
 import { type Clock, settlesWithin, type Timer } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
-import { TRANSACTIONAL_ID_IDLE_MS } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";

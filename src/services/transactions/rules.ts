@@ -7,8 +7,9 @@
  * - An abort that the producer did not ask for raises the epoch. Otherwise it could commit the rest of its records on their own.
  * - A commit is refused with `TIMED_OUT`, which reports an abort, only if it cannot be the repetition of one that succeeded.
  */
+
+import { TRANSACTION_PARTICIPANTS_MAX, TRANSACTION_TIMEOUT_MS_MAX } from "../../domain/limits.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
-import { TRANSACTION_PARTICIPANTS_MAX, TRANSACTION_TIMEOUT_MS_MAX } from "../../lib/limits.ts";
 import { TRANSACTION_STATE } from "../streams/sessions/transaction-rule.ts";
 import type { Beginning, Participants, PreviousProducer, Producer, TransactionEntry } from "./record-format.ts";
 

@@ -7,8 +7,9 @@
  *
  * This belongs to the node and not to a coordinator, because a coordinator ends when a write fails.
  */
+
+import { TRANSACTIONAL_IDS_MAX } from "../../domain/limits.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
-import { TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
 import type { Producer, TransactionEntry } from "./record-format.ts";
 import { identityOf, isSame, type ProducerRequest } from "./rules.ts";
 

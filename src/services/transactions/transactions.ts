@@ -2,11 +2,12 @@
  * Kafka's transactions on one node. A transactional id belongs to one of a fixed number of hidden streams, whose owner is its
  * coordinator. A producer's own requests must arrive there. Those of participants and operators work on any node.
  */
+
+import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../domain/limits.ts";
 import { BackgroundLoop } from "../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { settlesWithin } from "../../lib/clock.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
-import { TRANSACTION_COORDINATORS, TRANSACTIONAL_IDS_MAX } from "../../lib/limits.ts";
 import type { Random } from "../../lib/random.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";

@@ -1,5 +1,5 @@
 /** Turns the value of a typed column back into JSON text, from which a column of another type can take it. */
-import { type ColumnType, decimalDigitsOf, kindOf } from "../../lib/typed-column.ts";
+import { type ColumnType, decimalDigitsOf, kindOf } from "../../domain/typed-column.ts";
 import type { ColumnValue } from "./column-values.ts";
 
 const DAY_MS = 86_400_000;

@@ -3,8 +3,8 @@
  * A text that could mean two things is not converted.
  */
 
-import { hasHalfSurrogate } from "../../lib/json-text.ts";
-import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../lib/typed-column.ts";
+import { type ColumnKind, type ColumnType, DECIMAL_PRECISION_MAX, decimalDigitsOf, kindOf } from "../../domain/typed-column.ts";
+import { hasHalfSurrogate } from "../../lib/encoding/json-text.ts";
 import { quoteNotFinite } from "./json-body.ts";
 
 /** A timestamp is a bigint of microseconds since 1970, a date a number of days, a decimal a bigint without its point, and JSON is text. */

@@ -1,7 +1,7 @@
 /**
  * Converts the usual forms of values where they stand in a body, which is several times faster than `converterOf`. The results are the same.
  */
-import type { ColumnType } from "../../lib/typed-column.ts";
+import type { ColumnType } from "../../domain/typed-column.ts";
 import { type ColumnValue, EPOCH_UNITS } from "./column-values.ts";
 
 const QUOTE = 0x22;

@@ -2,7 +2,7 @@
  * Finds given fields in JSON and validates it, in one pass that allocates nothing. It runs for every exported or searched record, where
  * `JSON.parse` and `visitFields` together would take several times as long.
  */
-import { DEPTH_MAX } from "../../lib/json-text.ts";
+import { DEPTH_MAX } from "../../lib/encoding/json-text.ts";
 
 const TAB = 0x09;
 const LINE_FEED = 0x0a;

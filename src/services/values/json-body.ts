@@ -1,6 +1,6 @@
 /** Reads a body as JSON, including what common programs write in its place. */
 import { decodeUtf8 } from "../../lib/bytes.ts";
-import { isShallowJson } from "../../lib/json-text.ts";
+import { isShallowJson } from "../../lib/encoding/json-text.ts";
 
 const AS_STRING = '"$&"';
 const NOT_FINITE = /NaN|-?Infinity/;

@@ -1,6 +1,6 @@
 /** Building blocks of the schemas of JSON documents. They import TypeBox directly: Elysia's own `t.Integer` also accepts strings. */
 import { type Static, type TNumber, type TSchema, Type as t } from "@sinclair/typebox";
-import { NODE_ID_MAX, NODE_ID_MIN, TRAFFIC_WINDOW_MS } from "../../lib/limits.ts";
+import { NODE_ID_MAX, NODE_ID_MIN, TRAFFIC_WINDOW_MS } from "../../domain/limits.ts";
 
 export const Count = (description: string) => t.Integer({ minimum: 0, description });
 

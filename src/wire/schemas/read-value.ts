@@ -4,8 +4,8 @@
  */
 import { KindGuard, type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import { Value } from "@sinclair/typebox/value";
+import { isObject } from "../../lib/encoding/json-value.ts";
 import { PicoError } from "../../lib/errors.ts";
-import { isObject } from "../../lib/json-value.ts";
 import { invalidMember, isWholeNumber } from "../json-object.ts";
 import { quoteInput } from "../quote-input.ts";
 

@@ -1,6 +1,6 @@
 /** Records as JSON. Valid UTF-8 is sent as `<name>`, and other bytes as base64 in `<name>_b64`. */
 import { Type as t } from "@sinclair/typebox";
-import { RECORD_HEADERS_MAX } from "../../lib/limits.ts";
+import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import { Count, Nullable, Timestamp } from "./parts.ts";
 import { Expecting, Omissible } from "./read-value.ts";
 

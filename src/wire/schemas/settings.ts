@@ -1,6 +1,6 @@
 /** TypeBox schemas for the values of settings, for OpenAPI and the admin API. */
 import { type SchemaOptions, type TSchema, Type } from "@sinclair/typebox";
-import { COLUMN_KINDS, TYPED_COLUMNS_MAX } from "../../lib/typed-column.ts";
+import { COLUMN_KINDS, TYPED_COLUMNS_MAX } from "../../domain/typed-column.ts";
 import { describeDefault, isNumberType, type Setting, type SettingType } from "../setting.ts";
 
 const Column = Type.Object({

@@ -1,6 +1,6 @@
 /** The schema of a token's limits, in a scope and in a request to sign. */
 import { type TInteger, type TObject, type TOptional, Type as t } from "@sinclair/typebox";
-import { type LimitName, TOKEN_LIMITS } from "../../lib/auth/token-limits.ts";
+import { type LimitName, TOKEN_LIMITS } from "../../domain/auth/token-limits.ts";
 import { byName, listSettings } from "../setting.ts";
 import { valueSchema } from "./settings.ts";
 

@@ -1,7 +1,8 @@
 /** The official clients count only the values' bytes toward their 1 MiB batch, so one request may hold over a million values. */
 import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { DurableStream, IdempotentProducer } from "@durable-streams/client";
-import { BATCH_RECORDS_MAX, MIB } from "../../../src/lib/limits.ts";
+import { BATCH_RECORDS_MAX } from "../../../src/domain/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { inLongRun } from "../../support/long-run.ts";

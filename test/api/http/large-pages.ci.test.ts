@@ -1,9 +1,11 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:http2";
 import { BUDGET_RETRY_MS } from "../../../src/api/http/live/live-reads.ts";
+import { PAGE_BYTES_MAX } from "../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
+import { WORK_SLICE_BYTES } from "../../../src/lib/async/time-slicer.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
-import { MIB, PAGE_BYTES_MAX, WORK_SLICE_BYTES } from "../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import type { ReadRequest, StreamService } from "../../../src/services/streams/stream-service.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { openSocket } from "../../e2e/cluster/open-sockets.ts";

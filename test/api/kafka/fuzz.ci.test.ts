@@ -11,7 +11,7 @@ import { RECORDS_AT, TIMESTAMP_MS_MAX } from "../../../src/engine/kafka-batch/ba
 import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import {
   buildBatch,

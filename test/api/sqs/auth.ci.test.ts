@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { SqsKeys } from "../../../src/services/auth/sqs-keys.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";

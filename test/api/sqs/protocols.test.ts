@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { SQS_REQUEST_BYTES_MAX } from "../../../src/api/sqs/server/listener.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { replyOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 

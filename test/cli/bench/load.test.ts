@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import type { LoadTarget } from "../../../src/cli/bench/bench-stream.ts";
 import { Load, type LoadSettings, type Progress } from "../../../src/cli/bench/load.ts";
 import { pause } from "../../../src/client/core/environment.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 interface Delays {

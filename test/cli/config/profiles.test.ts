@@ -4,7 +4,7 @@ import { existsSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync
 import { dirname } from "node:path";
 import { isProfileTarget } from "../../../src/cli/connection/credential.ts";
 import { EMPTY_PROFILE } from "../../../src/cli/profiles/config-file.ts";
-import { formatToken, generateToken, parseToken } from "../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken, parseToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { cleanEnvironment } from "../../support/clean-environment.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";

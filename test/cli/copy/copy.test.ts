@@ -1,6 +1,6 @@
 /** `pico copy` between two nodes. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { HASH_SPACE, hashKey } from "../../../src/lib/key-hash.ts";
+import { HASH_SPACE, hashKey } from "../../../src/domain/key-hash.ts";
 import { AUTH, issue, ok, ROOT } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { type CommandEnd, proxyTo, remedyOf, Server, until } from "./servers.ts";

@@ -2,7 +2,7 @@
 import { expect } from "bun:test";
 import { runProgram } from "../../../src/cli/program.ts";
 import { withQuery } from "../../../src/client/core/stream-path.ts";
-import type { JsonObject } from "../../../src/lib/json-value.ts";
+import type { JsonObject } from "../../../src/lib/encoding/json-value.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { startNode } from "../../../src/node/node.ts";
 import { PayloadRequests } from "../../services/payloads/payload-cluster.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { SegmentFiles, type SegmentRecord } from "../../../src/cli/export/segment-files.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import type { FileFormat } from "../../../src/metadata/commands/file-commands.ts";
 import type { FileEncoder } from "../../../src/services/export/formats/encoder.ts";
 import { loadEncoder } from "../../../src/services/export/formats/load-encoder.ts";

@@ -1,8 +1,8 @@
 /** An import of files of which the stream already has some appends only the rest, also if an earlier version imported them. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import { rmSync, utimesSync } from "node:fs";
-import { IMPORT_PRODUCER_PREFIX } from "../../../src/lib/import-producer.ts";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { IMPORT_PRODUCER_PREFIX } from "../../../src/domain/import-producer.ts";
+import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../src/domain/limits.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { textOf, useFileCommands } from "../file-commands.ts";
 

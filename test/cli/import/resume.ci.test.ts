@@ -1,7 +1,7 @@
 /** An import that stops at any point appends exactly the missing records when it is run again. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { hashKey, partitionOf } from "../../../src/domain/key-hash.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
-import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
 import { encodePicoBinaryAppend } from "../../../src/wire/pico-binary-batch.ts";
 import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { withProgress } from "../../../src/cli/server/copy-command.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { FakeProcess } from "../fake-process.ts";
 

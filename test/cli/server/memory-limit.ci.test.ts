@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../../src/lib/errors.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { freePorts, NodeProcess } from "../../e2e/cluster/node-process.ts";
 import { type ControlGroup, makeControlGroup } from "../../support/control-group.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";

@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { authWarning, type Settings } from "../../../src/node/config/settings.ts";

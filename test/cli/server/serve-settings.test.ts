@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import type { Settings } from "../../../src/node/config/settings.ts";
 
 function read(flags: Record<string, string | readonly string[]> = {}, environment: Environment = {}): Settings {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { DurableStreamsClient } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 /** Reads a response of eight chunks that arrive 40 s apart. The timeout is 65 s. */

@@ -10,8 +10,8 @@ import {
   type PicoRecord,
   type QueueMessage,
 } from "../../../src/client/index.ts";
+import { OUTBOX_ROW_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { OUTBOX_TABLES_SQL } from "../../../src/io/sql/outbox/tables.ts";
-import { OUTBOX_ROW_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";

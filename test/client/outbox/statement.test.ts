@@ -1,7 +1,7 @@
 /** What the statements accept and reject. `delivery.ci.test.ts` runs them on Postgres, and the outbox guide's test type-checks this file. */
 import { describe, expect, test } from "bun:test";
 import { type Fetch, type OutboxStatement, PicoClient } from "../../../src/client/index.ts";
-import { OUTBOX_ROW_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { OUTBOX_ROW_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const fetch: Fetch = () => {

@@ -1,7 +1,7 @@
 /** What a worker does between a delivery and its outcome: output, outages, timeouts, cancels and snoozes. */
 import { describe, expect, test } from "bun:test";
 import { type QueueMessage, SnoozeError } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { LEASE_MS, refOf, ScriptedQueue, WITH_OUTPUT } from "./scripted-queue.ts";
 
 const HOUR_MS = 3_600_000;

@@ -8,7 +8,7 @@ import {
   type QueueSettingsInput,
   SnoozeError,
 } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";

@@ -1,7 +1,7 @@
 /** Settling, heartbeats and commits get through when the token or the runtime admits no other request. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { PicoClient, type TokenLimits } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { AUTH, issue, ok, READ_WRITE, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../support/memory-node.ts";

@@ -1,8 +1,8 @@
 /** The requests that a topic producer sends, and their order, with every response under the test's control. */
 import { describe, expect, test } from "bun:test";
 import type { PicoTopicProducer } from "../../../src/client/index.ts";
+import { hashKey, partitionOf } from "../../../src/domain/key-hash.ts";
 import { utf8Encoder } from "../../../src/lib/bytes.ts";
-import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
 import { randomBelow } from "../../../src/lib/random.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { expectError } from "../client-suite.ts";

@@ -1,7 +1,7 @@
 /** A topic behind the client's `fetch`. It serves the layout by itself, and holds each append until the test responds. */
 import { type Fetch, PicoClient, type PicoTopic } from "../../../src/client/index.ts";
+import { HASH_SPACE } from "../../../src/domain/key-hash.ts";
 import { utf8Decoder } from "../../../src/lib/bytes.ts";
-import { HASH_SPACE } from "../../../src/lib/key-hash.ts";
 import { decodePicoBinaryBatch } from "../../support/pico-batches.ts";
 import { InstantClock, instantSeams } from "../instant-clock.ts";
 

@@ -2,8 +2,8 @@
 import { Kafka, logLevel } from "kafkajs";
 import { runProgram } from "../../../src/cli/program.ts";
 import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
-import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { Settings } from "../../../src/node/config/settings.ts";
 import { type Json, RawSqsClient } from "../../api/sqs/support/raw-client.ts";

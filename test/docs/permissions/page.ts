@@ -1,7 +1,7 @@
 /** Reads the rows of the page on permissions. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { PERMISSIONS, type Permission } from "../../../src/lib/auth/scope.ts";
+import { PERMISSIONS, type Permission } from "../../../src/domain/auth/scope.ts";
 
 export interface Row {
   readonly action: string;

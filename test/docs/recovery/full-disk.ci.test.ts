@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { RESERVE_FILE_NAME } from "../../../src/io/disk/fs-disk.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { eventually } from "../../e2e/cluster/eventually.ts";
 import { diskTest } from "../../e2e/cluster/full-disk/disk-test.ts";
 import { fillDisk, requireSmallDisk } from "../../support/small-disk.ts";

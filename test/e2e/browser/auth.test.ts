@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import type { Page } from "playwright-core";
-import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
+import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { appendPayload, ok, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../cluster/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";

@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PicoClient } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { closeSuite } from "../../support/test-report.ts";
 import { EXECUTABLE, freePorts, NodeProcess, type Program } from "./node-process.ts";
 

@@ -16,7 +16,7 @@
 import { parseArgs } from "node:util";
 import { isMinioThere, startMinio } from "../../../scripts/minio.ts";
 import { isPostgresThere, startPostgres } from "../../../scripts/postgres.ts";
-import { SLOTS_MAX } from "../../../src/lib/limits.ts";
+import { SLOTS_MAX } from "../../../src/domain/limits.ts";
 import { startLatencyProxy } from "../../io/sql/postgres/wire.ts";
 import { closeWithoutMinio } from "../../support/minio-suite.ts";
 import { closeWithoutPostgres } from "../../support/postgres-suite.ts";

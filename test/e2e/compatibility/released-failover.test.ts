@@ -1,7 +1,7 @@
 /** Release 0.4.0 knows no early fence. Its nodes and new ones must still take over from each other, with `--wal meta`. */
 import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/domain/limits.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";

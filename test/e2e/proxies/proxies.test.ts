@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { runCommand, type ServingNode, serveNode } from "../../support/command.ts";
 import { EventReader } from "./event-reader.ts";
 import { isInstalled, PROXY_KINDS, type ProxyKind, ReverseProxy } from "./reverse-proxy.ts";

@@ -1,7 +1,7 @@
 /** Third-party SQS clients with their default settings, against a node that checks their signatures. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { SqsKeys } from "../../../src/services/auth/sqs-keys.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";

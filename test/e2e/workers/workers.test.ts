@@ -1,6 +1,6 @@
 /** The client in module variables of a Cloudflare Worker, run by the real `workerd`. */
 import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { hashKey, partitionOf } from "../../../src/lib/key-hash.ts";
+import { hashKey, partitionOf } from "../../../src/domain/key-hash.ts";
 import { Page } from "../../client/relay/stage.ts";
 import type { Action } from "./worker.ts";
 import { installWorkerd, WorkerStage } from "./worker-stage.ts";

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "bun:test";
+import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX } from "../../../src/domain/limits.ts";
 import { GarbageCollector } from "../../../src/engine/gc/collector.ts";
 import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
 import { GC_DELAY_MS, LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
-import { GC_RETRY_MS_MAX, GC_RETRY_MS_MIN, OBJECT_DELETE_KEYS_MAX } from "../../../src/lib/limits.ts";
 import type { LogFields } from "../../../src/lib/telemetry/log.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";

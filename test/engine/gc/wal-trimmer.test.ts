@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { DeleteGuard } from "../../../src/engine/gc/delete-guard.ts";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { WAL_TRIM_INTERVAL_MS, WalTrimmer } from "../../../src/engine/gc/wal-trimmer.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { ALL_NUMBERS, type WalStore } from "../../../src/engine/wal/wal-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";

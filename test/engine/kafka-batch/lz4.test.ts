@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { decompressLz4 } from "../../../src/engine/kafka-batch/lz4.ts";
 import { runInline } from "../../../src/lib/async/work-queue.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { lz4Frame } from "../../api/kafka/support/batches.ts";
 import { encodeBlock, randomBlock } from "../../support/lz4-blocks.ts";
 import { decodeByReference, hasRegularEnd } from "../../support/lz4-reference.ts";

@@ -1,4 +1,6 @@
 /** Fills a log cache as a WAL would: with durable entries, and a tail state on each stream's first entry after a cut. */
+
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { CachedSegment } from "../../../src/engine/log-cache/cached-segment.ts";
 import { WalInterval } from "../../../src/engine/log-cache/interval.ts";
 import type { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
@@ -9,7 +11,6 @@ import { encodeWalEntry } from "../../../src/engine/wal/entry.ts";
 import { WalSegment } from "../../../src/engine/wal/segment.ts";
 import { reserveSegmentHeader } from "../../../src/engine/wal/segment-format.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { bodyName } from "../objects/data-object-fixtures.ts";
 import { plainRecord } from "../records/record-fixtures.ts";
 

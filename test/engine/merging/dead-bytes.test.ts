@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import { OFFSET_MAX } from "../../../src/domain/limits.ts";
 import { type DeadBytes, estimateDeadBytes, type IndexedObject, type ObjectStreams } from "../../../src/engine/merging/dead-bytes.ts";
 import type { OffsetRange } from "../../../src/engine/objects/writer.ts";
-import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 
 const LIVE = { start: 0, end: OFFSET_MAX };
 

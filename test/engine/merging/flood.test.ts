@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { outputTtlMsFor } from "../../../src/engine/merging/merger.ts";
 import { MERGE_INPUT_BYTES_MAX } from "../../../src/engine/merging/settings.ts";
 import { PREPARED_OBJECT_TTL_MS } from "../../../src/engine/objects/limits.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
 import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named, rounds, SMALL, started } from "./merge-fixture.ts";

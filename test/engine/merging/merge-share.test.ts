@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { MergeShare } from "../../../src/engine/merging/merge-share.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
 import { versionOf } from "../../../src/metadata/commands/features.ts";
 import { nodeName, StateFixture, summaryOf } from "../../metadata/state-fixture.ts";

@@ -1,5 +1,5 @@
 /** The loads of the merging model, and what is counted for each. `bench/merge-model.ts` prints the counts. */
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { type Planner, StoreModel, type UploadShape } from "./store-model.ts";
 
 const UPLOAD_BYTES = 48 * MIB;

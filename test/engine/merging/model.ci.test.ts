@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import { countsOf, evenShape, feed, LOADS } from "./model-loads.ts";
 import { StoreModel } from "./store-model.ts";
 

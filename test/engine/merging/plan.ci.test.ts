@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { OFFSET_MAX } from "../../../src/domain/limits.ts";
 import { depthOf, type MergeLimits, type MergePlan, planMerge } from "../../../src/engine/merging/plan.ts";
-import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import type { ObjectSummary, RecordPosition } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { comparePositions } from "../../../src/metadata/tables/object-index.ts";

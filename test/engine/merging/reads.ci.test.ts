@@ -3,7 +3,7 @@ import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../src/engine/read/block-cache.ts";
 import { ObjectReader } from "../../../src/engine/read/object-reader.ts";
 import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { bodiesOf } from "../../support/test-node.ts";
 import { CLUSTER_ID, namedStream } from "../objects/data-object-fixtures.ts";

@@ -1,6 +1,6 @@
 /** The planner of 0.4.0 with its default limits, as the baseline of the model and as the other node of a mixed cluster. */
 import type { MergePlan } from "../../../src/engine/merging/plan.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import type { ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { comparePositions } from "../../../src/metadata/tables/object-index.ts";

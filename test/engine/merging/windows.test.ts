@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { Merger } from "../../../src/engine/merging/merger.ts";
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { NO_GAIN_CODEC, namedStream } from "../objects/data-object-fixtures.ts";
 import { MergeBench, named } from "./merge-fixture.ts";

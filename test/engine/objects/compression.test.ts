@@ -9,8 +9,8 @@ import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts
 import { verifyObject } from "../../../src/engine/scrub/verify-object.ts";
 import { concatBytes } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
-import { zstdContentBytes } from "../../../src/lib/zstd-frame.ts";
+import { zstdContentBytes } from "../../../src/lib/encoding/zstd-frame.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { batchOf, readable } from "../records/record-fixtures.ts";

@@ -1,5 +1,6 @@
 /** Builds data objects for tests, and a store in which tests can corrupt them and count reads. */
 
+import { OFFSET_MAX } from "../../../src/domain/limits.ts";
 import { type BlockCodec, inlineCodec } from "../../../src/engine/objects/block-codec.ts";
 import { DataObjectHead } from "../../../src/engine/objects/footer.ts";
 import { decodeFooter, IndexEntries, type IndexEntry } from "../../../src/engine/objects/format.ts";
@@ -13,7 +14,6 @@ import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
-import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import { batchOf, plainRecord } from "../records/record-fixtures.ts";
 
 export const CLUSTER_ID = "cluster0";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { OFFSET_MAX } from "../../../src/domain/limits.ts";
 import { retainedRangeOf } from "../../../src/engine/objects/retained-range.ts";
-import { OFFSET_MAX } from "../../../src/lib/limits.ts";
 import { MergeBench } from "../merging/merge-fixture.ts";
 
 const ALL_FROM = (start: number) => ({ start, end: OFFSET_MAX });

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { SpareBuffers } from "../../../src/engine/objects/spare-buffers.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 
 test("reuses the buffers of all objects that were stored side by side, and gives each out once", () => {
   const spares = new SpareBuffers();

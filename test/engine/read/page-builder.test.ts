@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
+import { PAGE_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { PageBuilder } from "../../../src/engine/read/page-builder.ts";
 import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
-import { PAGE_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { record } from "../../support/test-node.ts";
 
 /** Builds a batch of ten-byte records starting at `baseOffset`. */

@@ -6,7 +6,7 @@ import { encodeRecordBatch } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { runInline } from "../../../src/lib/async/work-queue.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { record, TestNode } from "../../support/test-node.ts";
 
 class Holder {

@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { TestNode } from "../../support/test-node.ts";
 
 test("a read of one stored record fetches one block, whatever its byte limit", async () => {

@@ -8,7 +8,7 @@ import { SparseBatchWriter } from "../../../src/engine/records/sparse-batch-writ
 import { searchByCreateTime } from "../../../src/engine/search/create-time-search.ts";
 import { searchByTime } from "../../../src/engine/search/time-search.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { batchOf, RandomRecords, withGaps } from "../records/record-fixtures.ts";
 import { SearchFixture } from "../search/search-fixture.ts";

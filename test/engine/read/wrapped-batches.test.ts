@@ -1,12 +1,12 @@
 /** Wrapped batches in the log cache and in data objects. */
 
 import { expect, test } from "bun:test";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { isCompressed } from "../../../src/engine/objects/format.ts";
 import { UnwrapCache } from "../../../src/engine/read/unwrap-cache.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { searchByTime } from "../../../src/engine/search/time-search.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { buildBatch, storeWrapped, textRecord } from "../../api/kafka/support/batches.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { blocksOf, buildCompressedObjects } from "../objects/data-object-fixtures.ts";

@@ -1,11 +1,11 @@
 /** The transaction state of a tail: its stored form and its bounds. */
 import { expect, test } from "bun:test";
+import { KAFKA_PRODUCERS_MAX } from "../../../src/domain/limits.ts";
 import { mergeRanges, RangeList } from "../../../src/engine/records/offset-ranges.ts";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
 import type { TransactionChange } from "../../../src/engine/records/transactions.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
-import { KAFKA_PRODUCERS_MAX } from "../../../src/lib/limits.ts";
 
 const OPEN: TransactionChange = { kind: "open", transactionalId: "t", transactionNumber: 5 };
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { RECOVERY_END_MS } from "../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { type PeerRecoveryDeps, recoverPeer } from "../../../src/engine/recovery/peer-recovery.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { RECOVERY_END_MS } from "../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { noted } from "../../support/noted-log.ts";

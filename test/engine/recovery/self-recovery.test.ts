@@ -1,4 +1,5 @@
 import { describe, expect, spyOn, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../src/engine/records/tail-state-format.ts";
 import { CLOSES_PER_COMMIT_MAX } from "../../../src/engine/upload/loop.ts";
@@ -9,8 +10,7 @@ import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.t
 import { ByteWriter } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { watchCloses } from "../../support/commits.ts";
 import { holdUpload } from "../../support/held-upload.ts";

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { inspectWal, startPrefetch, type TakenWal, type TakeoverOptions, takeOverWal } from "../../../src/engine/recovery/wal-takeover.ts";
 import { decodeSegment, isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { WalWriter } from "../../../src/engine/wal/writer.ts";
 import { utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { MemoryDirectory } from "../wal/stores/memory-directory.ts";
 import {
   codeOf,

@@ -1,8 +1,8 @@
 /** The classification of each kind of key. */
 import { describe, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { classifyKey } from "../../../src/engine/scrub/classify-key.ts";
 import { TOMBSTONE_BYTES } from "../../../src/engine/wal/segment-format.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,10 +1,10 @@
 /** Scrubs of a store that the tests corrupt, fail and change concurrently. */
 import { beforeEach, describe, expect, test } from "bun:test";
+import { ADMIN_ITEMS_MAX } from "../../../src/domain/limits.ts";
 import type { DataObjectWriterOptions } from "../../../src/engine/objects/writer.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import { SCRUB_ATTEMPTS_MAX, Scrubber, type ScrubberDeps, type ScrubGuard } from "../../../src/engine/scrub/scrubber.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { ADMIN_ITEMS_MAX } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { DirectMetadata } from "../../support/direct-metadata.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import type { SizePosition } from "../../../src/engine/search/size-search.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { inLongRun } from "../../support/long-run.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { TestNode } from "../../support/test-node.ts";

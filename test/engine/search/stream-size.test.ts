@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { type ModelStream, SearchFixture } from "./search-fixture.ts";
 

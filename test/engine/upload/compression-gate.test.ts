@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import { NO_ADDRESSES } from "../../support/core-settings.ts";

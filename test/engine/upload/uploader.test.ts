@@ -1,4 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { OBJECT_BYTES_TARGET, OBJECT_CREATE_MS_MAX } from "../../../src/domain/limits.ts";
 import type { CachedSegment } from "../../../src/engine/log-cache/cached-segment.ts";
 import { LogCache } from "../../../src/engine/log-cache/log-cache.ts";
 import { PREPARED_OBJECT_TTL_MS, UPLOAD_RETRY_MS_MAX } from "../../../src/engine/objects/limits.ts";
@@ -10,9 +12,9 @@ import { StreamReader } from "../../../src/engine/read/stream-reader.ts";
 import type { TailState } from "../../../src/engine/records/tail-state.ts";
 import { UPLOADS_FAILING_MS, Uploader, type UploadSource } from "../../../src/engine/upload/uploader.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
+import { WORK_SLICE_STEPS } from "../../../src/lib/async/time-slicer.ts";
 import { type ErrorCode, PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { MIB, OBJECT_BYTES_TARGET, OBJECT_CREATE_MS_MAX, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { type Command, DEDICATED_LEVEL } from "../../../src/metadata/commands/command.ts";
 import type { ObjectEntry } from "../../../src/metadata/state/entries.ts";
 import { codeOf } from "../../support/code-of.ts";

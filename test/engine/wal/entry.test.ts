@@ -1,4 +1,11 @@
 import { describe, expect, test } from "bun:test";
+import {
+  PRODUCER_IDLE_MS,
+  PRODUCER_RETRY_MS,
+  PRODUCER_SLOT_BYTES,
+  PRODUCERS_MAX,
+  SERVER_PRODUCERS_RESERVED,
+} from "../../../src/domain/limits.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { type TailChange, TailFold } from "../../../src/engine/records/tail-fold.ts";
 import type { ProducerState, TailState } from "../../../src/engine/records/tail-state.ts";
@@ -6,13 +13,6 @@ import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/e
 import { decodeWalEntries, encodeWalEntry, type WalEntry, type WalEntryHead } from "../../../src/engine/wal/entry.ts";
 import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import {
-  PRODUCER_IDLE_MS,
-  PRODUCER_RETRY_MS,
-  PRODUCER_SLOT_BYTES,
-  PRODUCERS_MAX,
-  SERVER_PRODUCERS_RESERVED,
-} from "../../../src/lib/limits.ts";
 import { plainRecord, RandomRecords, readable, stored } from "../records/record-fixtures.ts";
 
 const U64_MAX = 2n ** 64n - 1n;

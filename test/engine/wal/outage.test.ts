@@ -1,9 +1,9 @@
 /** Checks what is logged during a WAL outage. */
 import { expect, test } from "bun:test";
+import { SEGMENTS_IN_FLIGHT_OBJECT } from "../../../src/domain/limits.ts";
 import { UPLOAD_POLL_MS } from "../../../src/engine/upload/uploader.ts";
 import { WAL_RETRY_MS_MAX, WAL_STALL_MS } from "../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { SEGMENTS_IN_FLIGHT_OBJECT } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { SEGMENT_BYTES_MAX } from "../../../src/domain/limits.ts";
 import {
   decodeSegment,
   encodeSegmentHeader,
@@ -12,7 +13,6 @@ import {
 } from "../../../src/engine/wal/segment-format.ts";
 import { ByteWriter, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { SEGMENT_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { GOLDEN_BODY, GOLDEN_MARKS, GOLDEN_TAKER } from "./golden/write-wal.ts";
 
 const goldenDirectory = join(import.meta.dir, "golden");

@@ -1,10 +1,11 @@
 /** Fixtures for the WAL tests: seeded randomness, a clock that never waits, segments, and a store with fault injection. */
+
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { encodeSegmentHeader, encodeTombstone, reserveSegmentHeader, type SegmentMarks } from "../../../src/engine/wal/segment-format.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { ByteWriter, utf8Encoder } from "../../../src/lib/bytes.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Random } from "../../../src/lib/random.ts";
 
 export const OWNER: RegistrationName = { nodeId: 3, nodeEpoch: 1_760_000_000_000 };

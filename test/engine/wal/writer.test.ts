@@ -1,4 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { formatRegistration } from "../../../src/domain/identity/registration.ts";
+import { FENCE_SAFETY_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { WAL_RETRY_MS_MAX } from "../../../src/engine/wal/limits.ts";
 import { WAL_SLAB_BYTES } from "../../../src/engine/wal/open-segment.ts";
 import type { WalSegment } from "../../../src/engine/wal/segment.ts";
@@ -7,8 +9,6 @@ import { COMMIT_DELAY_MS_MAX, WalWriter, type WalWriterOptions } from "../../../
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../../src/lib/clock-reading.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { formatRegistration } from "../../../src/lib/identity/registration.ts";
-import { FENCE_SAFETY_MARGIN_MS, SEGMENT_BYTES_MAX } from "../../../src/lib/limits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import {
   codeOf,

@@ -3,7 +3,7 @@ import { NO_DEMAND, type SpaceDemand } from "../../../src/io/disk/budget.ts";
 import type { Disk, DiskContent, DiskUsage } from "../../../src/io/disk/disk.ts";
 import { DiskSpace, RESERVE_DELAY_MS } from "../../../src/io/disk/disk-space.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { silentLog } from "../../support/silent-log.ts";
 
 const GIB = 1024 * MIB;

@@ -3,9 +3,9 @@
  * `twin` is a second client of that database and stands for another node.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { BatchInsert, BatchOutcome, Heartbeat, SnapshotHead, SnapshotRow, SqlStore } from "../../../src/io/sql/sql-store.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 
 export const CONTRACT_IDENTITY = "0123456789abcdef0123456789abcdef";
 

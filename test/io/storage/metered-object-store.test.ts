@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
+import { STORE_QUIET_PERIOD_MS } from "../../../src/domain/limits.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import { MeteredObjectStore, StoreMetrics } from "../../../src/io/storage/metered-object-store.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { STORE_QUIET_PERIOD_MS } from "../../../src/lib/limits.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { FaultyStore, failure } from "../../support/faulty-store.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { hashChunks, readChunks } from "../../../src/io/storage/chunks.ts";
 import { listAll, type ObjectStore } from "../../../src/io/storage/object-store.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { chunksOf, digestOf } from "../../support/payload-bytes.ts";
 
 export interface ObjectStoreFixture {

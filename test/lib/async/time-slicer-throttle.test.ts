@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
-import { TimeSlicer } from "../../../src/lib/async/time-slicer.ts";
-import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
+import { TimeSlicer, WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/async/time-slicer.ts";
 import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 
 /** Whether the promise has settled. */

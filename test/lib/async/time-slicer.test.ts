@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
-import { TimeSlicer } from "../../../src/lib/async/time-slicer.ts";
+import { TimeSlicer, WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/async/time-slicer.ts";
 import type { Clock } from "../../../src/lib/clock.ts";
-import { WORK_SLICE_BYTES, WORK_SLICE_MS, WORK_SLICE_STEPS } from "../../../src/lib/limits.ts";
 
 /** A clock that queues `soon` callbacks for the test to run. */
 function manualClock(monotonicMs = () => 0): { readonly clock: Clock; readonly due: (() => void)[] } {

@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
-import { PROBLEM_CHARACTERS_MAX } from "../../../src/lib/limits.ts";
-import { LoopStatsRecorder } from "../../../src/lib/telemetry/loop-stats.ts";
+import { LoopStatsRecorder, PROBLEM_CHARACTERS_MAX } from "../../../src/lib/telemetry/loop-stats.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 test("records the last success, the last failure and its truncated message", async () => {

@@ -22,7 +22,10 @@ test("without SIMD, LZ4 and CRC-32C pass the same tests", async () => {
     import { LZ4_BLOCK_SIMD } from "./src/lib/wasm/binaries.ts";
     console.write(String(WebAssembly.validate(Buffer.from(LZ4_BLOCK_SIMD, "base64"))));`;
   expect(await runBun(["--eval", probe], WITHOUT_SIMD)).toBe("false");
-  await runBun(["test", "--timeout=120000", "./test/lib/lz4-block.test.ts", "./test/api/kafka/records/crc32c.test.ts"], WITHOUT_SIMD);
+  await runBun(
+    ["test", "--timeout=120000", "./test/lib/encoding/lz4-block.test.ts", "./test/api/kafka/records/crc32c.test.ts"],
+    WITHOUT_SIMD,
+  );
 }, 240_000);
 
 test("each module is loaded once, and only when it is needed", async () => {
@@ -34,7 +37,7 @@ test("each module is loaded once, and only when it is needed", async () => {
         return new Instance(...args);
       },
     });
-    const { decodeLz4Block } = await import("./src/lib/lz4-block.ts");
+    const { decodeLz4Block } = await import("./src/lib/encoding/lz4-block.ts");
     const { crc32c } = await import("./src/api/kafka/records/crc32c.ts");
     crc32c(new Uint8Array(100));
     const loadsBefore = loads;

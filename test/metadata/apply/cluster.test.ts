@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { STREAM_IDS_PER_RESERVATION } from "../../../src/lib/limits.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../../src/domain/limits.ts";
 import { checkInvariants } from "../../support/state-invariants.ts";
 import { nodeName, registerCommand, resultOf, StateFixture } from "../state-fixture.ts";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { HASH_SPACE } from "../../../src/lib/key-hash.ts";
+import { HASH_SPACE } from "../../../src/domain/key-hash.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";
 import { MetadataState } from "../../../src/metadata/tables/state.ts";
 import { nodeName, PLAIN, resultOf } from "../state-fixture.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Scope } from "../../../src/lib/auth/scope.ts";
+import type { Scope } from "../../../src/domain/auth/scope.ts";
 import { CHECKSUM_BYTES, checksum64 } from "../../../src/lib/checksum.ts";
 import { isPicoError } from "../../../src/lib/errors.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { PROPOSAL_WAIT_MS } from "../../../src/lib/limits.ts";
+import { PROPOSAL_WAIT_MS } from "../../../src/domain/limits.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { type Feature, labelOf, supports, versionOf } from "../../../src/metadata/commands/features.ts";
 import type { CommandOf } from "../../../src/metadata/commands/outcome.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { onOwnershipEvent } from "../../../src/metadata/log/ownership-events.ts";
 import { PLAIN } from "../state-fixture.ts";
 import { A, B, TopicFixture } from "../topic-fixture.ts";

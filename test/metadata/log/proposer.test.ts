@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS } from "../../../src/domain/limits.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
-import { COMMANDS_PER_BATCH_MAX, PROPOSAL_RETRY_MAX_MS } from "../../../src/lib/limits.ts";
 import { decodeBatch } from "../../../src/metadata/commands/command-format.ts";
 import { PROPOSALS_WAITING_MAX, Proposer } from "../../../src/metadata/log/proposer.ts";
 import { quiet } from "../../support/manual-clock.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { DATABASE_CLOCK_JUMP_MS } from "../../../src/lib/limits.ts";
+import { DATABASE_CLOCK_JUMP_MS } from "../../../src/domain/limits.ts";
 import { DATABASE_CLOCK_STEADY_MS, DatabaseClock } from "../../../src/metadata/membership/database-clock.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 

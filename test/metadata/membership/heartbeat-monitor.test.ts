@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { HeartbeatMonitor } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,5 +1,5 @@
 /** A database with a command log, an object store, and a factory for mirrors between them. */
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { loadState } from "../../../src/metadata/log/snapshot-loader.ts";

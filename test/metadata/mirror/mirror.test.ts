@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { GC_RETRY_MS_MAX } from "../../../src/lib/limits.ts";
+import { GC_RETRY_MS_MAX } from "../../../src/domain/limits.ts";
 import { encodeLogChunk } from "../../../src/metadata/mirror/chunk-format.ts";
 import { MIRROR_CHUNKS_MAX } from "../../../src/metadata/mirror/log-mirror.ts";
 import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../../src/metadata/mirror/mirror.ts";

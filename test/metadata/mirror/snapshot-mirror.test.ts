@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "bun:test";
+import { OBJECT_DELETE_KEYS_MAX } from "../../../src/domain/limits.ts";
 import type { SnapshotRow } from "../../../src/io/sql/sql-store.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../../src/lib/limits.ts";
 import { MIRROR_SNAPSHOT_INTERVAL_MS } from "../../../src/metadata/mirror/mirror.ts";
 import { logKey, manifestKey, partKey } from "../../../src/metadata/mirror/object-format.ts";
 import { encodeSnapshotPart, type SnapshotManifest } from "../../../src/metadata/mirror/snapshot-format.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { HEARTBEAT_LIVE_MS, LiveNodes } from "../../../src/metadata/state/live-nodes.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { nodeName, registerCommand, StateFixture } from "../state-fixture.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { type Environment, FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readServeSettings } from "../../../src/cli/server/serve-settings.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { startWarnings } from "../../../src/node/config/start-warnings.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { noted } from "../../support/noted-log.ts";

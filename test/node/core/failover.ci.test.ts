@@ -1,11 +1,11 @@
 /** Nodes without listeners that share one database and one store, while some of them crash, stall or lose the database. */
 import { afterEach, expect, spyOn, test } from "bun:test";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { RECOVERY_END_MS } from "../../../src/domain/limits.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { RECOVERY_END_MS } from "../../../src/lib/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";

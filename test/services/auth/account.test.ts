@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
 import { dropBody, type Exchange, openExchange } from "../../../src/api/http/server/exchange.ts";
 import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
-import { ROOT_SCOPE, type Scope } from "../../../src/lib/auth/scope.ts";
+import { ROOT_SCOPE, type Scope } from "../../../src/domain/auth/scope.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
+import { ResponseBudget } from "../../../src/domain/memory/response-budget.ts";
 import { FairShares } from "../../../src/lib/fair-shares.ts";
-import { MIB } from "../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
-import { ResponseBudget } from "../../../src/lib/response-budget.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import type { TokenEntry } from "../../../src/metadata/state/entries.ts";
 import type { Account, Traffic } from "../../../src/services/auth/account.ts";
 import { Accounts } from "../../../src/services/auth/accounts.ts";

@@ -1,6 +1,6 @@
 /** What depends on time, on a manual clock. */
 import { expect, spyOn, test } from "bun:test";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
 import { EXPIRY_CHECK_MS } from "../../../src/services/auth/grant-watch.ts";

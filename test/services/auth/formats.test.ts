@@ -1,7 +1,7 @@
 /** Pins the text of a token, and the stored bytes that tokens add. */
 import { expect, test } from "bun:test";
-import { ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
-import { formatToken, parseToken } from "../../../src/lib/auth/token-format.ts";
+import { ROOT_SCOPE } from "../../../src/domain/auth/scope.ts";
+import { formatToken, parseToken } from "../../../src/domain/auth/token-format.ts";
 import { decodeRow, encodeRowValue, tokenKey } from "../../../src/metadata/state/state-format.ts";
 import { verifierOf } from "../../../src/services/auth/verifier.ts";
 

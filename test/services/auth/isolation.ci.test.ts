@@ -7,7 +7,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { connect } from "node:net";
-import { AUDIENCES, type ScopeInput } from "../../../src/lib/auth/scope.ts";
+import { AUDIENCES, type ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { noted } from "../../support/noted-log.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";

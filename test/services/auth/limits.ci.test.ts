@@ -1,7 +1,7 @@
 /** Limits, subjects and appends that create, through both HTTP protocols. The limits are so low that no pause refills them. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
-import type { TokenLimits } from "../../../src/lib/auth/token-limits.ts";
+import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
+import type { TokenLimits } from "../../../src/domain/auth/token-limits.ts";
 import { PICO_JSON_BATCH_TYPE } from "../../../src/wire/header-names.ts";
 import type { MemoryNode } from "../../support/memory-node.ts";
 import {

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Elysia } from "elysia";
 import { openExchange } from "../../../src/api/http/server/exchange.ts";
-import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE, type ScopeInput } from "../../../src/lib/auth/scope.ts";
+import { AUDIENCES, PERMISSIONS, type Permission, ROOT_SCOPE, type ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { createAdminApi } from "../../../src/node/admin/api.ts";
 import { toApiRequest } from "../../../src/node/admin/http/api-request.ts";

@@ -2,9 +2,9 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ScopeInput } from "../../../src/lib/auth/scope.ts";
-import { formatToken, generateToken } from "../../../src/lib/auth/token-format.ts";
-import { BACKLOG_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
+import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
+import { BACKLOG_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { Logger } from "../../../src/lib/telemetry/log.ts";
 import type { Settings } from "../../../src/node/config/settings.ts";

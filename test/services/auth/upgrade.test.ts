@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ROOT_SCOPE } from "../../../src/lib/auth/scope.ts";
+import { ROOT_SCOPE } from "../../../src/domain/auth/scope.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { Authenticator } from "../../../src/services/auth/authenticator.ts";
 import { Signer } from "../../../src/services/auth/signer.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { startTableStage } from "./table-stage.ts";
 
 test("a file with typed columns ends at 32 MiB, and the next has the rest", async () => {

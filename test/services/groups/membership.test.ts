@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { GROUP_MEMBERS_MAX } from "../../../src/lib/limits.ts";
+import { GROUP_MEMBERS_MAX } from "../../../src/domain/limits.ts";
 import type { JoinRequest } from "../../../src/services/groups/group-service.ts";
 import { heldBy, Membership } from "../../../src/services/groups/membership.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";

@@ -1,6 +1,6 @@
 /** Patterns that reach a group's limits, on the manual clock. A name counts as one partition even if it does not exist. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../../src/lib/limits.ts";
+import { GROUP_SUBSCRIPTION_BYTES_MAX, GROUP_UNITS_MAX } from "../../../src/domain/limits.ts";
 import { versionOf } from "../../../src/metadata/commands/features.ts";
 import { enableFeature } from "../../../src/metadata/log/enable-feature.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";

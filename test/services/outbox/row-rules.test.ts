@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { RECORD_HEADERS_MAX } from "../../../src/domain/limits.ts";
 import type { OutboxRow } from "../../../src/io/sql/outbox/outbox-database.ts";
-import { RECORD_HEADERS_MAX } from "../../../src/lib/limits.ts";
 import { nameProblem, toRecord } from "../../../src/services/outbox/row-rules.ts";
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);

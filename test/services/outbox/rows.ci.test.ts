@@ -1,6 +1,7 @@
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { OUTBOX_WAITING_STREAMS_MAX } from "../../../src/domain/limits.ts";
 import { type ErrorCode, PicoError } from "../../../src/lib/errors.ts";
-import { KIB, MIB, OUTBOX_WAITING_STREAMS_MAX } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import { WAIT_REVIEW_MS } from "../../../src/services/outbox/rounds.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { numbered } from "./application.ts";

@@ -3,6 +3,7 @@
  * appends and changes can be intercepted.
  */
 import type { PostgresServer } from "../../../scripts/postgres.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { OutboxDatabase, Scan } from "../../../src/io/sql/outbox/outbox-database.ts";
@@ -10,7 +11,6 @@ import { PostgresOutbox } from "../../../src/io/sql/outbox/postgres-outbox.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";

@@ -1,7 +1,7 @@
 /** What a relay leaves in `pico_outbox_state` is read by the next release too, so these values must never change. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
+import { RECORD_HEADERS_MAX } from "../../../src/domain/limits.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
-import { RECORD_HEADERS_MAX } from "../../../src/lib/limits.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { Stage, textOf } from "./stage.ts";
 

@@ -6,7 +6,7 @@ import { ROUTE_FAMILIES } from "../../../src/api/http/routes/table.ts";
 import { createHttpListener } from "../../../src/api/http/server/listener.ts";
 import { ACTIONS } from "../../../src/api/sqs/actions/table.ts";
 import { SqsStats } from "../../../src/api/sqs/server/stats.ts";
-import { OWNER_SILENCE_MS, REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS, REQUEST_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { PicoMount } from "../../../src/node/admin/http/pico-mount.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { buildSqsListener } from "../../../src/node/sqs.ts";

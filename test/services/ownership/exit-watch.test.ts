@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { HEARTBEAT_TRUST_MS } from "../../../src/lib/limits.ts";
+import { HEARTBEAT_TRUST_MS } from "../../../src/domain/limits.ts";
 import { ExitWatch, FIRST_CONTACT_RETRY_MS } from "../../../src/services/ownership/exit-watch.ts";
 import { nodeName } from "../../metadata/state-fixture.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../../src/lib/limits.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { OWNER_SILENCE_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../../src/domain/limits.ts";
 import type { WalLocation } from "../../../src/metadata/commands/command.ts";
 import type { HeartbeatObservation } from "../../../src/metadata/membership/failure-detector.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";

@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/domain/identity/registration.ts";
+import { HEARTBEAT_POLL_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../../src/domain/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
-import { HEARTBEAT_POLL_MS, RECOVERY_RETRY_MS, RECOVERY_UNCLAIMED_MS } from "../../../src/lib/limits.ts";
 import type { Outcome } from "../../../src/metadata/commands/command.ts";
 import type { RecoveryReport } from "../../../src/metadata/membership/heartbeat-monitor.ts";
 import { decodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";

@@ -1,6 +1,6 @@
 /** Requests that arrive at a surviving node while their owner is dead. */
 import { expect, test } from "bun:test";
-import { OWNER_SILENCE_MS } from "../../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS } from "../../../src/domain/limits.ts";
 import { HOLD_CHECK_MS } from "../../../src/services/ownership/request-holds.ts";
 import { PayloadCluster, type PayloadNode } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "../queues/queue-requests.ts";

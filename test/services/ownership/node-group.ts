@@ -1,11 +1,11 @@
 /** Nodes that share a database and a bucket, with simulated time and no sockets. */
 
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { MemoryObjectStore } from "../../../src/io/storage/memory-object-store.ts";
 import type { ObjectStore } from "../../../src/io/storage/object-store.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
 import type { StreamEntry } from "../../../src/metadata/state/entries.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";

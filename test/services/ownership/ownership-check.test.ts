@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
+import { FENCE_SAFETY_MARGIN_MS, OWNERSHIP_CHECK_VALID_MS } from "../../../src/domain/limits.ts";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../../src/lib/clock-reading.ts";
 import { PicoError, unavailable } from "../../../src/lib/errors.ts";
-import { FENCE_SAFETY_MARGIN_MS, OWNERSHIP_CHECK_VALID_MS } from "../../../src/lib/limits.ts";
 import { OWNERSHIP_CHECK_WAIT_MS, OwnershipCheck } from "../../../src/services/ownership/ownership-check.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { ManualClock, settled } from "../../support/manual-clock.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import { type RegistrationName, sameRegistration } from "../../../src/domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../../src/domain/limits.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
-import { OWNER_SILENCE_MS } from "../../../src/lib/limits.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
 import {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
-import { OWNER_SILENCE_MS } from "../../../src/lib/limits.ts";
+import { type RegistrationName, sameRegistration } from "../../../src/domain/identity/registration.ts";
+import { OWNER_SILENCE_MS } from "../../../src/domain/limits.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { RoutingMode } from "../../../src/services/ownership/router.ts";
 import { TRANSFER_NOTICE_MS } from "../../../src/services/ownership/transfer-wait.ts";

@@ -1,7 +1,7 @@
 /** The signed URL of a payload, its file name, and which pages may embed a read. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { type PayloadRecordOptions, type PayloadReference, PicoClient } from "../../../src/client/index.ts";
-import { attachmentOf } from "../../../src/lib/file-name.ts";
+import { attachmentOf } from "../../../src/domain/file-name.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { issue, READ_WRITE, ROOT, revoke, type SecureCluster, send, startSecureCluster, statusOf } from "../auth/secure-cluster.ts";
 

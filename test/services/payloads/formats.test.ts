@@ -1,11 +1,11 @@
 /** Pins the stored bytes of everything that payloads add, except their commands. */
 import { expect, test } from "bun:test";
+import { decodeClaimCheck, encodeClaimCheck, pathOfClaimCheck } from "../../../src/domain/claim-check.ts";
 import { decodeFooter } from "../../../src/engine/objects/format.ts";
 import type { NewRecord } from "../../../src/engine/records/record.ts";
 import { encodeRecordBatch, mergeRecordBatches } from "../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../src/lib/bytes.ts";
-import { decodeClaimCheck, encodeClaimCheck, pathOfClaimCheck } from "../../../src/lib/claim-check.ts";
 import { parsePayloadKey, payloadKey } from "../../../src/metadata/state/payload-key.ts";
 import { firstOpenPeriod, firstPeriodAfter, windowOf } from "../../../src/metadata/state/payload-scope.ts";
 import { decodeRow, encodeRowValue } from "../../../src/metadata/state/state-format.ts";

@@ -3,12 +3,12 @@
 import { createDurableStreamsListener } from "../../../src/api/http/durable-streams/listener.ts";
 import { createPicoListener } from "../../../src/api/http/pico/listener.ts";
 import type { HttpListener } from "../../../src/api/http/server/listener.ts";
+import type { ClaimCheck } from "../../../src/domain/claim-check.ts";
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import { listAll } from "../../../src/io/storage/object-store.ts";
-import type { ClaimCheck } from "../../../src/lib/claim-check.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";

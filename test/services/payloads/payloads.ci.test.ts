@@ -1,6 +1,6 @@
 /** Reserving, uploading, appending and reading payloads over HTTP. */
 import { describe, expect, test } from "bun:test";
-import { BATCH_PAYLOADS_MAX, PAYLOAD_BYTES_MAX, PAYLOAD_TRANSFERS_MAX } from "../../../src/lib/limits.ts";
+import { BATCH_PAYLOADS_MAX, PAYLOAD_BYTES_MAX, PAYLOAD_TRANSFERS_MAX } from "../../../src/domain/limits.ts";
 import { decodePicoBinaryPage } from "../../../src/wire/pico-binary-batch.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { digestOf } from "../../support/payload-bytes.ts";

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import type { Permission, ScopeInput } from "../../../src/lib/auth/scope.ts";
+import type { Permission, ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, appendPayload, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
 

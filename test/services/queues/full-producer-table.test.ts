@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PRODUCERS_MAX } from "../../../src/lib/limits.ts";
+import { PRODUCERS_MAX } from "../../../src/domain/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { defaultDeadLetters } from "../../../src/wire/queue-settings.ts";
 import { codeOf } from "../../support/code-of.ts";

@@ -1,7 +1,7 @@
 /** What an idle queue costs, and that it is not late for anything in return. */
 import { describe, expect, spyOn, test } from "bun:test";
+import { OCTET_STREAM } from "../../../src/lib/encoding/mime.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { OCTET_STREAM } from "../../../src/lib/mime.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { Scheduler } from "../../../src/services/queues/coordinator/scheduler.ts";

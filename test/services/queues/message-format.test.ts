@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { RECORD_HEADERS_MAX } from "../../../src/domain/limits.ts";
 import type { RecordHeader } from "../../../src/engine/records/record.ts";
-import { RECORD_HEADERS_MAX } from "../../../src/lib/limits.ts";
 import { textHeader, toDeadLetter } from "../../../src/services/queues/message-format.ts";
 
 const plainHeaders = (count: number) => Array.from({ length: count }, (_, at) => textHeader(`h${at}`, "v"));

@@ -1,7 +1,7 @@
 /** A batch of ticks or dead letters is repeated if the outcome of its append is unknown. Its target may have changed shape by then. */
 import { describe, expect, test } from "bun:test";
+import { OCTET_STREAM } from "../../../src/lib/encoding/mime.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
-import { OCTET_STREAM } from "../../../src/lib/mime.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { streamsOf } from "../../../src/services/cluster/units.ts";
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";

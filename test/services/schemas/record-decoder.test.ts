@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { isPortableJson } from "../../../src/lib/json-text.ts";
+import { isPortableJson } from "../../../src/lib/encoding/json-text.ts";
 import { type EncodedRecord, fieldsOf, RecordDecoder } from "../../../src/services/schemas/record-decoder.ts";
 import { Schemas } from "../../../src/services/schemas/schemas.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { OWNER_SILENCE_MS } from "../../../src/lib/limits.ts";
+import { OWNER_SILENCE_MS } from "../../../src/domain/limits.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { NodeGroup } from "../ownership/node-group.ts";

@@ -1,8 +1,8 @@
 /** The coordinator through crashes, moves, restores and late messages, on the manual clock. */
 import { expect, spyOn, test } from "bun:test";
+import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/domain/limits.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
-import { TRANSACTIONAL_ID_IDLE_MS } from "../../../src/lib/limits.ts";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
 import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import { Coordinator, NOT_COVERED } from "../../../src/services/transactions/coordinator.ts";

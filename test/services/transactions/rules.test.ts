@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { TRANSACTION_PARTICIPANTS_MAX } from "../../../src/lib/limits.ts";
+import { TRANSACTION_PARTICIPANTS_MAX } from "../../../src/domain/limits.ts";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { coordinatorStreamOf } from "../../../src/services/transactions/coordinator-table.ts";
 import { TRANSACTION_RECORD_VERSION, type TransactionEntry } from "../../../src/services/transactions/record-format.ts";

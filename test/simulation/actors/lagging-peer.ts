@@ -3,7 +3,7 @@
  * no streams, but garbage collection must wait for it. Occasionally it dies without notice and registers again later.
  */
 
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../src/metadata/commands/command-format.ts";
 import { COMMAND_VERSION } from "../../../src/metadata/commands/features.ts";

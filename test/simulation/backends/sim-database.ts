@@ -6,10 +6,10 @@
  * calls use several connections and can be reordered, and a row gets its timestamp before it becomes visible.
  */
 import type { Database } from "bun:sqlite";
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { BatchInsert, BatchOutcome, Heartbeat, ImportPart, LogPage, LogRow, SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
 import { openMemoryDatabase } from "../../../src/io/sql/sqlite/open.ts";
 import { SqliteStatements } from "../../../src/io/sql/sqlite/statements.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { Prng } from "../world/prng.ts";
 import { WALL_ORIGIN_MS } from "../world/sim-clock.ts";
 import type { World } from "../world/world.ts";

@@ -1,7 +1,8 @@
 /** A WAL in the simulated bucket that also reads ranges, as the one in Postgres does. Its limits are tiny, so that short WALs reach them. */
+
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { StoredSegment } from "../../../src/engine/wal/wal-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 
 const SMALL_SEGMENT_BYTES = 600;
 const RANGE_SEGMENTS_MAX = 8;

@@ -1,5 +1,6 @@
 /** The `SqlStore` of one process. Each method is one call to the simulated database through a `ServiceLink`. */
 
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { AdaptiveTimeout } from "../../../src/io/sql/postgres/adaptive-timeout.ts";
 import type {
   BatchInsert,
@@ -15,7 +16,6 @@ import type {
   SqlStore,
 } from "../../../src/io/sql/sql-store.ts";
 import { isPicoError, PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { SimProcess } from "../world/process.ts";
 import type { ExitHints } from "./exit-hints.ts";
 import type { ServiceLink } from "./service-link.ts";

@@ -3,8 +3,8 @@
  * worked on the same recovery. It checks nothing.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/domain/identity/registration.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
 import type { Command } from "../../../src/metadata/commands/command.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
 import type { World } from "../world/world.ts";

@@ -3,8 +3,9 @@
  * without a heartbeat counter are not checked, because a lock has proven that the node is dead. Nor are those of a node that has
  * announced a presence which the database then reported as free.
  */
+
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { decodeLoad } from "../../../src/metadata/membership/heartbeat-payload.ts";
 import type { View } from "../../../src/metadata/state/view.ts";
 import type { SimService } from "../backends/service-link.ts";

@@ -6,8 +6,8 @@
  * snapshot it checks that the rows equal the state at that index. `store-checker.ts` checks creates and deletes in the store.
  */
 
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { LogRow, SnapshotWrite } from "../../../src/io/sql/sql-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { apply } from "../../../src/metadata/apply/apply.ts";
 import type { Command, Outcome } from "../../../src/metadata/commands/command.ts";
 import { decodeBatch } from "../../../src/metadata/commands/command-format.ts";

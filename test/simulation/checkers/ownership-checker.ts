@@ -7,7 +7,7 @@
  * response to a request that arrived later means that the stream has two owners.
  */
 
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/lib/identity/registration.ts";
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../src/domain/identity/registration.ts";
 import type { RegistrationEntry } from "../../../src/metadata/state/entries.ts";
 import { isHiddenStream } from "../scenario/hidden-streams.ts";
 import type { World } from "../world/world.ts";

@@ -3,17 +3,17 @@
  * command. Each marker must match the log. Once the store has settled, every key must be accounted for.
  */
 
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { decodeMarker, parseMarkerKey, type StoreMarker } from "../../../src/engine/gc/markers.ts";
 import { LATE_WRITE_MS } from "../../../src/engine/gc/plan.ts";
 import { COMPRESSION_VERSION, decodeFooter } from "../../../src/engine/objects/format.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { Heartbeat } from "../../../src/io/sql/sql-store.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { DEDICATED_LEVEL, type ObjectSummary } from "../../../src/metadata/commands/command.ts";
 import { supports } from "../../../src/metadata/commands/features.ts";
 import { objectKey } from "../../../src/metadata/state/entries.ts";
 import type { MetadataState } from "../../../src/metadata/tables/state.ts";
-import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../src/node/backends/first-marker.ts";
+import { FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID } from "../../../src/node/consistency/first-marker.ts";
 import type { SimBucket } from "../backends/sim-bucket.ts";
 import type { World } from "../world/world.ts";
 import type { PayloadChecker } from "./payload-checker.ts";

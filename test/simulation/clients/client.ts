@@ -6,9 +6,9 @@
  * stream at the moment, the client retries after a short delay.
  */
 
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
 import type { GroupService } from "../../../src/services/groups/group-service.ts";
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";

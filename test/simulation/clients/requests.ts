@@ -1,6 +1,6 @@
 /** The requests that actors can send. Each is reported to the model before it is sent and after its response. */
 
-import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { PAGE_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import type { RetentionChange } from "../../../src/metadata/commands/retention.ts";
 import type {
   AppendResult,

@@ -1,5 +1,5 @@
 /** The requests about one subscription and its wake stream. Their responses are reported to the model. */
-import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { PAGE_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { STATE_STREAM } from "../../../src/services/streams/stream-service.ts";
 import {
   type SubscriptionConfig,

@@ -3,8 +3,8 @@
  * variant is another function of the same type.
  */
 
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
 import type { GroupService } from "../../../src/services/groups/group-service.ts";
 import type { PeerChannel } from "../../../src/services/ownership/peer-channel.ts";

@@ -1,13 +1,13 @@
 /** Builds a simulated node from `NodeCore`, as the server does, on the simulated backends of its host. */
 
+import { sameRegistration } from "../../../src/domain/identity/registration.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../src/domain/memory/memory-budgets.ts";
 import { LocalDiskWal } from "../../../src/engine/wal/stores/local.ts";
 import { ObjectWal } from "../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
 import { DiskSpace } from "../../../src/io/disk/disk-space.ts";
 import { type ErrorCode, isPicoError } from "../../../src/lib/errors.ts";
-import { sameRegistration } from "../../../src/lib/identity/registration.ts";
-import { REQUEST_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../src/lib/memory-budgets.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../src/node/admin/service/operations.ts";
 import { EXCLUSIVE_INCARNATION_LOCK, NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../src/node/core/node-core.ts";

@@ -2,7 +2,7 @@
  * The options of a cluster run. They are drawn from a separate generator, on top of the single-node options, so that changing
  * them does not affect single-node seeds.
  */
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../src/domain/limits.ts";
 import type { PauseRange } from "../actors/pauser.ts";
 import type { DatabaseKind } from "../backends/sim-database.ts";
 import { Prng } from "../world/prng.ts";

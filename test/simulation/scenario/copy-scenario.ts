@@ -1,6 +1,6 @@
 /** The part of a run that concerns copies: one that keeps its original's offsets, and one that appends. */
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { recordsOf } from "../../../src/services/topics/segments/local-segments.ts";
 import { Copier } from "../actors/copies/copier.ts";
 import { COPY_PREFIX, CopyChecker } from "../checkers/copy-checker.ts";

@@ -1,6 +1,6 @@
 /** Checks, after the faults have ended, that a node gets out of a full volume without help. */
 import { isDiskFull } from "../../../src/io/disk/disk-space.ts";
-import { KIB, MIB } from "../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../src/lib/units.ts";
 import type { SimVolume } from "../backends/sim-volume.ts";
 import type { Stage } from "../clients/stage.ts";
 import { CLUSTER_ID, type Cluster } from "../cluster/cluster.ts";

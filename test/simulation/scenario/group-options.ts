@@ -1,5 +1,5 @@
 /** The options of a run with consumer groups. They are drawn from a separate generator, so that changing them does not affect other runs. */
-import { OFFSET_METADATA_BYTES_MAX } from "../../../src/lib/limits.ts";
+import { OFFSET_METADATA_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
 

@@ -1,6 +1,6 @@
 /** The part of a run that concerns the outbox: its actors, and the check of its streams after the faults have ended. */
 import type { StoredRecord } from "../../../src/engine/records/record.ts";
-import { MIB } from "../../../src/lib/limits.ts";
+import { MIB } from "../../../src/lib/units.ts";
 import { recordsOf } from "../../../src/services/topics/segments/local-segments.ts";
 import type { TopicStart } from "../../../src/services/topics/topic-service.ts";
 import { OUTBOX_STREAMS, OutboxKeeper } from "../actors/outbox/outbox-keeper.ts";

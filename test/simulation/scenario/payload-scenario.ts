@@ -1,7 +1,7 @@
 /** The part of a run that concerns payloads: their actors, and the checks after the faults have ended. */
 
+import { decodeClaimCheck, pathOfClaimCheck } from "../../../src/domain/claim-check.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
-import { decodeClaimCheck, pathOfClaimCheck } from "../../../src/lib/claim-check.ts";
 import { payloadsPrefix } from "../../../src/metadata/state/payload-key.ts";
 import { PAYLOAD_PERIOD_MS } from "../../../src/metadata/state/payload-scope.ts";
 import type { StreamService } from "../../../src/services/streams/stream-service.ts";

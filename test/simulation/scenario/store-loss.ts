@@ -3,7 +3,7 @@
  * step down. Then only the owner of a stream loses it. If a peer can take over its WAL, the stream must accept an append again in
  * time. Otherwise the owner must keep it.
  */
-import { sameRegistration } from "../../../src/lib/identity/registration.ts";
+import { sameRegistration } from "../../../src/domain/identity/registration.ts";
 import type { LogChecker } from "../checkers/log-checker.ts";
 import type { Stage } from "../clients/stage.ts";
 import type { Cluster } from "../cluster/cluster.ts";

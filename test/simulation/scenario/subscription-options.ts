@@ -1,5 +1,5 @@
 /** The options of a run with subscriptions. They are drawn from a separate generator, so that changing them does not affect other runs. */
-import { KIB } from "../../../src/lib/limits.ts";
+import { KIB } from "../../../src/lib/units.ts";
 import type { Delivery } from "../../../src/services/subscriptions/subscription-service.ts";
 import { drawFaultProfile, type FaultProfile } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";

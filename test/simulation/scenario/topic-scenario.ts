@@ -1,5 +1,5 @@
 /** The part of a run that concerns topics: their actors, and the checks after the faults have ended. */
-import { PAGE_BYTES_DEFAULT } from "../../../src/lib/limits.ts";
+import { PAGE_BYTES_DEFAULT } from "../../../src/domain/limits.ts";
 import { firstNeededOffset } from "../../../src/metadata/state/file-export.ts";
 import type { TopicStart } from "../../../src/services/topics/topic-service.ts";
 import { KeyedProducer } from "../actors/topics/keyed-producer.ts";

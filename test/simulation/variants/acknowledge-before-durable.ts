@@ -1,6 +1,7 @@
 /** Reports a segment as created as soon as the write starts, and ignores its outcome. */
+
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class AcknowledgeBeforeDurable extends WalStoreWrapper {

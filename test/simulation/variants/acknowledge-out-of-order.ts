@@ -1,6 +1,7 @@
 /** Treats a segment as durable once a later one is, without waiting for its own write. */
+
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class AcknowledgeOutOfOrder extends WalStoreWrapper {

@@ -1,6 +1,7 @@
 /** Keeps tombstones in memory instead of storing them, so a takeover does not stop the WAL's writer. */
+
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class NoWalFence extends WalStoreWrapper {

@@ -1,6 +1,7 @@
 /** Rebuilds the segment header on each retry, so that the retry writes different bytes. */
+
+import { formatRegistration, type RegistrationName } from "../../../src/domain/identity/registration.ts";
 import { decodeSegment, encodeSegmentHeader, isTombstone } from "../../../src/engine/wal/segment-format.ts";
-import { formatRegistration, type RegistrationName } from "../../../src/lib/identity/registration.ts";
 import { WalStoreWrapper } from "./wal-store-wrapper.ts";
 
 export class OtherBytesOnRetry extends WalStoreWrapper {

@@ -1,6 +1,7 @@
 /** A WAL store that delegates every call. Subclasses override a method to break it. */
+
+import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { WalStore } from "../../../src/engine/wal/wal-store.ts";
-import type { RegistrationName } from "../../../src/lib/identity/registration.ts";
 
 export abstract class WalStoreWrapper implements WalStore {
   constructor(protected readonly inner: WalStore) {}

@@ -1,5 +1,5 @@
 /** What a request needs under auth: the permissions that routes declare, and those of the paths of streams. */
-import { type Permission, STREAM_PERMISSIONS } from "../../../lib/auth/scope.ts";
+import { type Permission, STREAM_PERMISSIONS } from "../../../domain/auth/scope.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";

@@ -1,8 +1,8 @@
 /** Finds the credential of an HTTP request, and passes it on to the node that a client is redirected to. */
 
 import { createHash } from "node:crypto";
+import type { Audience } from "../../../domain/auth/scope.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import type { Audience } from "../../../lib/auth/scope.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";

@@ -2,7 +2,7 @@
 
 import type { Steps, WorkQueue } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, concatBytes, utf8Encoder } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 
 export type Chunks = Iterable<Uint8Array>;
 

@@ -1,10 +1,11 @@
 /** Decodes the body of `POST /_sys/copy/{name}`: a JSON batch whose records have their offsets and times, as a read returns them. */
+
+import { OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../../domain/limits.ts";
 import { TIMESTAMP_MS_MAX } from "../../../engine/kafka-batch/batch-format.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { GAP_OFFSETS_MAX } from "../../../engine/wal/append-entries.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
-import { isObject } from "../../../lib/json-value.ts";
-import { OFFSET_MAX, PRODUCER_ID_BYTES_MAX } from "../../../lib/limits.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import type { CopiedPart } from "../../../services/streams/copy-request.ts";
 import { invalidMember, isText, isWholeNumber } from "../../../wire/json-object.ts";
 import { decodeJsonBatch, decodeRecord } from "./pico-json-batch.ts";

@@ -3,13 +3,14 @@
  * of its readers.
  */
 
+import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { PageSlice } from "../../../engine/read/page-builder.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { RecordCursor } from "../../../engine/records/record-batch-view.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
-import { KIB, PAGE_BYTES_MAX } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { encodePicoBinaryHeader, encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
 import type { Chunks } from "./chunks.ts";

@@ -4,14 +4,14 @@
  */
 
 import { isUtf8 } from "node:buffer";
+import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../../domain/claim-check.ts";
+import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../../domain/file-name.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../../domain/limits.ts";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../../engine/records/record.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
-import { decodeClaimCheck, type PayloadReference, TICKET_PREFIX, withFileName } from "../../../lib/claim-check.ts";
+import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody } from "../../../lib/errors.ts";
-import { FILE_NAME_BYTES_MAX, FILE_NAME_HEADER } from "../../../lib/file-name.ts";
-import { isObject, type JsonObject } from "../../../lib/json-value.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX, REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
 import { BYTE_ORDER_MARK, findMemberArrays } from "./json-split.ts";
 import { checkBatchMembers, checkHeaderMembers, checkRecordMembers } from "./pico-json-members.ts";
 

@@ -2,8 +2,9 @@
  * Finds members of a Pico JSON batch that were meant as data and would be dropped. Other unknown members are ignored, and so
  * is any member whose value is null.
  */
+
+import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody, type PicoError } from "../../../lib/errors.ts";
-import type { JsonObject } from "../../../lib/json-value.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 
 const RECORD_DATA = ["key", "key_b64", "headers", "body", "body_b64"];

@@ -3,12 +3,13 @@
  * and at most a key. Any other batch, and any invalid one, is left to the general decoders, which also word the errors.
  */
 import { isUtf8 } from "node:buffer";
+import { BATCH_RECORDS_MAX } from "../../../domain/limits.ts";
 import { type PackedRecords, RecordPacker } from "../../../engine/records/packed-records.ts";
 import { readU32 } from "../../../engine/records/record-batch-view.ts";
-import { BACKSLASH, CLOSE_BRACE, CLOSE_BRACKET, COLON, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/ascii.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { BATCH_RECORDS_MAX, KIB } from "../../../lib/limits.ts";
+import { BACKSLASH, CLOSE_BRACE, CLOSE_BRACKET, COLON, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/encoding/ascii.ts";
+import { KIB } from "../../../lib/units.ts";
 import { PICO_BINARY_HEADER_BYTES, PICO_BINARY_VERSION } from "../../../wire/pico-binary-batch.ts";
 import { JsonText } from "./json-text.ts";
 

@@ -6,9 +6,9 @@
  * written byte by byte: any per-line overhead could be paid millions of times for one record.
  */
 
-import { CARRIAGE_RETURN, LINE_FEED, SPACE } from "../../../lib/ascii.ts";
 import { ByteWriter, concatBytes, utf8Encoder } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { CARRIAGE_RETURN, LINE_FEED, SPACE } from "../../../lib/encoding/ascii.ts";
+import { KIB } from "../../../lib/units.ts";
 import { type Chunks, joinParts, splitBytes } from "./chunks.ts";
 
 /** An empty comment, which keeps proxies and idle timers from closing a quiet stream. */

@@ -7,8 +7,8 @@
  * so the next request continues at the exact byte, on any node and in any read mode.
  */
 
-import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/ascii.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../lib/bytes.ts";
+import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/encoding/ascii.ts";
 
 const CARRY_BYTES_MAX = 3;
 const SENT_CR = Uint8Array.of(CARRIAGE_RETURN);

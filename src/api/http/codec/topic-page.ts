@@ -2,7 +2,7 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, utf8Encoder } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import { encodePicoBinaryRecord } from "../../../wire/pico-binary-batch.ts";
 import { CHUNK_BYTES, type Chunks } from "./chunks.ts";
 import { picoBinaryRecordParts, picoJsonRecordChunks } from "./large-records.ts";

@@ -3,9 +3,9 @@
 import type { NewRecords } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { invalidBody, isPicoError, PicoError } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";

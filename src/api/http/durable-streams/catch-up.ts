@@ -6,10 +6,10 @@
  * from the caches, as the client takes them. A request holds one page at a time, and the first one.
  */
 
+import type { ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import type { ResponseBudget } from "../../../lib/response-budget.ts";
 import { isRelativePosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";

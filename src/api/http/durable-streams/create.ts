@@ -1,6 +1,7 @@
 /** `PUT {stream}`: create and fork (Durable Streams protocol, sections 5.1 and 4.2). */
+
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, DURABLE_STREAMS_HEADERS as NAMES } from "../../../wire/header-names.ts";

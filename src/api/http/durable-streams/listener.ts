@@ -1,8 +1,8 @@
 /** The Durable Streams listener, which dispatches by method to `create.ts`, `append.ts`, `read.ts` and `live.ts`. */
 
+import { WAITERS_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { WAITERS_MAX } from "../../../lib/limits.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";

@@ -3,7 +3,7 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline, type Steps, type WorkQueue } from "../../../lib/async/work-queue.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
-import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { JsonArrayEncoder } from "../codec/json-array.ts";
 import { PageCache, partsOf, runEncoder, SteppedPageCache } from "../codec/page-encoding.ts";

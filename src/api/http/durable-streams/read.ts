@@ -1,9 +1,9 @@
 /** `GET {stream}`: parses the request and selects the read mode. */
 
+import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import type { ReadPosition } from "../../../services/streams/read-position.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
 import { rejectMisspelledPosition } from "../pipeline/misspellings.ts";

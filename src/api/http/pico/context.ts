@@ -1,5 +1,5 @@
 /** What the handlers of the Pico protocol share. */
-import { WAITERS_MAX } from "../../../lib/limits.ts";
+import { WAITERS_MAX } from "../../../domain/limits.ts";
 import { LiveReads } from "../live/live-reads.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { OwnerRouting } from "../pipeline/owner-routing.ts";

@@ -1,7 +1,7 @@
 /** `PUT /{name}`: creates a stream, or confirms that it exists with the same settings. */
 
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { CreateRequest } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";

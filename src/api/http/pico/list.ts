@@ -1,10 +1,10 @@
 /** `GET /`: lists streams. */
 
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Job, waitFor } from "../../../lib/async/work-queue.ts";
 import { ByteWriter, decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListItem, ListRequest, ListResult, StreamService } from "../../../services/streams/stream-service.ts";
 import { toCount } from "../../../wire/integers.ts";

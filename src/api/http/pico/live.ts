@@ -1,10 +1,10 @@
 /** Live reads of the Pico protocol: long polls and server-sent events. */
 
+import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { runInline } from "../../../lib/async/work-queue.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import type { ReadPage, StreamService } from "../../../services/streams/stream-service.ts";
 import { cursorFor, PICO_CURSOR } from "../../../wire/cursor.ts";
 import { STREAM_TAG_HEADER } from "../../../wire/header-names.ts";

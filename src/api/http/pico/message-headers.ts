@@ -1,6 +1,7 @@
 /** `Pico-Delay-Ms` and `Pico-Message-Id`, which become the record headers that steer a message in a queue. */
+
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX } from "../../../wire/queue-settings.ts";

@@ -1,7 +1,7 @@
 /** `GET /{name}`: parses a read, serves catch-up reads, and passes live reads to `live.ts`. */
 
+import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { OFFSET_MAX, PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { isRelativePosition } from "../../../services/streams/read-position.ts";
 import type { ReadPage, ReadRequest } from "../../../services/streams/stream-service.ts";
 import { parsePosition, toCount } from "../../../wire/integers.ts";

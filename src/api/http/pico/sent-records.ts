@@ -2,8 +2,8 @@
 import type { PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { parseBody, type Steps } from "../../../lib/async/work-queue.ts";
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { invalidBody } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import { stampSubject } from "../../../services/auth/subject.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";

@@ -1,7 +1,7 @@
 /** `POST /{topic}`: appends records by key, and closes the topic. */
 
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StoredPart } from "../../../services/topics/topic-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";

@@ -1,9 +1,9 @@
 /** `GET /{topic}`: reads a whole topic, in pages, by long poll or as an event stream. */
 
+import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { segmentNoun, type TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { TopicPage, TopicReadRequest, TopicStart } from "../../../services/topics/topic-service.ts";
 import { cursorFor, PICO_CURSOR } from "../../../wire/cursor.ts";

@@ -4,8 +4,9 @@
  * HTTP joins repeated headers with commas, and `fetch` does the same when a program sets one header in two spellings. Taken
  * literally, the joined value would be another content type, or a flag that is not set.
  */
+
+import { mimeOf } from "../../../lib/encoding/mime.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { mimeOf } from "../../../lib/mime.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import type { Exchange } from "../server/exchange.ts";
 

@@ -10,11 +10,11 @@
  */
 
 import type { IncomingMessage } from "node:http";
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { PAGE_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import type { TrustSource } from "../../../io/tls/sources.ts";
 import { type Clock, sleep, type Timer } from "../../../lib/clock.ts";
 import { messageOf, PicoError, unavailable } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { RouteElsewhere, Router } from "../../../services/ownership/router.ts";

@@ -3,7 +3,7 @@
  * The buffered bytes count against the listener's response budget, and the body is aborted if they do not fit.
  */
 import type { IncomingMessage } from "node:http";
-import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
+import type { Release, ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import { pacedBody } from "../server/response-budget.ts";
 import { EventBoundary } from "./event-boundary.ts";
 

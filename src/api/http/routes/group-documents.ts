@@ -1,7 +1,7 @@
 /** The schemas of the requests under `/_groups`, whose unknown fields are ignored, and the functions that build the responses. */
 
 import { type TSchema, Type as t } from "@sinclair/typebox";
-import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
+import { GROUP_NAME_BYTES_MAX, GROUP_SESSION_MS_MAX, GROUP_SESSION_MS_MIN, OFFSET_METADATA_BYTES_MAX } from "../../../domain/limits.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";
 import type { GroupDescription, Assignment as MemberAssignment } from "../../../services/groups/group-service.ts";
 import type { Assignment, Group } from "../../../wire/schemas/groups.ts";

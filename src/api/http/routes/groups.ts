@@ -1,7 +1,8 @@
 /** The routes under `/_groups`. Any node serves the list. The others go to the owner of the group's hidden stream. */
 import { Type as t } from "@sinclair/typebox";
+import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { GROUP_NAME_BYTES_MAX, MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../services/groups/group-access.ts";
 import { type GroupService, groupStreamName } from "../../../services/groups/group-service.ts";

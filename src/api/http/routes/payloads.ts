@@ -1,11 +1,11 @@
 /** `POST /_sys/payloads` reserves a payload. `PUT`, `GET` and `HEAD` below that path upload and download one. */
 
 import { Type as t } from "@sinclair/typebox";
-import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
+import { PAYLOADS_PATH } from "../../../domain/claim-check.ts";
+import { attachmentOf, FILE_NAME_BYTES_MAX } from "../../../domain/file-name.ts";
+import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../../domain/limits.ts";
+import { hasMediaTypeSyntax } from "../../../lib/encoding/mime.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
-import { attachmentOf, FILE_NAME_BYTES_MAX } from "../../../lib/file-name.ts";
-import { PAYLOAD_BYTES_MAX, PAYLOAD_CONTENT_TYPE_BYTES_MAX } from "../../../lib/limits.ts";
-import { hasMediaTypeSyntax } from "../../../lib/mime.ts";
 import type { StoredPayload } from "../../../services/payloads/payload-service.ts";
 import { parseByteRange } from "../../../wire/byte-range.ts";
 import { DEFAULT_CONTENT_TYPE, PICO_HEADERS } from "../../../wire/header-names.ts";

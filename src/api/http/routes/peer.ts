@@ -1,5 +1,5 @@
 /** The route for messages from other nodes. */
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import { PEER_PATH } from "../proxy/peer-client.ts";
 import type { Exchange } from "../server/exchange.ts";

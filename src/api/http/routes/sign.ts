@@ -1,11 +1,11 @@
 /** `POST /_sys/sign`, in both protocols: makes a short-lived token that a web page can put into a URL. */
 
 import { Type as t } from "@sinclair/typebox";
-import { STREAM_PERMISSIONS } from "../../../lib/auth/scope.ts";
-import { SUBJECT_BYTES_MAX } from "../../../lib/auth/subject-header.ts";
-import { PAYLOADS_PATH } from "../../../lib/claim-check.ts";
+import { STREAM_PERMISSIONS } from "../../../domain/auth/scope.ts";
+import { SUBJECT_BYTES_MAX } from "../../../domain/auth/subject-header.ts";
+import { PAYLOADS_PATH } from "../../../domain/claim-check.ts";
+import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../lib/limits.ts";
 import { parsePayloadPath, payloadPath } from "../../../metadata/state/payload-key.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";

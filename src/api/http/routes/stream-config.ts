@@ -3,9 +3,9 @@
  * `POST ?flush` exports the stream's records as files now, on any node.
  */
 import { Type as t } from "@sinclair/typebox";
+import { FILES_INTERVAL_MS_DEFAULT } from "../../../domain/limits.ts";
+import type { TypedColumn } from "../../../domain/typed-column.ts";
 import { invalidBody, PicoError } from "../../../lib/errors.ts";
-import { FILES_INTERVAL_MS_DEFAULT } from "../../../lib/limits.ts";
-import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { StreamSettings } from "../../../metadata/commands/command.ts";
 import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";

@@ -1,8 +1,8 @@
 /** `/_sys/subscriptions`: lets operators list, create, describe, change and delete the subscriptions of all roots on the Pico listener. */
 import { Type as t } from "@sinclair/typebox";
-import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
+import { LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import {

@@ -7,7 +7,7 @@ import {
   SUBSCRIPTION_LEASE_MS_DEFAULT,
   SUBSCRIPTION_LEASE_MS_MAX,
   SUBSCRIPTION_LEASE_MS_MIN,
-} from "../../../lib/limits.ts";
+} from "../../../domain/limits.ts";
 import { controlUrl, linkDocument, relativePath } from "../../../services/subscriptions/documents.ts";
 import type { SigningKey, SubscriptionDescription } from "../../../services/subscriptions/subscription-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";

@@ -1,9 +1,9 @@
 /** What the schemas of requests about subscriptions leave to check: paths relative to a root, globs, URLs, tokens and offsets. */
 
 import type { Static } from "@sinclair/typebox";
+import { SUBSCRIPTION_LEASE_MS_DEFAULT } from "../../../domain/limits.ts";
+import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { JsonObject } from "../../../lib/json-value.ts";
-import { SUBSCRIPTION_LEASE_MS_DEFAULT } from "../../../lib/limits.ts";
 import type { Act, ActName } from "../../../services/audit/acts.ts";
 import {
   type Ack,

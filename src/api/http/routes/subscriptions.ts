@@ -1,8 +1,9 @@
 /** The routes under `{root}/__ds`. Any node serves the keys and the list. The others go to the owner of the subscription's stream. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
+import { SUBSCRIPTION_ID_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { MIB, SUBSCRIPTION_ID_BYTES_MAX } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";
 import { linkDocument } from "../../../services/subscriptions/documents.ts";

@@ -1,8 +1,8 @@
 /** `GET` and `POST /_sys/topics/{name}`, in both protocols: show and change a topic's layout. */
 
 import { Type as t } from "@sinclair/typebox";
+import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidBody } from "../../../lib/errors.ts";
-import type { JsonObject } from "../../../lib/json-value.ts";
 import { Expecting, readValue } from "../../../wire/schemas/read-value.ts";
 import type { TopicLayout } from "../../../wire/schemas/topic-layout.ts";
 import { Layout, SegmentId } from "../../../wire/schemas/topic-layout.ts";

@@ -6,8 +6,9 @@
  *
  * Requests may also use fewer digits, the zero token of other servers, a negative number for the start, and `now`.
  */
+
+import { OFFSET_MAX } from "../../../domain/limits.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
-import { OFFSET_MAX } from "../../../lib/limits.ts";
 import type { ReadRequest } from "../../../services/streams/stream-service.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { isValidCarry } from "../codec/text-carry.ts";

@@ -6,12 +6,12 @@
 
 import type { Server } from "bun";
 import { Elysia } from "elysia";
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { CertificatePair } from "../../../io/tls/certificate-pair.ts";
 import type { ListenerTls } from "../../../io/tls/sources.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import { type Exchange, type ExchangeHandler, openExchange } from "./exchange.ts";
 import { RenewingServer } from "./renewing-server.ts";
 import { openResponseBudget } from "./response-budget.ts";

@@ -12,14 +12,14 @@
  * KiB/s, so that clients on slow links succeed, while a client that holds budget must keep sending.
  */
 
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
+import type { GarbageMeter } from "../../../domain/memory/memory-governor.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
-import { KIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
-import type { GarbageMeter } from "../../../lib/memory-governor.ts";
+import { KIB } from "../../../lib/units.ts";
 import { parseStrictSize } from "../../../wire/integers.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 import { IDLE_SECONDS } from "./listener.ts";

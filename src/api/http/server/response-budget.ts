@@ -1,9 +1,9 @@
 /** Charges HTTP responses to the `ResponseBudget` of their listener. */
 
 import type { Server, UnderlyingSource } from "bun";
+import { PAGE_BYTES_DEFAULT } from "../../../domain/limits.ts";
+import { ResponseBudget, type ResponseSizes } from "../../../domain/memory/response-budget.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
-import { PAGE_BYTES_DEFAULT } from "../../../lib/limits.ts";
-import { ResponseBudget, type ResponseSizes } from "../../../lib/response-budget.ts";
 import { type Exchange, holderOf } from "./exchange.ts";
 
 /**

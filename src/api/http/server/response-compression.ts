@@ -8,8 +8,8 @@
 import { promisify } from "node:util";
 import { constants, crc32, deflateRaw } from "node:zlib";
 import { concatBytes } from "../../../lib/bytes.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
-import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import { type Exchange, needsContentLength, type ResponseHeaders } from "./exchange.ts";
 import { pacedBody } from "./response-budget.ts";
 

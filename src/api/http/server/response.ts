@@ -1,7 +1,7 @@
 /** Builds HTTP responses: their bodies, and the security and CORS headers that all of them share. */
 
 import { concatBytes } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { Exchange, ResponseHeaders } from "./exchange.ts";
 import { meterBody } from "./metering.ts";
 import { reserveUntilSent } from "./response-budget.ts";

@@ -5,11 +5,12 @@
  * The stream may move to another node, or this node may stop, before the body is complete. Its records are uploaded first and never
  * change, so the rest then comes from data objects.
  */
+
+import type { Release, ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import { assert } from "../../../lib/assert.ts";
 import type { Steps, WorkQueue } from "../../../lib/async/work-queue.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/limits.ts";
-import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { ReadPage, ReadRequest, StreamService } from "../../../services/streams/stream-service.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { type Chunks, joinParts, type NextPiece, piecesOf } from "../codec/chunks.ts";

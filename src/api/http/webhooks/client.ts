@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { urlToHttpOptions } from "node:url";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { WebhookRequest, WebhookResponse, WebhookTransport } from "../../../services/subscriptions/subscription-service.ts";
 import { ConnectionLost, OwnerRequest } from "../proxy/owner-request.ts";
 import { hostOf, type WebhookPolicy } from "./policy.ts";

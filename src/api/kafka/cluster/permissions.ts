@@ -1,6 +1,6 @@
 /** What the administration of topics needs from a token, and how a token's operations read as those of Kafka's ACLs. */
 
-import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { authorizeTopic } from "../partitions.ts";
 

@@ -4,8 +4,9 @@
  * A topic has one only after it was set as a config. So a tool that replaces all configs does not end a table that was turned on in another
  * way, and does not copy these names to a Kafka cluster, which would reject them. A request that deletes one by name always resets its setting.
  */
+
+import type { TypedColumn } from "../../../domain/typed-column.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import type { TypedColumn } from "../../../lib/typed-column.ts";
 import { streamsOfScope } from "../../../metadata/apply/files.ts";
 import { tableExportOf } from "../../../metadata/apply/table-scope.ts";
 import type { View } from "../../../metadata/state/view.ts";

@@ -1,7 +1,7 @@
 /** Creates, changes and deletes topics, on any node. Names are absolute and already authorized. Methods reject with `KafkaError`. */
 
+import { KAFKA_BATCH_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KAFKA_BATCH_BYTES_DEFAULT } from "../../../lib/limits.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { type OptionsChange, withOptions } from "../../../metadata/commands/stream-options.ts";
 import { DEFAULT_CONTENT_TYPE } from "../../../wire/header-names.ts";

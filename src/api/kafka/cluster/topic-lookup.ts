@@ -1,7 +1,7 @@
 /** Finds topics other than by name: by id, and all that a client may see. */
 
+import type { Permission } from "../../../domain/auth/scope.ts";
 import type { Steps } from "../../../lib/async/work-queue.ts";
-import type { Permission } from "../../../lib/auth/scope.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { View } from "../../../metadata/state/view.ts";

@@ -1,6 +1,6 @@
 /** CreateTopics, DeleteTopics and CreatePartitions. Each responds once its changes are durable, whatever its timeout. */
 
-import { PARTITIONS_MAX } from "../../../lib/limits.ts";
+import { PARTITIONS_MAX } from "../../../domain/limits.ts";
 import { withOptions } from "../../../metadata/commands/stream-options.ts";
 import { toStored } from "../../../wire/stream-settings.ts";
 import { auditOf } from "../audit.ts";

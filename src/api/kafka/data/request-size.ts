@@ -1,5 +1,5 @@
 /** Bounds the work that one request can start. */
-import { KAFKA_REQUEST_PARTITIONS_MAX } from "../../../lib/limits.ts";
+import { KAFKA_REQUEST_PARTITIONS_MAX } from "../../../domain/limits.ts";
 import { KafkaError } from "../wire/errors.ts";
 
 /** Throws, which closes the connection: a response would have to list every partition. A topic counts as at least one. */

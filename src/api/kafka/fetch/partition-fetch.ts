@@ -3,7 +3,7 @@
 import { RECORDS_AT } from "../../../engine/kafka-batch/batch-format.ts";
 import { takeTurn } from "../../../lib/async/work-queue.ts";
 import { compactBytes } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { ReadPage, StreamInfo } from "../../../services/streams/stream-service.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, KafkaContext } from "../handler.ts";

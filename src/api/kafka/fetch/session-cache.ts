@@ -2,9 +2,10 @@
  * The fetch sessions of a listener. A session belongs to one connection and ends with it, so no other client can use it, and its
  * permissions never change. A client whose session is gone or was declined sends a full request.
  */
+
+import { KAFKA_REQUEST_PARTITIONS_MAX } from "../../../domain/limits.ts";
 import type { Timer } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { KAFKA_REQUEST_PARTITIONS_MAX } from "../../../lib/limits.ts";
 import { checkPartitionCount } from "../data/request-size.ts";
 import type { Call, KafkaContext } from "../handler.ts";
 import { FETCH_SESSION_PARTITIONS_MAX } from "../limits.ts";

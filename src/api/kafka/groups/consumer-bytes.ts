@@ -1,6 +1,7 @@
 /** Reads which streams a consumer's opaque bytes name, for tokens and operators, and writes such bytes for HTTP members. */
+
+import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";

@@ -1,6 +1,7 @@
 /** ConsumerGroupHeartbeat and ConsumerGroupDescribe, the requests of `group.protocol=consumer` (KIP-848). */
+
+import { GROUP_NAME_BYTES_MAX, GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { GROUP_NAME_BYTES_MAX, GROUP_UNITS_MAX } from "../../../lib/limits.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { ASSIGNORS } from "../../../services/groups/assign.ts";

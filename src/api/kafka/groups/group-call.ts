@@ -1,7 +1,8 @@
 /** What every request about a group goes through: its name, the client's token, the check for the coordinator, and its errors. */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
+import { GROUP_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
-import { GROUP_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../services/auth/grant.ts";

@@ -1,5 +1,5 @@
 /** The requests of a group's members: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. */
-import { EMPTY_BYTES } from "../../../lib/bytes.ts";
+
 import {
   GROUP_NAME_BYTES_MAX,
   GROUP_SESSION_MS_MIN,
@@ -7,7 +7,8 @@ import {
   KAFKA_GROUP_MEMBERS_MAX,
   KAFKA_MEMBER_PROTOCOLS_MAX,
   KAFKA_SESSION_MS_MAX,
-} from "../../../lib/limits.ts";
+} from "../../../domain/limits.ts";
+import { EMPTY_BYTES } from "../../../lib/bytes.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { ClassicClaim, ClassicJoin, ClassicSync, MemberShare } from "../../../services/groups/classic/protocol.ts";
 import { isIdentifier } from "../../../services/groups/group-access.ts";

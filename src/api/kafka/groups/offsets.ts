@@ -1,8 +1,8 @@
 /** OffsetCommit, OffsetFetch and OffsetDelete. A partition that cannot be used gets its own error, and the others go ahead. */
 
-import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
+import { OFFSET_METADATA_BYTES_MAX } from "../../../domain/limits.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { OFFSET_METADATA_BYTES_MAX } from "../../../lib/limits.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";

@@ -1,5 +1,5 @@
 /** Bounds a response that grows with what is stored: a small request can name a large group or offset many times. */
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { GroupCall } from "./group-call.ts";
 

@@ -1,10 +1,10 @@
 /** Finds the topics that match a consumer's pattern. The syntax is RE2's, as in Kafka, and a match takes linear time. */
 import type { RE2JS } from "re2js";
+import { GROUP_UNITS_MAX } from "../../../domain/limits.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { GROUP_UNITS_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { TopicChoice } from "../cluster/topic-choice.ts";

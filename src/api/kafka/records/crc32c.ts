@@ -2,7 +2,7 @@
  * CRC-32C (Castagnoli), which Bun lacks. Tables process 16 bytes per step ("slicing by 16"). If the CPU has SIMD, a long input is
  * first reduced to a short one with the same checksum, which `crc32c.wat` explains.
  */
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import { CRC32C_SIMD } from "../../../lib/wasm/binaries.ts";
 import { WasmModule } from "../../../lib/wasm/wasm-module.ts";
 

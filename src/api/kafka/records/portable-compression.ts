@@ -6,7 +6,7 @@ import { type BackgroundDecompressor, type Compression, decompress } from "../..
 import { decompressLz4 } from "../../../engine/kafka-batch/lz4.ts";
 import { isPortableSnappy } from "../../../engine/kafka-batch/snappy.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-import { isOneZstdFrame } from "../../../lib/zstd-frame.ts";
+import { isOneZstdFrame } from "../../../lib/encoding/zstd-frame.ts";
 
 const PORTABILITY_CHECKS = { gzip: isOneGzipMember, snappy: isPortableSnappy, zstd: isOneZstdFrame };
 

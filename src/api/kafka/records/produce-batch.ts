@@ -1,5 +1,6 @@
 /** Validates the record batch of one partition in a Produce request, and wraps it or converts it to the records of an append. */
 
+import { KAFKA_BATCH_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import { BatchError, tooLarge } from "../../../engine/kafka-batch/batch-errors.ts";
 import {
   ATTRIBUTES_AT,
@@ -25,7 +26,7 @@ import { packRecords, type RecordsSurvey, surveyRecords } from "../../../engine/
 import { SMALL_BATCH_BYTES } from "../../../engine/kafka-batch/wrapping.ts";
 import { PackedRecords, WrappedBatch } from "../../../engine/records/packed-records.ts";
 import type { Job } from "../../../lib/async/work-queue.ts";
-import { KAFKA_BATCH_BYTES_DEFAULT, MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { KafkaError } from "../wire/errors.ts";
 import { crc32c } from "./crc32c.ts";
 import { decompressSent } from "./portable-compression.ts";

@@ -6,9 +6,9 @@
  * Any failure closes the connection, after the responses that precede it.
  */
 
+import type { Release, ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
 import { toKafkaError } from "../error-mapping.ts";
 import type { Call, Handler, Handlers, KafkaContext } from "../handler.ts";
 import {

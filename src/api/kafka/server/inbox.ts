@@ -1,6 +1,6 @@
 /** The bytes that a connection has received, from their arrival until their request has finished. Decides when the socket reads. */
 import type { Holder } from "../../../lib/fair-shares.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import { FrameSplitter } from "../wire/frame-splitter.ts";
 import type { ReadBudget, Reader } from "./read-budget.ts";
 import type { ClientSocket } from "./socket.ts";

@@ -1,8 +1,8 @@
 /** The Kafka listener: binds the port, follows the certificate, and admits, times out and stops connections. */
 
+import { ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import type { ListenerTls } from "../../../io/tls/sources.ts";
 import { settlesWithin, type Timer } from "../../../lib/clock.ts";
-import { ResponseBudget } from "../../../lib/response-budget.ts";
 import type { Handlers, KafkaContext } from "../handler.ts";
 import { CONNECTIONS_MAX } from "../limits.ts";
 import { ANNOUNCED_FEATURES, API_NAMES, announcedVersions } from "../wire/apis.ts";

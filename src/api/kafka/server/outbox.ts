@@ -1,7 +1,8 @@
 /** The responses of a connection that its socket has not accepted yet. */
+
+import type { Release, ResponseBudget } from "../../../domain/memory/response-budget.ts";
 import { compactBytes } from "../../../lib/bytes.ts";
-import { KIB } from "../../../lib/limits.ts";
-import type { Release, ResponseBudget } from "../../../lib/response-budget.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { ClientSocket } from "./socket.ts";
 
 /** Neighbouring chunks are joined up to this size, because copying them costs less than separate writes. */

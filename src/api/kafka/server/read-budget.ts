@@ -7,9 +7,9 @@
  * A token gets only a fair share of either.
  */
 
+import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { FairShares, type Holder } from "../../../lib/fair-shares.ts";
-import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
 
 /** The node's budget for request bodies, which the HTTP listeners use too. */
 export interface BodyBudget {

@@ -1,6 +1,7 @@
 /** What every request about a transactional id goes through: its name, the client's token, the check for the coordinator, and its errors. */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { requireClient } from "../../../services/ownership/client-gone.ts";

@@ -6,8 +6,8 @@
 
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
+import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { isObject, tryParseJson } from "../../../lib/json-value.ts";
 import { copyIdHeader, withMoveHeaders } from "../../../services/queues/message-format.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/receipt.ts";

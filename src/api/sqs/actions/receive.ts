@@ -1,6 +1,6 @@
 /** `ReceiveMessage`. The visibility timeout is a lease, and the receipt handle is its receipt. */
 import { hash } from "node:crypto";
-import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
+import { SUBJECT_HEADER } from "../../../domain/auth/subject-header.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/receipt.ts";
 import { sizeOf } from "../../../services/topics/segments/merge-runs.ts";

@@ -1,8 +1,8 @@
 /** The SQS listener: reads a request in either protocol, checks its signature, runs its action and encodes the result. */
 import { InvariantError } from "../../../lib/assert.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import type { Authenticator } from "../../../services/auth/authenticator.ts";
 import { Pipeline, type PipelineDeps, type PipelineProtocol } from "../../http/pipeline/pipeline.ts";
 import type { Exchange } from "../../http/server/exchange.ts";

@@ -1,5 +1,5 @@
 /** Reads the parameters of a request, which both protocols deliver in the shape of the JSON protocol. Unknown ones are ignored. */
-import { isObject, type JsonObject } from "../../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidParameter, missingParameter, SqsError } from "./errors.ts";
 
 /** No list or map of a valid request is nearly this long. */

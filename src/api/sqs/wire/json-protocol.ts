@@ -1,7 +1,8 @@
 /** The JSON protocol, which current SDKs use. */
-import { BACKSLASH, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/ascii.ts";
+
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isObject, tryParseJson } from "../../../lib/json-value.ts";
+import { BACKSLASH, COMMA, OPEN_BRACE, OPEN_BRACKET, QUOTE } from "../../../lib/encoding/ascii.ts";
+import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { SqsError, shown } from "./errors.ts";
 import { Input } from "./input.ts";
 import { type Protocol, REQUEST_ID_HEADER } from "./protocol.ts";

@@ -2,9 +2,10 @@
  * The query protocol, which older SDKs use: a form in the body or the URL, and XML in the response. Lists and maps are flattened
  * under a singular name, so `{"Tags": {"a": "b"}}` is sent as `Tag.1.Key=a&Tag.1.Value=b`.
  */
-import { SPACE } from "../../../lib/ascii.ts";
+
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isObject, type JsonObject } from "../../../lib/json-value.ts";
+import { SPACE } from "../../../lib/encoding/ascii.ts";
+import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
 import { SqsError, shown } from "./errors.ts";
 import { Input } from "./input.ts";
 import { FORBIDDEN_CHARACTER, type Output, type OutputValue, type Protocol, REQUEST_ID_HEADER } from "./protocol.ts";

@@ -1,6 +1,6 @@
 /** Splits lines into the cells of CSV rows, and tracks the line on which each row starts. */
 import { type CsvError, Parser } from "csv-parse";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 

@@ -1,7 +1,7 @@
 /** Spark's CSV differs from everyone else's: by default it has no header, and it escapes a quote with a backslash. */
 import { basename } from "node:path";
-import { BACKSLASH } from "../../../lib/ascii.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { BACKSLASH } from "../../../lib/encoding/ascii.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import type { ReadContext } from "../input/reader.ts";

@@ -2,7 +2,7 @@
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { messageOf } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import { compressionOf, MAGIC_BYTES } from "../../append/compression.ts";
 import { InputFile } from "./input-file.ts";
 import { InvalidFile } from "./invalid-file.ts";

@@ -1,7 +1,7 @@
 /** Turns a row of an exported file back into its record. Other programs may have filtered or rewritten the file. */
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { isObject } from "../../../lib/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { COLUMNS, type Column, RECORD_COLUMNS } from "../../../services/export/formats/columns.ts";
 import { InvalidFile } from "./invalid-file.ts";
 import type { FileRow, RowPosition } from "./reader.ts";

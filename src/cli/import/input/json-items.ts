@@ -10,8 +10,8 @@ import {
   OPEN_BRACE,
   OPEN_BRACKET,
   QUOTE,
-} from "../../../lib/ascii.ts";
-import { KIB } from "../../../lib/limits.ts";
+} from "../../../lib/encoding/ascii.ts";
+import { KIB } from "../../../lib/units.ts";
 import type { InputFile } from "./input-file.ts";
 
 const CHUNK_BYTES = 64 * KIB;

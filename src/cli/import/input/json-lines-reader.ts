@@ -1,8 +1,8 @@
 /** Reads JSON Lines, pretty-printed values, or one table. A value becomes a body as it is written, unless the file is an export. */
 
 import { utf8Decoder } from "../../../lib/bytes.ts";
-import { membersOf } from "../../../lib/json-text.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { membersOf } from "../../../lib/encoding/json-text.ts";
+import { MIB } from "../../../lib/units.ts";
 import { Utf16Converter } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";
 import { JsonValues } from "../../append/json-values.ts";

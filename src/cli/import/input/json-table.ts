@@ -3,11 +3,11 @@
  * default. Whether a file is such a table shows only at its end, so it is scanned once before the first row.
  */
 import { isUtf8 } from "node:buffer";
-import { OPEN_BRACE, OPEN_BRACKET } from "../../../lib/ascii.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
+import { OPEN_BRACE, OPEN_BRACKET } from "../../../lib/encoding/ascii.ts";
+import { isJson } from "../../../lib/encoding/json-text.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
-import { isJson } from "../../../lib/json-text.ts";
 import { quoteNotFinite } from "../../../services/values/json-body.ts";
 import { decodeWindows1252 } from "../../append/input-encoding.ts";
 import { CLI_LINE_BYTES_MAX } from "../../append/input-lines.ts";

@@ -1,7 +1,7 @@
 /** Reads a text file as lines of UTF-8, whatever its line endings, and also if it is UTF-16. */
 
-import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/ascii.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { CARRIAGE_RETURN, LINE_FEED } from "../../../lib/encoding/ascii.ts";
+import { KIB } from "../../../lib/units.ts";
 import { detectWideEncoding, ENCODING_SAMPLE_BYTES, type InputEncoding } from "../../append/input-encoding.ts";
 import { InputLines } from "../../append/input-lines.ts";
 import type { InputFile } from "./input-file.ts";

@@ -5,7 +5,7 @@ import { parquetHeader } from "hyparquet/src/column.js";
 import { DEFAULT_PARSERS } from "hyparquet/src/convert.js";
 import { decompressPage, readDataPage, readDataPageV2 } from "hyparquet/src/datapage.js";
 import { readPlain } from "hyparquet/src/plain.js";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import type { InputFile } from "../input/input-file.ts";
 import { InvalidFile } from "../input/invalid-file.ts";
 import { decompressLz4, decompressLz4Raw } from "./lz4-page.ts";

@@ -1,5 +1,5 @@
 /** Decompresses the pages of Parquet's two LZ4 codecs. */
-import { decodeLz4Block } from "../../../lib/lz4-block.ts";
+import { decodeLz4Block } from "../../../lib/encoding/lz4-block.ts";
 
 const LENGTH_BYTES = 4;
 

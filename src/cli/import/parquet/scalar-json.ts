@@ -1,8 +1,8 @@
 /** Formats Parquet's scalar types as JSON, with every digit. See docs/guides/import.md#parquet. */
 import type { SchemaElement, TimeUnit } from "hyparquet";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isJson, toJsonLine } from "../../../lib/json-text.ts";
-import { shortestFloat } from "../../../lib/shortest-float.ts";
+import { isJson, toJsonLine } from "../../../lib/encoding/json-text.ts";
+import { shortestFloat } from "../../../lib/encoding/shortest-float.ts";
 import type { PhysicalValue } from "./column-cursor.ts";
 
 /** A value does not match its column's type. The message completes "the column has". */

@@ -8,9 +8,10 @@
  *
  * A header is recognised by the identity of its value, so an id that the program has set itself is never changed.
  */
+
+import { hashKey } from "../../../domain/key-hash.ts";
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
 import { concatBytes, utf8Encoder } from "../../../lib/bytes.ts";
-import { hashKey } from "../../../lib/key-hash.ts";
 import { JOB_HEADERS } from "../../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
 import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";

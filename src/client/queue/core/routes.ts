@@ -1,7 +1,8 @@
 /** The requests under `/_sys/queues`, and their documents. A method of `QueueRoutes` makes one attempt, unless it says that it retries. */
+
+import { REQUEST_BYTES_MAX } from "../../../domain/limits.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import type { JsonObject } from "../../../lib/json-value.ts";
-import { REQUEST_BYTES_MAX } from "../../../lib/limits.ts";
+import type { JsonObject } from "../../../lib/encoding/json-value.ts";
 import { type JobStep, QUEUE_PARAMETER, type StepMarks } from "../../../wire/jobs.ts";
 import { QUEUE_NAME_BYTES_MAX, QUEUE_WAIT_MS_MAX, type QueueSettings, type QueueSettingsInput } from "../../../wire/queue-settings.ts";
 import { malformed, StreamError } from "../../core/stream-error.ts";

@@ -1,6 +1,6 @@
 /** Turns a job into a row of the outbox, with the body and headers that `send` would give it. */
 import { utf8Decoder } from "../../../lib/bytes.ts";
-import { isObject } from "../../../lib/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { describeValue, invalidInput } from "../../core/input.ts";
 import { encodeJson } from "../../core/json-input.ts";
 import { checkOptionNames } from "../../core/option-names.ts";

@@ -1,5 +1,5 @@
 /** A queue's schedules as programs state and read them. */
-import { isObject, type JsonObject } from "../../../lib/json-value.ts";
+import { isObject, type JsonObject } from "../../../lib/encoding/json-value.ts";
 import { invalidInput } from "../../core/input.ts";
 import { checkOptionNames } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";

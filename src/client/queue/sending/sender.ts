@@ -11,7 +11,7 @@
  *   given up once all its calls are aborted.
  */
 
-import { hashKey, hashKeyless } from "../../../lib/key-hash.ts";
+import { hashKey, hashKeyless } from "../../../domain/key-hash.ts";
 import { formatRef, UNKNOWN_ORIGIN } from "../../../wire/jobs.ts";
 import { joinPicoBinaryAppend } from "../../../wire/pico-binary-batch.ts";
 import { unlessAborted } from "../../core/abort.ts";

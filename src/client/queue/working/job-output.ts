@@ -7,7 +7,7 @@
  */
 
 import { utf8Encoder } from "../../../lib/bytes.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { unlessAborted } from "../../core/abort.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import { checkSignal } from "../../core/option-names.ts";

@@ -9,7 +9,7 @@
  * - Extensions have a request of their own, which receives nothing. So they never wait for a download or for a limit on reads.
  */
 
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { QUEUE_RECEIVE_MAX } from "../../../wire/queue-settings.ts";
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";

@@ -3,9 +3,9 @@
  * syncs each one first. The data read thus survives a later power cut, even if its writer died before syncing.
  */
 
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import type { WalDirectory } from "../../../io/storage/file/wal-directory.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import {
   FRAME_HEADER_BYTES,
   type FrameLocation,

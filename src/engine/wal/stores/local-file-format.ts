@@ -28,12 +28,12 @@
  * the first frame reveals at worst some trimmed segments.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import type { WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { ByteReader } from "../../../lib/bytes.ts";
 import { checksum64 } from "../../../lib/checksum.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 
 export const WAL_PAGE_BYTES = 4096;
 export const FRAME_HEADER_BYTES = 48;

@@ -9,10 +9,10 @@
  * immediately or before the next file is created. Any other error is passed to `fail`, which stops the store.
  */
 
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { isOutOfDescriptors } from "../../../io/storage/file/errors.ts";
 import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 import { encodeFileHeader, type FrameLocation, formatWalFileName, WAL_PAGE_BYTES } from "./local-file-format.ts";
 

@@ -21,14 +21,15 @@
  * Known limit: a corrupt file that an ended registration left behind stops the node that tries to delete it.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES } from "../../../domain/limits.ts";
 import type { DiskSpace } from "../../../io/disk/disk-space.ts";
 import { isOutOfDescriptors } from "../../../io/storage/file/errors.ts";
 import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { assert } from "../../../lib/assert.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { MIB, SEGMENTS_IN_FLIGHT_LOCAL, WAL_FILE_BYTES } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
+import { MIB } from "../../../lib/units.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, type WalStore } from "../wal-store.ts";
 import { type EpochFiles, holdsNumber, numbersOf, persistEpochFiles, readEpochFiles } from "./local-epoch-files.ts";

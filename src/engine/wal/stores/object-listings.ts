@@ -4,7 +4,7 @@
  * A listing can begin after a key, but only its prefix can end it. So for the known registrations `1/A/` and `3/B/`, the listings are:
  * the prefixes `-`, `0` and `2`; the prefix `1` after `1/A/`, which includes nodes 10 to 19; and everything after `3/B/`.
  */
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 
 /** The characters of `<node>/`, in the order of keys. */
 const CHARACTERS = [..."-/0123456789"];

@@ -11,10 +11,10 @@
  * There can be millions, so the listings of a start, a takeover and a regular trim begin after the keys that are known to be deleted.
  */
 
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../domain/limits.ts";
 import { type ListedObject, listAll, type ObjectStore } from "../../../io/storage/object-store.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { OBJECT_DELETE_KEYS_MAX, OBJECT_LIST_LIMIT_MAX, SEGMENTS_IN_FLIGHT_OBJECT } from "../../../lib/limits.ts";
 import { decodeSegment, TOMBSTONE_BYTES } from "../segment-format.ts";
 import { ALL_NUMBERS, type CopyMarks, copyMarkKey, DELETE_ON_HOLD, type WalStore } from "../wal-store.ts";
 import { listingsBeyond } from "./object-listings.ts";

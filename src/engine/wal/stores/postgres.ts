@@ -9,11 +9,11 @@
  * Known limit: while the WAL's database is unavailable, every retry of a waiting append is logged as an error.
  */
 
+import { formatRegistration, type RegistrationName } from "../../../domain/identity/registration.ts";
+import { postgresWalLocation, withWalIdentity } from "../../../domain/identity/wal-identity.ts";
 import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-table.ts";
 import type { TableBloat } from "../../../io/sql/postgres/table-bloat.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
-import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { isTombstone } from "../segment-format.ts";
 import { ALL_NUMBERS, type CopyMarks, DELETE_ON_HOLD, type StoredSegment, type WalReplicas, type WalStore } from "../wal-store.ts";
 

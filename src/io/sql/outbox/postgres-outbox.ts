@@ -1,9 +1,9 @@
 /** The outbox's statements for Postgres. */
 
+import { OUTBOX_MISSING_STREAM_MS, STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { isObject } from "../../../lib/json-value.ts";
-import { OUTBOX_MISSING_STREAM_MS, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import type { PostgresConfig } from "../postgres/config.ts";
 import { outboxFailure } from "./errors.ts";
 import { IS_READ_ONLY, jsonLiteral, OutboxConnection, readOnlyFailure } from "./outbox-connection.ts";

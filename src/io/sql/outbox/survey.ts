@@ -2,8 +2,10 @@
  * Counts the rows that wait and those that have failed, for operators. The cost does not depend on the table's size: only the rows at
  * both ends of each index are read, so the counts of a large table are lower bounds.
  */
+
+import { OUTBOX_SURVEY_ROWS_MAX, STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { assert } from "../../../lib/assert.ts";
-import { OUTBOX_SURVEY_ROWS_MAX, PROBLEM_CHARACTERS_MAX, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../../lib/telemetry/loop-stats.ts";
 import type { OutboxConnection } from "./outbox-connection.ts";
 import { cutText, type IsUnreadable, queryReadable, shownText } from "./readable-text.ts";
 

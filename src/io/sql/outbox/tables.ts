@@ -1,5 +1,5 @@
 /** The outbox's two tables. The application's own migrations create them, so a node never does. */
-import { OUTBOX_ROW_BYTES_MAX } from "../../../lib/limits.ts";
+import { OUTBOX_ROW_BYTES_MAX } from "../../../domain/limits.ts";
 
 export const OUTBOX_TABLES = ["pico_outbox", "pico_outbox_state"] as const;
 

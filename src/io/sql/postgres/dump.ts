@@ -1,8 +1,9 @@
 /** Reads a cluster's whole database at one moment, and writes it into an empty database in one transaction. */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { DatabaseDump, LogRow, SnapshotRow } from "../sql-store.ts";
 import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import { hasPostgresTable, preparePostgresSchema, readPostgresSchema } from "./schema.ts";

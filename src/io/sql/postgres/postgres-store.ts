@@ -8,9 +8,10 @@
  *   for a node.
  * - With synchronous replication, `readLog` never returns a row that the standbys do not have.
  */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { assert } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import { type Random, randomBelow } from "../../../lib/random.ts";
 import type {
   BatchInsert,

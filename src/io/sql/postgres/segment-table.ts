@@ -4,12 +4,13 @@
  *
  * These tables are versioned separately from the command log, which may be in another database.
  */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { assert } from "../../../lib/assert.ts";
 import { concatBytes } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import { formatPostgresLocation, type PostgresConfig } from "./config.ts";
 import { type DurabilityRisk, describeUnsafeWal } from "./durability.ts";
 import { PostgresPool } from "./pool.ts";

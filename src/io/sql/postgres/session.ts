@@ -11,7 +11,7 @@
 import type postgres from "postgres";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { transferMs } from "../../../lib/transfer-time.ts";
+import { transferMs } from "../../transfer-time.ts";
 import { SQL_CALL_TIMEOUT_MS } from "../sqlite/limits.ts";
 import { formatPostgresLocation, type PostgresConfig, type PostgresHost } from "./config.ts";
 import { connect, type PostgresConnection } from "./connection.ts";

@@ -1,6 +1,6 @@
 /** Reads, writes and imports snapshots in Postgres. Each operation is a multi-statement transaction. */
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { ImportPart, LogRow, SnapshotHead, SnapshotRow, SnapshotWrite } from "../sql-store.ts";
 import { SNAPSHOT_PAGE_ROWS } from "../sqlite/limits.ts";
 import type { PostgresTransaction } from "./session.ts";

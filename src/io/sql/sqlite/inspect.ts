@@ -7,7 +7,7 @@
  */
 import { Database } from "bun:sqlite";
 import fs from "node:fs";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { MetadataReader } from "../sql-store.ts";
 import { SQLITE_BUSY_MS } from "./limits.ts";
 import { hasSqliteWal, openSqliteImmutable } from "./open.ts";

@@ -1,5 +1,5 @@
 /** Limits and defaults of `io/sql/sqlite/`. */
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 
 /** Payload bytes per log page. A single row always fits. */
 export const LOG_PAGE_BYTES = 2 * MIB;

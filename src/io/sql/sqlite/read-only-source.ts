@@ -5,8 +5,8 @@
  * nothing next to it: the volume may be read-only, and files of another user would lock the node out.
  */
 import type { Database } from "bun:sqlite";
+import { LOG_PAGE_ROWS } from "../../../domain/limits.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { LOG_PAGE_ROWS } from "../../../lib/limits.ts";
 import type { DatabaseDump, Heartbeat, LogPage, LogRow, SnapshotRow } from "../sql-store.ts";
 import { hasSqliteWal, openSqliteImmutable, openSqliteReader } from "./open.ts";
 import { readSqliteIdentity, readSqliteSecret } from "./schema.ts";

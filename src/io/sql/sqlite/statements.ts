@@ -9,9 +9,9 @@
  * - A heartbeat row that a fence has marked stays marked.
  */
 import type { Database } from "bun:sqlite";
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import type {
   BatchInsert,
   BatchOutcome,

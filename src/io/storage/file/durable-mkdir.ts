@@ -4,8 +4,8 @@
  */
 import fs from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { canSyncDirectories } from "../../../lib/directory-sync.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
+import { canSyncDirectories } from "../../directory-sync.ts";
 import { errnoOf, isPathMissing } from "./errors.ts";
 
 /**

@@ -12,7 +12,7 @@ import fsPromises, { type FileHandle } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import { isKeySegment } from "../object-key.ts";
 import { durableMkdir, syncDirectory } from "./durable-mkdir.ts";
 import { errnoOf, fileError, withFileErrors } from "./errors.ts";

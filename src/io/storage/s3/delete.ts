@@ -5,10 +5,10 @@
  * A store may need many milliseconds per key. Batches therefore shrink when one times out, and grow again when they are fast.
  */
 import { DeleteObjectsCommand } from "@aws-sdk/client-s3";
+import { OBJECT_DELETE_KEYS_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { DeleteOutcome } from "../object-store.ts";
 import type { S3Connection } from "./transport/connection.ts";

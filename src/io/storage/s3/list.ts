@@ -8,8 +8,8 @@
  * - A response that lacks required fields is an error, not an empty list.
  */
 import { ListObjectsV2Command, type ListObjectsV2CommandOutput } from "@aws-sdk/client-s3";
+import { OBJECT_LIST_LIMIT_MAX } from "../../../domain/limits.ts";
 import type { PicoError } from "../../../lib/errors.ts";
-import { OBJECT_LIST_LIMIT_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isObjectKey, type KeyRule } from "../object-key.ts";
 import type { ListedObject, ListPage } from "../object-store.ts";

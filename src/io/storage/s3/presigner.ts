@@ -1,5 +1,5 @@
 /** Presigns the uploads and downloads of single objects. */
-import { attachmentOf } from "../../../lib/file-name.ts";
+import { attachmentOf } from "../../../domain/file-name.ts";
 import { checkObjectKey } from "../object-key.ts";
 import type { Digest, PresignedUpload, Presigner, PresignOptions } from "../object-store.ts";
 import { encryptionHeaders } from "./conditional-put.ts";

@@ -1,6 +1,6 @@
 /** What each route of the admin API needs under auth. A route that does not declare it is denied to every token. */
 import type { AnyElysia } from "elysia";
-import type { Permission } from "../../../lib/auth/scope.ts";
+import type { Permission } from "../../../domain/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 

@@ -3,11 +3,11 @@
  * survey the table: the relay's node if there is one, because only that knows why a stream waits.
  */
 
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { OutboxSurvey } from "../../../io/sql/outbox/survey.ts";
 import { withTimeout } from "../../../lib/async/with-timeout.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf, unavailable } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";

@@ -1,6 +1,7 @@
 /** Each node records the history of what it owns. A request puts the parts of all nodes together, so a move loses nothing. */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import type { PeerSender } from "../../../services/ownership/peer-channel.ts";
 import type { NodeCore } from "../../core/node-core.ts";

@@ -3,7 +3,7 @@
  * and have metrics while they are in trouble, so the same alerts cover them with a bounded number of series. Queues in use are checked
  * in every round and have metrics too, so abandoned ones cannot hide them.
  */
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { type QueueCounts, type QueueService, queueStreamName } from "../../../services/queues/queue-service.ts";
 import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
 

@@ -5,9 +5,9 @@
 import type { Clock } from "../../../lib/clock.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
-import { PROBLEM_CHARACTERS_MAX } from "../../../lib/limits.ts";
 import { boundedText } from "../../../lib/plain-text.ts";
 import type { LogFields, Logger } from "../../../lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../../lib/telemetry/loop-stats.ts";
 
 /** The number of distinct warnings and errors retained. */
 export const RECENT_ERRORS_MAX = 20;

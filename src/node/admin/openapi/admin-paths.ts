@@ -1,7 +1,7 @@
 /** Generates the OpenAPI paths of the admin API from its routes, with Elysia's OpenAPI plugin. */
 import { toOpenAPISchema } from "@elysiajs/openapi/openapi";
 import type { AnyElysia } from "elysia";
-import { isObject } from "../../../lib/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 
 export type Json = Record<string, unknown>;
 

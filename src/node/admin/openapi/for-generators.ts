@@ -1,5 +1,5 @@
 /** Rewrites the keywords of JSON Schema that generators of clients misread. The schemas accept the same values as before. */
-import { isObject } from "../../../lib/json-value.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { type Json, mapValues } from "./admin-paths.ts";
 
 /** The `patternProperties` of a TypeBox record whose keys are any strings. */

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
-import { OFFSET_MAX } from "../../../lib/limits.ts";
+import { OFFSET_MAX } from "../../../domain/limits.ts";
 import { STRICT_U64_PATTERN } from "../../../wire/integers.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";

@@ -2,8 +2,8 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
-import { ROOT_SCOPE } from "../../../lib/auth/scope.ts";
-import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { ROOT_SCOPE } from "../../../domain/auth/scope.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { type CatalogPosition, SCANNED_NAMES_MAX } from "../../../services/streams/listing/catalog.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";

@@ -1,8 +1,8 @@
 /** Lists the nodes of the cluster, sets a node's capacity weight, and removes a node permanently. */
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
+import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { NODE_ID_MAX, NODE_ID_MIN, SLOTS_MAX } from "../../../lib/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { audits } from "../http/route-audit.ts";

@@ -1,7 +1,7 @@
 /** Starts a scrub, which compares the object store with the metadata, and reports its progress and findings. */
 import type { Static } from "@sinclair/typebox";
 import { Elysia } from "elysia";
-import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../lib/limits.ts";
+import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../domain/limits.ts";
 import { jsonBody } from "../http/json-body.ts";
 import { requires } from "../http/route-permissions.ts";
 import { BODY_TOO_LARGE, failure, invalidBody, unavailable } from "../openapi/error-responses.ts";

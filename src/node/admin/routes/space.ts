@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { queryOf } from "../../../api/http/server/exchange.ts";
-import { ADMIN_ITEMS_MAX, STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX, STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";
 import { failure, unavailable } from "../openapi/error-responses.ts";

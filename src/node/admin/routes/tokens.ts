@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { Elysia } from "elysia";
 import { RATE_LIMITED } from "../../../api/http/routes/framework/operation-spec.ts";
-import { ROOT_SCOPE, type Scope } from "../../../lib/auth/scope.ts";
+import { ROOT_SCOPE, type Scope } from "../../../domain/auth/scope.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { exchangeOf, grantOf } from "../http/api-request.ts";

@@ -1,6 +1,6 @@
 /** Lists the cluster's open Kafka transactions. */
 import { Elysia } from "elysia";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import { grantOf } from "../http/api-request.ts";
 import { requires } from "../http/route-permissions.ts";

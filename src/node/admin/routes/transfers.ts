@@ -1,6 +1,6 @@
 /** Moves one stream, or one segment of a topic, to another node. */
 import { Elysia } from "elysia";
-import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { grantOf } from "../http/api-request.ts";
 import { jsonBody } from "../http/json-body.ts";

@@ -1,6 +1,6 @@
 /** Response schemas for readiness, the cluster, nodes and streams. They type the node's results and describe them in OpenAPI. */
 import { type TSchema, type TUnsafe, Type as t } from "@sinclair/typebox";
-import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX, HISTORY_EVENTS_MAX } from "../../../domain/limits.ts";
 import { Count, NodeId, Nullable, OneOf, Rate, Timestamp } from "../../../wire/schemas/parts.ts";
 import { valueSchema } from "../../../wire/schemas/settings.ts";
 import { byName, isNumberType } from "../../../wire/setting.ts";

@@ -1,7 +1,7 @@
 /** Schemas that several routes of the admin API share. */
 
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import { Count } from "../../../wire/schemas/parts.ts";
 
 /** Marks a field that earlier versions do not send. The CLI reads its absence as `value`. */

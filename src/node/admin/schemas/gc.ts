@@ -1,6 +1,6 @@
 /** Request and response schemas of `/admin/gc`. */
 import { Type as t } from "@sinclair/typebox";
-import { GC_HOLD_SECONDS_MAX } from "../../../lib/limits.ts";
+import { GC_HOLD_SECONDS_MAX } from "../../../domain/limits.ts";
 import { Nullable, Timestamp } from "../../../wire/schemas/parts.ts";
 
 export const GcRequest = t.Union(

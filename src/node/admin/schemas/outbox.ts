@@ -1,6 +1,6 @@
 /** The response of `GET /admin/outbox`. */
 import { Type as t } from "@sinclair/typebox";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import { Count, NodeId, Nullable } from "../../../wire/schemas/parts.ts";
 
 const IsComplete = t.Boolean({ description: "False if not all rows were read, so that the counts are lower bounds" });

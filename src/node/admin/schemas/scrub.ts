@@ -1,6 +1,6 @@
 /** Request and response schemas of `/admin/scrub`. */
 import { Type as t } from "@sinclair/typebox";
-import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../../lib/limits.ts";
+import { SCRUB_AGE_SECONDS_DEFAULT, SCRUB_AGE_SECONDS_MAX, SCRUB_AGE_SECONDS_MIN } from "../../../domain/limits.ts";
 import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { TruncatedList } from "./common.ts";
 

@@ -1,8 +1,8 @@
 /** The schemas of the routes about tokens. */
 
 import { Type as t } from "@sinclair/typebox";
-import { AUDIENCES, PERMISSIONS } from "../../../lib/auth/scope.ts";
-import { TOKEN_ID_BYTES_MAX } from "../../../lib/auth/token-format.ts";
+import { AUDIENCES, PERMISSIONS } from "../../../domain/auth/scope.ts";
+import { TOKEN_ID_BYTES_MAX } from "../../../domain/auth/token-format.ts";
 import { Count, Nullable, OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { limitsSchema } from "../../../wire/schemas/token-limits.ts";
 

@@ -1,6 +1,6 @@
 /** The response of `/admin/transactions`. */
 import { Type as t } from "@sinclair/typebox";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import { Count, OneOf } from "../../../wire/schemas/parts.ts";
 
 const Transaction = t.Object({

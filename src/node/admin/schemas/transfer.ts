@@ -1,6 +1,6 @@
 /** Request and response schemas for moving a stream, setting a node's slots, and removing a node. */
 import { Type as t } from "@sinclair/typebox";
-import { SLOTS_MAX } from "../../../lib/limits.ts";
+import { SLOTS_MAX } from "../../../domain/limits.ts";
 import { Count, NodeId } from "../../../wire/schemas/parts.ts";
 import { SegmentId } from "./topic.ts";
 

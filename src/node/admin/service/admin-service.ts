@@ -1,8 +1,9 @@
 /** Gives the admin routes the node and the reports on it. A report is a point-in-time view, and takes ownership of no stream. */
+
+import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../domain/limits.ts";
 import { takeTurn, type WorkQueue } from "../../../lib/async/work-queue.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { ADMIN_ITEMS_MAX, PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { TokenEntry } from "../../../metadata/state/entries.ts";

@@ -1,6 +1,6 @@
 /** Lists the cluster's busiest streams for the admin API, from the nodes' traffic reports. */
 import type { Static } from "@sinclair/typebox";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { type AppendRates, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { BUSIEST_STREAMS_MAX, type BusyStreamResponse } from "../schemas/traffic.ts";

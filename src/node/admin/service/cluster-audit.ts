@@ -1,7 +1,7 @@
 /** Connects a node's audit log to its cluster: it counts the records that an act concerns, and collects the recent acts of all nodes. */
 
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { supports } from "../../../metadata/commands/features.ts";
 import { AuditLog, type TargetSize, UNMEASURED } from "../../../services/audit/audit-log.ts";

@@ -1,8 +1,8 @@
 /** Describes the cluster's nodes for the admin API. */
 import type { Static } from "@sinclair/typebox";
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { KafkaAddress } from "../../../metadata/membership/heartbeat-payload.ts";
 import type { AppendRates } from "../../../metadata/membership/heartbeat-traffic.ts";

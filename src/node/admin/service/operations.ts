@@ -1,8 +1,8 @@
 /** Admin operations that change the cluster through commands: transferring a stream, setting slots and removing a node. */
 import type { Static } from "@sinclair/typebox";
+import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS, TRANSFER_TIMEOUT_MS } from "../../../domain/limits.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { HEARTBEAT_POLL_MS, OWNER_SILENCE_MS, TRANSFER_TIMEOUT_MS } from "../../../lib/limits.ts";
 import { isTransferPending } from "../../../metadata/apply/ownership.ts";
 import type { Outcome } from "../../../metadata/commands/command.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

@@ -1,6 +1,7 @@
 /** Turns the report on the outbox into the admin API's response, with only what the token may see. Pure. */
+
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import type { FailedGroup, OutboxSurvey, RowGroups, WaitingGroup } from "../../../io/sql/outbox/survey.ts";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { NodeOutbox, OutboxReport } from "../metrics/cluster-outbox.ts";
 import type { FailedRows, OutboxStatus, WaitingRows } from "../schemas/outbox.ts";

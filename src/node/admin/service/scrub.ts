@@ -1,7 +1,7 @@
 /** Converts between the scrubber's types and those of the admin API. */
 import type { Static } from "@sinclair/typebox";
+import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../domain/limits.ts";
 import type { Findings, ScrubRequest, ScrubRun } from "../../../engine/scrub/report.ts";
-import { SCRUB_AGE_SECONDS_DEFAULT } from "../../../lib/limits.ts";
 import type { ClusterResponse } from "../schemas/cluster.ts";
 import type { ScrubResponse, ScrubRunResponse, StartScrubRequest } from "../schemas/scrub.ts";
 

@@ -1,8 +1,8 @@
 /** Describes one stream for the admin API. */
 
+import { ADMIN_ITEMS_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { StreamObjects } from "../../../engine/read/stream-objects.ts";
-import { ADMIN_ITEMS_MAX } from "../../../lib/limits.ts";
 import { isTransferPending } from "../../../metadata/apply/ownership.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

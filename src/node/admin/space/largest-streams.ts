@@ -1,10 +1,10 @@
 /** Ranks streams and topics by the space that they take. A survey picks the candidates, which are then measured more closely. */
 
+import { OFFSET_MAX } from "../../../domain/limits.ts";
 import { retainedRangeOf } from "../../../engine/objects/retained-range.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
-import { OFFSET_MAX } from "../../../lib/limits.ts";
 import { isHiddenStream, type StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { streamDirectory } from "../../../services/export/formats/paths.ts";

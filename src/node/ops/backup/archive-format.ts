@@ -11,12 +11,13 @@
  * `objects/<key>` or `files/<key>` with the size of each copy. The members `keep`, `losses`, `restoredAtMs` and `siblings` of `info`
  * are optional, and 0.4.0 ignores them. So is `isKeepDefault`, which 0.6.0 ignores.
  */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { DatabaseDump, SnapshotRow } from "../../../io/sql/sql-store.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { decodeLogChunk, encodeLogChunk } from "../../../metadata/mirror/chunk-format.ts";
 import { findMirror } from "../../../metadata/mirror/mirror-reader.ts";
 import { checksumOf, manifestKey, partKey } from "../../../metadata/mirror/object-format.ts";

@@ -3,8 +3,8 @@ import type { Disk } from "../../../io/disk/disk.ts";
 import { findDisks } from "../../../io/disk/fs-disk.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatBytes } from "../../../lib/format-count.ts";
-import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { StorageSettings } from "../../config/settings.ts";
 import { directoriesOf, type Setup } from "./setup.ts";
 

@@ -1,10 +1,11 @@
 /** Loads a copied database and copied WALs into memory, where they can be read and changed as a node would. */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { inspectWal, type ReadableWal, type TakenWal } from "../../../engine/recovery/wal-takeover.ts";
 import type { DatabaseDump, LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
 import { SQLITE_MEMORY_PATH } from "../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../io/sql/sqlite/sqlite-store.ts";
 import { assert } from "../../../lib/assert.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { CopiedSegment } from "./archive-format.ts";

@@ -1,5 +1,5 @@
 /** Decides how many generations must go for a backup to fit. They share most of their copies, so deleting even all may free too little. */
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Archive } from "./archive.ts";
 import { createImage, type Image, type Sibling } from "./archive-format.ts";
 import { bytesOf } from "./item-copy.ts";

@@ -5,6 +5,7 @@
  * Invariant: a copy is replaced only by bytes that have passed that check.
  */
 
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { verifyObject } from "../../../engine/scrub/verify-object.ts";
 import { hashChunks, readChunks } from "../../../io/storage/chunks.ts";
 import { type Digest, deleteAll } from "../../../io/storage/object-store.ts";
@@ -13,9 +14,8 @@ import { retry } from "../../../lib/async/retry.ts";
 import { Semaphore } from "../../../lib/async/semaphore.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
+import { MIB } from "../../../lib/units.ts";
 import { parseObjectKey } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey } from "../../../metadata/state/payload-key.ts";
 import type { FileStore } from "../../../services/export/file-service.ts";

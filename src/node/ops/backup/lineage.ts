@@ -4,7 +4,7 @@
  * A restored copy has either replaced its original, or runs beside it as a rehearsal, and the archive cannot know which. So both may go on,
  * and each keeps the other's last generation, its *sibling*, until `--force` declares that the other is gone.
  */
-import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
+import { RESTORE_WAL } from "../../../domain/identity/wal-identity.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { type Archive, type Generation, isReadable } from "./archive.ts";
 import type { Sibling } from "./archive-format.ts";

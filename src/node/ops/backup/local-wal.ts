@@ -5,13 +5,14 @@
  * the first segment that it did not find, the node may have trimmed that one, so the next attempt starts from the newer metadata. If that
  * segment exists now, it was only written later, and the copy is complete.
  */
+
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import { isTombstone } from "../../../engine/wal/segment-format.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { hasUploaded, missingWal } from "../../backends/consistency-check.ts";
+import { hasUploaded, missingWal } from "../../consistency/consistency-check.ts";
 import type { CopiedSegment } from "./archive-format.ts";
 import { type LoadedDump, positionOf, readLogAbove } from "./dump.ts";
 import { type CopiedWals, type Evidence, lostSegment, lostWal, reportedNumberOf } from "./lost-records.ts";

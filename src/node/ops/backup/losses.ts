@@ -1,7 +1,7 @@
 /** Finds what a cluster has lost, by comparing it with the generations in its archive. */
 
 import { parsePayloadKey } from "../../../metadata/state/payload-key.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
 import type { Archive, Generation } from "./archive.ts";
 import type { Item, Loss } from "./archive-format.ts";
 import type { Address } from "./item-copy.ts";

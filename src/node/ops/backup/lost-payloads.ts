@@ -2,6 +2,8 @@
  * Finds the payloads that a record of the copied moment refers to, but that the source did not have. Nodes delete a payload only once no
  * needed record refers to it, so these are lost, whereas any other that has vanished was swept.
  */
+
+import { type ClaimCheck, pathOfClaimCheck } from "../../../domain/claim-check.ts";
 import { LogCache } from "../../../engine/log-cache/log-cache.ts";
 import { BlockCache } from "../../../engine/read/block-cache.ts";
 import { ObjectReader } from "../../../engine/read/object-reader.ts";
@@ -10,9 +12,8 @@ import { decodeWalEntry } from "../../../engine/wal/entry.ts";
 import { describeSegment, SEGMENT_HEADER_BYTES } from "../../../engine/wal/segment-format.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { type ClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { parsePayloadKey, payloadsPrefix } from "../../../metadata/state/payload-key.ts";

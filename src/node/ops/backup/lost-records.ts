@@ -1,9 +1,11 @@
 /**
  * Finds the losses that keep a node from starting without `--accept-missing`, other than missing objects: a WAL that lacks durable
- * segments, and a database that lacks commands (`backends/consistency-check.ts`).
+ * segments, and a database that lacks commands (`consistency/consistency-check.ts`).
  *
  * The evidence is read before the metadata and the WALs. A healthy cluster only moves forward, so they then cover all of it.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import { listMarkers } from "../../../engine/gc/markers.ts";
 import { describeSegment } from "../../../engine/wal/segment-format.ts";
 import { parseWalFileName } from "../../../engine/wal/stores/local-file-format.ts";
@@ -11,13 +13,12 @@ import type { Heartbeat } from "../../../io/sql/sql-store.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import { decodeLoad } from "../../../metadata/membership/heartbeat-payload.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
-import { missingWal } from "../../backends/consistency-check.ts";
-import { findLostCommands, type Witnesses } from "../../backends/lost-commands.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
-import { describeLostSegment, firstLostNumber } from "../../backends/wal-holes.ts";
+import { missingWal } from "../../consistency/consistency-check.ts";
+import { findLostCommands, type Witnesses } from "../../consistency/lost-commands.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
+import { describeLostSegment, firstLostNumber } from "../../consistency/wal-holes.ts";
 import type { CopiedSegment, Loss } from "./archive-format.ts";
 import { type LoadedDump, loadWal } from "./dump.ts";
 import type { CopyDeps } from "./setup.ts";

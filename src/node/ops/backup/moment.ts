@@ -5,16 +5,17 @@
  * database are listed together while the command log is unchanged. They then agree with the metadata, and with each other up to the
  * duration of one request. `local-wal.ts` reads a WAL on the node's disk.
  */
+
+import { formatRegistration } from "../../../domain/identity/registration.ts";
 import { readSmallSegments } from "../../../engine/wal/small-segments.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
 import type { DumpedWal } from "../../../io/sql/postgres/dump.ts";
 import { assert } from "../../../lib/assert.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { formatRegistration } from "../../../lib/identity/registration.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { hasWalLocation } from "../../backends/consistency-check.ts";
+import { hasWalLocation } from "../../consistency/consistency-check.ts";
 import type { CopiedSegment } from "./archive-format.ts";
 import { LoadedDump, positionOf } from "./dump.ts";
 import { CONCURRENT_COPIES } from "./item-copy.ts";

@@ -1,6 +1,7 @@
 /** A *setup* is where a node or a cluster keeps its state: a database, an object store, a WAL, and the root of its tables. */
 
 import { dirname, join } from "node:path";
+import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import { ObjectWal } from "../../../engine/wal/stores/object.ts";
 import type { WalStore } from "../../../engine/wal/wal-store.ts";
 import { FileObjectStore } from "../../../io/storage/file/file-object-store.ts";
@@ -9,7 +10,6 @@ import type { ReplacingStore } from "../../../io/storage/object-store.ts";
 import { openS3ObjectStore } from "../../../io/storage/s3/open.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { defaultFilesRoot } from "../../backends/file-store.ts";

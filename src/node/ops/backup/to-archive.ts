@@ -8,8 +8,8 @@
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
-import { copyRefusal, describeAccepted, describeRefusal, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
+import { copyRefusal, describeAccepted, describeRefusal, type Obstacle } from "../../consistency/obstacles.ts";
 import { Archive, type Generation, itemsOf } from "./archive.ts";
 import { findHarmfulRules } from "./archive-bucket.ts";
 import type { Sibling } from "./archive-format.ts";

@@ -1,11 +1,12 @@
 /** Reads a local WAL that its node may be writing, or that is on a read-only volume. */
+
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import { decodeSegment, describeSegment } from "../../../engine/wal/segment-format.ts";
 import { LocalDiskWal } from "../../../engine/wal/stores/local.ts";
 import { FsWalDirectory } from "../../../io/storage/file/fs-wal-directory.ts";
 import { statPath } from "../../../io/storage/file/path-info.ts";
 import type { WalDirectory, WalFile } from "../../../io/storage/file/wal-directory.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 
 /**

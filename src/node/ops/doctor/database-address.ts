@@ -1,14 +1,15 @@
 /** Checks whether the cluster knew the database of `--wal meta` at another address. Unlike a start, it contacts no other node. */
+
+import { postgresWalLocation, withWalIdentity } from "../../../domain/identity/wal-identity.ts";
 import { openPostgresStore } from "../../../io/sql/postgres/open.ts";
 import type { SqlStore } from "../../../io/sql/sql-store.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { postgresWalLocation, withWalIdentity } from "../../../lib/identity/wal-identity.ts";
 import { systemRandom } from "../../../lib/random.ts";
 import { silentLogger } from "../../../lib/telemetry/log.ts";
-import { startRefusal } from "../../backends/consistency-check.ts";
 import { openSegmentTable } from "../../backends/postgres-wal.ts";
 import { isWalInMetadata, type Settings } from "../../config/settings.ts";
+import { startRefusal } from "../../consistency/consistency-check.ts";
 import { findOtherAddress, hasHeartbeats, isWalRecorded, MIXED_ADDRESSES_WARNING, possibleClone } from "../../core/moved-database.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";

@@ -15,9 +15,9 @@ import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
 import { systemRandom } from "../../../lib/random.ts";
 import { silentLogger } from "../../../lib/telemetry/log.ts";
-import type { ListedWal } from "../../backends/consistency-check.ts";
 import { inspectPostgresWal } from "../../backends/postgres-wal.ts";
 import type { Settings } from "../../config/settings.ts";
+import type { ListedWal } from "../../consistency/consistency-check.ts";
 
 export async function openDatabaseReadOnly({ metadata }: Settings, clock: Clock, opened: AsyncDisposableStack): Promise<MetadataReader> {
   assert(metadata.kind !== "sqlite-memory", "a database in memory has nothing to read");

@@ -1,9 +1,10 @@
 /** Checks how much of a disk's free space new data may use, by the budget that a node applies. */
+
+import { BACKLOG_BYTES_DEFAULT } from "../../../domain/limits.ts";
 import { NO_DEMAND, planBudget } from "../../../io/disk/budget.ts";
 import type { Disk, DiskUsage } from "../../../io/disk/disk.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatBytes } from "../../../lib/format-count.ts";
-import { BACKLOG_BYTES_DEFAULT } from "../../../lib/limits.ts";
 import type { Finding } from "./finding.ts";
 
 /** Space for several full upload backlogs. */

@@ -12,11 +12,11 @@ import { awaitHeartbeatStall } from "../../../metadata/membership/predecessor-mo
 import { LogMirror } from "../../../metadata/mirror/log-mirror.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import { isRehearsal } from "../../../metadata/state/restores.ts";
-import { findStoreObstacles, startRefusal } from "../../backends/consistency-check.ts";
-import { REHEARSAL_NOTE } from "../../backends/copy-warnings.ts";
-import { isMissingObjectsError } from "../../backends/missing-objects.ts";
-import { describeAccepted } from "../../backends/obstacles.ts";
 import type { Settings } from "../../config/settings.ts";
+import { findStoreObstacles, startRefusal } from "../../consistency/consistency-check.ts";
+import { REHEARSAL_NOTE } from "../../consistency/copy-warnings.ts";
+import { isMissingObjectsError } from "../../consistency/missing-objects.ts";
+import { describeAccepted } from "../../consistency/obstacles.ts";
 import { findUnsharedStores } from "../../core/shared-store-check.ts";
 import type { Finding } from "./finding.ts";
 import { replayLog } from "./metadata.ts";

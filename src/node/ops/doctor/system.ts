@@ -1,8 +1,8 @@
 /** Checks the limits on memory and open files, and the system clock. */
 
 import fs from "node:fs/promises";
+import { DATABASE_CLOCK_JUMP_MS } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { DATABASE_CLOCK_JUMP_MS } from "../../../lib/limits.ts";
 import { describeMemory, memoryWarning } from "../../config/memory.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Finding } from "./finding.ts";

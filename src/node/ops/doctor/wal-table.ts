@@ -3,7 +3,7 @@ import type { PostgresSegmentTable } from "../../../io/sql/postgres/segment-tabl
 import type { TableBloat, VacuumBlocker } from "../../../io/sql/postgres/table-bloat.ts";
 import { messageOf } from "../../../lib/errors.ts";
 import { formatBytes, formatCount } from "../../../lib/format-count.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Finding } from "./finding.ts";
 
 const what = "WAL table";

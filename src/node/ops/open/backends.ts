@@ -5,9 +5,9 @@ import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { MeteredObjectStore, StoreMetrics } from "../../../io/storage/metered-object-store.ts";
 import { LazyFileStore } from "../../backends/file-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../backends/incarnation-lock.ts";
-import { LocalFiles } from "../../backends/moved-files.ts";
 import type { Backends, OpenedBackends } from "../../backends/open.ts";
 import type { Settings } from "../../config/settings.ts";
+import { LocalFiles } from "../../consistency/moved-files.ts";
 import type { CopyDeps } from "../backup/setup.ts";
 
 /** The caller closes the database and the store. */

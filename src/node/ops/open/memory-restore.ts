@@ -3,13 +3,14 @@
  *
  * The database's clock goes on from the moment of the backup, so that deadlines, leases and ages are as they were then.
  */
+
+import { type GroupFlags, ROOT_SCOPE, type Scope } from "../../../domain/auth/scope.ts";
+import { formatToken, generateToken, type Token } from "../../../domain/auth/token-format.ts";
 import type { SqlStore } from "../../../io/sql/sql-store.ts";
 import { SQLITE_MEMORY_PATH } from "../../../io/sql/sqlite/open.ts";
 import { SqliteStore } from "../../../io/sql/sqlite/sqlite-store.ts";
 import type { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { type GroupFlags, ROOT_SCOPE, type Scope } from "../../../lib/auth/scope.ts";
-import { formatToken, generateToken, type Token } from "../../../lib/auth/token-format.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { verifierOf } from "../../../services/auth/verifier.ts";

@@ -1,5 +1,5 @@
 /** The settings of a node that serves a backup. It has no SQS listener, outbox, schema registry, mirror or TLS. */
-import { FAILOVER_TIMEOUT_MS_DEFAULT, LONG_POLL_SECONDS_DEFAULT, PAGE_BYTES_DEFAULT, SSE_SECONDS_DEFAULT } from "../../../lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT, LONG_POLL_SECONDS_DEFAULT, PAGE_BYTES_DEFAULT, SSE_SECONDS_DEFAULT } from "../../../domain/limits.ts";
 import { readWalParameters, STORAGE_ID_DEFAULT } from "../../config/bucket-uri.ts";
 import { CATCH_UP_BYTES, STOP_TIMEOUT_SECONDS_DEFAULT, UPLOAD_INTERVAL_MS_DEFAULT } from "../../config/limits.ts";
 import { budgetsOf, type ListenAddress, type OriginSettings, type Settings } from "../../config/settings.ts";

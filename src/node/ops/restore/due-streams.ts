@@ -8,7 +8,7 @@ import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { liveEntry, sourceName } from "../../../metadata/live-entry.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

@@ -7,7 +7,7 @@ import { IDENTITY_DIGITS, streamDirectory } from "../../../services/export/forma
 import { versionHintKey } from "../../../services/export/iceberg/table-paths.ts";
 import { findTable, type Table, tableScopeIds } from "../../../services/export/table-lookup.ts";
 import type { LazyFileStore } from "../../backends/file-store.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
 
 /** Only this many files of each stream are looked at. */
 const LISTED_FILES_MAX = 1000;

@@ -4,8 +4,8 @@ import { ReadOnlySqliteSource } from "../../../io/sql/sqlite/read-only-source.ts
 import { findDirectoryHolder } from "../../../io/storage/file/fs-wal-directory.ts";
 import { listDirectory } from "../../../io/storage/file/path-info.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { copyRefusal, describeAccepted, type Obstacle } from "../../backends/obstacles.ts";
 import type { StorageSettings } from "../../config/settings.ts";
+import { copyRefusal, describeAccepted, type Obstacle } from "../../consistency/obstacles.ts";
 import { backupKey } from "../backup/archive-format.ts";
 import { LoadedDump } from "../backup/dump.ts";
 import { forEachItem } from "../backup/item-copy.ts";

@@ -3,16 +3,16 @@
  * then loaded and applied by the regular metadata log. If a snapshot is corrupt, the previous one is used.
  */
 
+import { formatRegistration } from "../../../domain/identity/registration.ts";
 import type { LogRow, SqlStore } from "../../../io/sql/sql-store.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { formatRegistration } from "../../../lib/identity/registration.ts";
 import type { Command } from "../../../metadata/commands/command.ts";
 import { decodeBatch } from "../../../metadata/commands/command-format.ts";
 import { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { type CorruptChunk, findMirror, type MirrorContents, readMirroredLog } from "../../../metadata/mirror/mirror-reader.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { mirroredRows, readSnapshotManifest } from "../../../metadata/mirror/snapshot-reader.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
 import type { RestoreOptions } from "./options.ts";
 
 export class RestoredLog {

@@ -6,7 +6,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { formatCount } from "../../../lib/format-count.ts";
 import { mirrorPrefix } from "../../../metadata/mirror/object-format.ts";
 import { objectKey, objectPrefix, parseObjectKey } from "../../../metadata/state/entries.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 

@@ -3,12 +3,12 @@
  * registration. The result looks like a cluster that has stopped. So any nodes can start on it, in any order, with any ids and any WAL.
  */
 
+import { RESTORE_WAL } from "../../../domain/identity/wal-identity.ts";
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { replayInBatches } from "../../../engine/recovery/batch-replay.ts";
 import { Uploader } from "../../../engine/upload/uploader.ts";
 import { MemoryObjectStore } from "../../../io/storage/memory-object-store.ts";
 import { assert } from "../../../lib/assert.ts";
-import { RESTORE_WAL } from "../../../lib/identity/wal-identity.ts";
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import { rehearsalNoticeName } from "../../../metadata/state/restores.ts";

@@ -3,10 +3,11 @@
  * registered again. The restore then registers itself with an epoch above all known ones, and fences every node that ran on the
  * lost database.
  */
+
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../domain/limits.ts";
 import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../lib/limits.ts";
 import { randomHex } from "../../../lib/random.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { encodeBatch, encodeCommand } from "../../../metadata/commands/command-format.ts";
@@ -17,7 +18,7 @@ import { lastStartedSlots, persistedSlots } from "../../../metadata/membership/p
 import type { MetadataLog } from "../../../metadata/metadata-log.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import { lossNoticeName } from "../../../services/coordination/history-break.ts";
-import { findForgottenRegistrations } from "../../backends/lost-commands.ts";
+import { findForgottenRegistrations } from "../../consistency/lost-commands.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 

@@ -15,10 +15,11 @@
  * - Nothing is written to the bucket until all checks have passed, and nothing is ever deleted from it.
  * - Every step can be repeated: an interrupted restore only leaves a longer log for the next one.
  */
+
+import { formatRegistration } from "../../../domain/identity/registration.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { formatRegistration } from "../../../lib/identity/registration.ts";
 import { Mirror } from "../../../metadata/mirror/mirror.ts";
-import { copyRefusal, describeAccepted } from "../../backends/obstacles.ts";
+import { copyRefusal, describeAccepted } from "../../consistency/obstacles.ts";
 import { RestoredLog } from "./log.ts";
 import { assertMarkerReached, compareObjects, RESTORE_ITEMS_MAX } from "./objects.ts";
 import type { RestoreOptions } from "./options.ts";

@@ -6,16 +6,16 @@
  * elsewhere. Only the operator can distinguish these cases.
  */
 
+import { formatRegistration, type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../../domain/limits.ts";
 import { takeOverWal } from "../../../engine/recovery/wal-takeover.ts";
 import { decodeWalEntries } from "../../../engine/wal/entry.ts";
 import { describeSegment } from "../../../engine/wal/segment-format.ts";
-import { formatRegistration, type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { STREAM_IDS_PER_RESERVATION } from "../../../lib/limits.ts";
 import type { RegistrationEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { hasWalLocation } from "../../backends/consistency-check.ts";
-import type { Obstacle } from "../../backends/obstacles.ts";
-import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../../backends/wal-holes.ts";
+import { hasWalLocation } from "../../consistency/consistency-check.ts";
+import type { Obstacle } from "../../consistency/obstacles.ts";
+import { firstLostNumber, inspectWithHoles, lostSegmentObstacle } from "../../consistency/wal-holes.ts";
 import type { RestoredLog } from "./log.ts";
 import type { RestoreOptions } from "./options.ts";
 

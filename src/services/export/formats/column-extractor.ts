@@ -1,6 +1,7 @@
 /** Takes the values of typed columns from JSON bodies, and counts those that do not fit. */
+
+import type { TypedColumn } from "../../../domain/typed-column.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import type { TypedColumn } from "../../../lib/typed-column.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import { jsonOfValue } from "../../values/column-json.ts";

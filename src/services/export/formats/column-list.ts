@@ -1,7 +1,8 @@
 /** Checks a list of typed columns as users give it: as objects, or as text such as `page:string,buyer=user.id:long`. */
+
+import { COLUMN_KINDS, DECIMAL_PRECISION_MAX, parseColumnType, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../domain/typed-column.ts";
+import { isObject } from "../../../lib/encoding/json-value.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { isObject } from "../../../lib/json-value.ts";
-import { COLUMN_KINDS, DECIMAL_PRECISION_MAX, parseColumnType, TYPED_COLUMNS_MAX, type TypedColumn } from "../../../lib/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import { COLUMNS } from "./columns.ts";

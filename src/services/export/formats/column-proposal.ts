@@ -8,7 +8,7 @@ import {
   isNumberType,
   TYPED_COLUMNS_MAX,
   type TypedColumn,
-} from "../../../lib/typed-column.ts";
+} from "../../../domain/typed-column.ts";
 import { isText } from "../../../wire/json-object.ts";
 import { isTypePath } from "../../schemas/type-names.ts";
 import { digitsOf, holdsExactly, isBlank, parseEpoch, unquote } from "../../values/column-values.ts";

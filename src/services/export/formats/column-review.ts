@@ -13,7 +13,7 @@ import {
   isNumberType,
   kindOf,
   type TypedColumn,
-} from "../../../lib/typed-column.ts";
+} from "../../../domain/typed-column.ts";
 import { converterOf, digitsOf, holdsExactly, isBlank, unquote } from "../../values/column-values.ts";
 import { FieldFinder } from "../../values/field-finder.ts";
 import { type DeclaredField, isNotFinite, objectsOf, scaleOf } from "./column-proposal.ts";

@@ -8,8 +8,8 @@
 import { isUtf8 } from "node:buffer";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
-import { isPortableJson } from "../../../lib/json-text.ts";
-import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
+import { isPortableJson } from "../../../lib/encoding/json-text.ts";
+import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
 import type { ColumnValue } from "../../values/column-values.ts";
 
 /** The columns that hold what was appended. A file that has them all is an export. */

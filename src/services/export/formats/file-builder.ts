@@ -1,10 +1,10 @@
 /** Builds one file from stored batches. It is given only plain data, so that it can run on another thread. */
 
+import { decodeClaimCheck, pathOfClaimCheck } from "../../../domain/claim-check.ts";
 import { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { assert } from "../../../lib/assert.ts";
 import { equalBytes } from "../../../lib/bytes.ts";
-import { decodeClaimCheck, pathOfClaimCheck } from "../../../lib/claim-check.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { ExportFormat } from "../../../metadata/commands/file-commands.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";

@@ -8,8 +8,8 @@
  */
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES, utf8Encoder } from "../../../lib/bytes.ts";
-import { isPortableJson, toJsonLine } from "../../../lib/json-text.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { isPortableJson, toJsonLine } from "../../../lib/encoding/json-text.ts";
+import { KIB } from "../../../lib/units.ts";
 import { type FileRecord, splitText, type ValueType, valueTypeOf } from "./columns.ts";
 import type { EncoderOptions, FileEncoder } from "./encoder.ts";
 

@@ -3,7 +3,7 @@ import { isUtf8 } from "node:buffer";
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
 import { EMPTY_BYTES } from "../../../lib/bytes.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import type { ColumnBuffer } from "../parquet/column-buffer.ts";
 import type { Leaf } from "../parquet/leaves.ts";

@@ -1,6 +1,6 @@
 /** The Parquet types of the columns. */
 import type { SchemaElement } from "hyparquet";
-import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../lib/typed-column.ts";
+import { type ColumnKind, type ColumnType, decimalDigitsOf, kindOf } from "../../../domain/typed-column.ts";
 import type { FileColumn } from "./column-extractor.ts";
 import { COLUMNS, type ValueType } from "./columns.ts";
 

@@ -1,7 +1,8 @@
 /** The thread that builds files for `BuilderThread`. In a compiled executable this is a separate entry point. */
+
+import { systemHeap } from "../../../domain/memory/memory-governor.ts";
 import { messageOf } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
-import { systemHeap } from "../../../lib/memory-governor.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { SchemaSources } from "../../schemas/schema.ts";
 import type { BuilderRequest, BuilderResponse, SchemasReply, SchemasRequest } from "./builder-thread.ts";
 import { type AddedPage, type AddedRows, type FileBuilder, type FileEnd, openLocalBuilder } from "./file-builder.ts";

@@ -5,7 +5,7 @@
  * The names of the table's files say what is left, so any node can continue after a crash.
  */
 import { isPicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type Backfill, isStaleFile } from "../../../metadata/state/table-export.ts";
 import { bytesOf, type InputFile, type MergeDeps, type Rewrite, type RewriteOptions, recordsOf, rewriteFiles } from "./day-merge.ts";

@@ -1,7 +1,7 @@
 /** Rewrites files of one day as one, with the same rows, which merges the small files of a finished day. A commit then swaps them. */
 
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { FilledRows, Misfits } from "../../../metadata/commands/table-commands.ts";
 import { type Backfill, backfillMark } from "../../../metadata/state/table-export.ts";

@@ -3,7 +3,7 @@
 import { deleteAll, type ReplacingStore } from "../../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { messageOf, PicoError } from "../../../lib/errors.ts";
-import { KIB } from "../../../lib/limits.ts";
+import { KIB } from "../../../lib/units.ts";
 import { loadParquet } from "../formats/load-encoder.ts";
 import { type DataFile, decodeManifest, encodeMetrics, type ManifestEntry } from "./manifest.ts";
 import { decodeManifestList, type ManifestFile } from "./manifest-list.ts";

@@ -1,8 +1,8 @@
 /** A table's metadata file, in version 2 of Iceberg's format (https://iceberg.apache.org/spec/#table-metadata). */
 
 import { decodeUtf8 } from "../../../lib/bytes.ts";
+import { isJson } from "../../../lib/encoding/json-text.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { isJson } from "../../../lib/json-text.ts";
 import type { FilledRows } from "../../../metadata/commands/table-commands.ts";
 import type { ColumnSet } from "../../../metadata/state/table-export.ts";
 import type { DataFile } from "./manifest.ts";

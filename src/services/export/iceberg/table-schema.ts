@@ -1,5 +1,5 @@
 /** The schema and the partitioning of a table, as Iceberg writes them in JSON. The field ids are those of the Parquet files. */
-import type { ColumnType } from "../../../lib/typed-column.ts";
+import type { ColumnType } from "../../../domain/typed-column.ts";
 import type { ColumnSet } from "../../../metadata/state/table-export.ts";
 
 export interface TableSchema {

@@ -1,5 +1,5 @@
 /** Decides which snapshots of a table expire, which manifests are merged, and when a day's small files are. */
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { DAY_MS } from "../formats/paths.ts";
 import { liveFileCount, type ManifestFile } from "./manifest-list.ts";
 import type { Snapshot, TableVersion } from "./table-metadata.ts";

@@ -1,6 +1,7 @@
 /** Decides whether a member may be in a Kafka group with the others. */
+
+import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../lib/limits.ts";
 import type { ClassicJoin, MemberProfile, MemberShare } from "./protocol.ts";
 import { commonProtocols } from "./selection.ts";
 

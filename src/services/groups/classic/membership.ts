@@ -8,9 +8,10 @@
  * Invariants: the members have a protocol in common, and distinct instance ids. A generation has at most one assignment. Every callback
  * is called at most once.
  */
+
+import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../domain/limits.ts";
 import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../lib/limits.ts";
 import { checkJoinFits, sizeOf, unknownMember } from "./admission.ts";
 import { allowedShare, type Division, isClassicTopic, isSameDivision } from "./division.ts";
 import type {

@@ -9,10 +9,10 @@
  * since clients wait at the target for as long as a transfer is pending.
  */
 
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../../../domain/limits.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { TRANSFER_TIMEOUT_MS, TRANSFERS_PROPOSED_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isTransferPending } from "../../../metadata/apply/ownership.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";

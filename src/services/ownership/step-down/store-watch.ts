@@ -12,11 +12,12 @@
  * - Only writes that a peer reports while this node is failing count. One successful probe of this node discards them all.
  * - The decision affects only availability. The fence and the takeover keep the records safe, whatever is decided here.
  */
+
+import { TAKEOVER_ASSURANCE } from "../../../domain/identity/fenced-error.ts";
+import { formatRegistration, type RegistrationName } from "../../../domain/identity/registration.ts";
+import { HEARTBEAT_POLL_MS } from "../../../domain/limits.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { isPicoError, messageOf, PicoError } from "../../../lib/errors.ts";
-import { TAKEOVER_ASSURANCE } from "../../../lib/identity/fenced-error.ts";
-import { formatRegistration, type RegistrationName } from "../../../lib/identity/registration.ts";
-import { HEARTBEAT_POLL_MS } from "../../../lib/limits.ts";
 import type { ObservedNode } from "../../../metadata/membership/heartbeat-monitor.ts";
 import { type CallCounts, CallProgress } from "./call-progress.ts";
 import { observeWrites, type PeerWrites, writingForMs } from "./peer-writes.ts";

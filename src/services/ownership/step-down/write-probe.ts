@@ -6,11 +6,11 @@
  * object stays in the store.
  */
 
+import { OBJECT_DELETE_KEYS_MAX } from "../../../domain/limits.ts";
 import type { ObjectStore } from "../../../io/storage/object-store.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { type Clock, POLL_TICK_MS } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { OBJECT_DELETE_KEYS_MAX } from "../../../lib/limits.ts";
 import { type Random, randomHex } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { CallCounts } from "./call-progress.ts";

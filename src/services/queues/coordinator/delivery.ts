@@ -9,8 +9,8 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
 import type { Random } from "../../../lib/random.ts";
+import { MIB } from "../../../lib/units.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../wire/queue-settings.ts";
 import type { StateLog } from "../../coordination/state-log.ts";

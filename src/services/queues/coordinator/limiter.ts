@@ -5,7 +5,7 @@
  * out a period that may be a day long.
  */
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { keyHashOf } from "../state/key-slots.ts";
 import type { RateBucket } from "../state/record-format.ts";

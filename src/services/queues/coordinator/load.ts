@@ -1,9 +1,9 @@
 /** Reads a queue's state from its hidden stream, and makes it fit to go on from. */
 
+import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
-import type { MemoryBudgets } from "../../../lib/memory-budgets.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { breakSince, isKnownJump } from "../../coordination/history-break.ts";
 import { StateLog } from "../../coordination/state-log.ts";

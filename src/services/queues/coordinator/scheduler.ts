@@ -8,10 +8,12 @@
  * - The view marks a queue before it has a schedule, so that some node loads it without a request.
  * - A change that raises what a token's schedules append stays within that token's limit (`schedule-limits.ts`).
  */
+
+import { RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { invalidBody, isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { KIB, MIB, RECORD_HEADERS_MAX } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";

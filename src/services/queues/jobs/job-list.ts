@@ -1,7 +1,7 @@
 /** Describes the jobs of a queue without leasing them. A list is in the order of streams and offsets. */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { JOB_HEADERS, type ListedState } from "../../../wire/jobs.ts";
 import { invalidField } from "../../../wire/schema-check.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";

@@ -4,11 +4,13 @@
  * Each is appended exactly once. The entries of a batch are stored with its number first, and that number is the epoch of the queue as
  * an idempotent producer. A new epoch starts at sequence 0, so it does not matter whether the stream has seen the earlier ones.
  */
+
+import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isDiskFull } from "../../../io/disk/disk-space.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { BATCH_PAYLOADS_MAX, MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";

@@ -5,7 +5,7 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";

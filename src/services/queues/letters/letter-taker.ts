@@ -5,9 +5,10 @@
  * But if a dead-letter queue holds the letters and allows it, they are *moved*: copied to the source and then withdrawn from that queue, so
  * an interruption loses none.
  */
+
+import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { BATCH_PAYLOADS_MAX } from "../../../lib/limits.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";

@@ -7,7 +7,7 @@
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { type EndingJob, isComplete } from "../endings/ending-job.ts";

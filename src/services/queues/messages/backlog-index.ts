@@ -3,7 +3,7 @@
  * later ones read only what is new. It keeps two hashes of four bytes for each record, until the queue has taken it.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { messageIdOf, uniqueNameOf } from "../message-format.ts";
 import { digestOf } from "../state/message-ids.ts";

@@ -1,6 +1,6 @@
 /** What a change of `delayMs` does to the messages that have been sent. They keep their delay, except in a FIFO queue of SQS. */
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { dueTimeOf } from "../message-format.ts";
 import type { Entry } from "../state/entries.ts";
 import type { EarlierDelay } from "../state/record-format.ts";

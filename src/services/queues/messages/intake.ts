@@ -7,7 +7,7 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import { QUEUE_BLOCKS_MAX, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";

@@ -2,7 +2,7 @@
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import type { Position } from "../state/entries.ts";

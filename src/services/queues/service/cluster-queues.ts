@@ -1,6 +1,6 @@
 /** Hosts this node's queues, and defines the calls that reach the coordinator of any queue, on this node or another. */
 
-import { QUEUES_IN_MEMORY_MAX } from "../../../lib/limits.ts";
+import { QUEUES_IN_MEMORY_MAX } from "../../../domain/limits.ts";
 import { onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { QueueSettingsInput } from "../../../wire/queue-settings.ts";

@@ -1,12 +1,13 @@
 /** The operations on single jobs that the routes call. Each checks the token, and most then run on the queue's coordinator. */
+
+import type { Permission } from "../../../domain/auth/scope.ts";
+import { SUBJECT_HEADER } from "../../../domain/auth/subject-header.ts";
+import { hashKey, hashKeyless, partitionOf } from "../../../domain/key-hash.ts";
+import { PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { SharedCalls } from "../../../lib/async/shared-calls.ts";
-import type { Permission } from "../../../lib/auth/scope.ts";
-import { SUBJECT_HEADER } from "../../../lib/auth/subject-header.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { hashKey, hashKeyless, partitionOf } from "../../../lib/key-hash.ts";
-import { PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../../lib/limits.ts";
 import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";

@@ -2,8 +2,9 @@
  * Deletes the steps that deleted queues have left. They go after their queue, because a job must never run without its steps, and a crash may
  * come between the two. So each node looks for them in its view: when it starts, when another node ends, and when a queue is deleted.
  */
+
+import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

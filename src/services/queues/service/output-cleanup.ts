@@ -1,7 +1,8 @@
 /** What the delete of a queue does to the output of its jobs. It runs on the node that got the request, because the coordinator may be gone. */
+
+import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
 import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { type OutputStream, removedEvent, toEventRecord } from "../output-streams.ts";
 

@@ -6,8 +6,9 @@
  * - If any has steps, those would stay.
  * - If its dead letters are deleted, it must stop counting them before a new stream takes their name.
  */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";

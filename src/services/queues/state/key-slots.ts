@@ -2,8 +2,9 @@
  * Enforces `keyConcurrencyMax`. An entry holds one of its key's slots while it is ready, reserved or leased, and is blocked while it
  * waits for one. So every ready entry can be delivered, and a receive never has to search past a busy key. Pure.
  */
+
+import { hashKey } from "../../../domain/key-hash.ts";
 import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
-import { hashKey } from "../../../lib/key-hash.ts";
 
 /** Two hashes make 52 bits. Keys that still collide only wait for each other. Returns 0 for no key. */
 export function keyHashOf(key: Uint8Array | null): number {

@@ -1,5 +1,5 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { StoredId } from "./record-format.ts";
 

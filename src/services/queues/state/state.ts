@@ -5,8 +5,8 @@
  * entry, or a bit in a delayed block, or settled. So a backlog costs nothing, and a message that is stuck costs one entry.
  */
 
+import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import { assert } from "../../../lib/assert.ts";
-import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../lib/memory-budgets.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { ADDED_DEFAULTS } from "../../../wire/queue-settings.ts";
 import type { Removal } from "../output-streams.ts";

@@ -4,7 +4,7 @@
  * The queue may take a record long after it was sent. So it remembers when each holder was first delivered, until it has taken all
  * records up to that time. A holder that has left the queue without a delivery needs no such care: it no longer waits, so its name is free.
  */
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { digestOf } from "./message-ids.ts";
 import type { StoredUnique, UniqueHolder } from "./record-format.ts";
 

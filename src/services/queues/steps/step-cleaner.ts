@@ -10,8 +10,9 @@
  * 3. It waits until the queue has taken all that the source has by then, which may be long if there is a backlog.
  * 4. It clears those whose job has an entry now. A job that has died meanwhile has cleared itself (`StepEnds.keep`).
  */
+
+import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
-import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";

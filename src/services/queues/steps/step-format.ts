@@ -16,7 +16,7 @@
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";
-import { depthOf, membersOf, toJsonLine } from "../../../lib/json-text.ts";
+import { depthOf, membersOf, toJsonLine } from "../../../lib/encoding/json-text.ts";
 import { formatRef, type JobOrigin, parseRef, STEP_VALUE_DEPTH_MAX } from "../../../wire/jobs.ts";
 import type { NewStep } from "../queue-service.ts";
 

@@ -6,7 +6,7 @@
  */
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { KIB, MIB } from "../../../lib/limits.ts";
+import { KIB, MIB } from "../../../lib/units.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { NewStep, StepPage } from "../queue-service.ts";

@@ -6,7 +6,7 @@
 import type { CleaningPlan } from "../../../engine/cleaning/pass.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { stableOffsetOf } from "../../../engine/records/transactions.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import { cleanableEndOf } from "../../../metadata/apply/cleaning.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

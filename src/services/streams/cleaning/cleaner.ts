@@ -7,6 +7,8 @@
  *
  * Known limit: passes run one at a time, so a large stream delays the others on its node.
  */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { BaseWriter, type BaseWriterDeps, type CleaningTotals } from "../../../engine/cleaning/base-writer.ts";
 import type { CleaningPlan } from "../../../engine/cleaning/pass.ts";
 import type { Engine } from "../../../engine/engine.ts";
@@ -15,7 +17,6 @@ import { backoffMs } from "../../../lib/async/backoff.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { type OwnershipEvent, onOwnershipEvent } from "../../../metadata/log/ownership-events.ts";

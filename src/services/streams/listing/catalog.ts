@@ -2,10 +2,11 @@
  * Finds streams and topics by folder or by a part of their name. One call examines a bounded number of names, in slices that let
  * other requests run, and returns the position from which the next call continues.
  */
+
+import type { Matcher } from "../../../domain/auth/scope.ts";
+import { STREAM_NAME_BYTES_MAX } from "../../../domain/limits.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
-import type { Matcher } from "../../../lib/auth/scope.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { STREAM_NAME_BYTES_MAX } from "../../../lib/limits.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { sortKeyOf } from "../../../metadata/tables/name-index.ts";

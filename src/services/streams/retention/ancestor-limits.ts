@@ -7,8 +7,8 @@
  *
  * Invariant: a size that is measured too low, as for a segment on another node, only makes the limits higher.
  */
-import type { HashRange } from "../../../lib/key-hash.ts";
-import { OFFSET_MAX } from "../../../lib/limits.ts";
+import type { HashRange } from "../../../domain/key-hash.ts";
+import { OFFSET_MAX } from "../../../domain/limits.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
 
 /** Returns the size of a segment's records, or at least `bytesMax` if it is larger. */

@@ -8,13 +8,13 @@
  * Known limit: the schedule is not stored, so a node checks each stream with retention once when it becomes responsible for it.
  */
 
+import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { stableOffsetOf } from "../../../engine/records/transactions.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError, messageOf } from "../../../lib/errors.ts";
-import { COMMANDS_PER_BATCH_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import { OutageLog } from "../../../lib/telemetry/outage-log.ts";

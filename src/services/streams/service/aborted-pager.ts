@@ -17,8 +17,8 @@ import {
 } from "../../../engine/read/aborted-pages.ts";
 import { firstRangeAbove } from "../../../engine/records/offset-ranges.ts";
 import { stableOffsetOf } from "../../../engine/records/transactions.ts";
+import { OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
-import { OCTET_STREAM } from "../../../lib/mime.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Command } from "../../../metadata/commands/command.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

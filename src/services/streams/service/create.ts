@@ -6,6 +6,8 @@
  * A fork shares its source's records below the fork offset. If a byte sub-offset points inside a record, the prefix of that
  * record becomes the fork's own first record.
  */
+
+import { PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
@@ -13,9 +15,8 @@ import { emptyTailState } from "../../../engine/records/tail-state-format.ts";
 import { assert } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { isJsonMime, mimeOf } from "../../../lib/encoding/mime.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../../lib/limits.ts";
-import { isJsonMime, mimeOf } from "../../../lib/mime.ts";
 import { isForkable } from "../../../metadata/apply/stream.ts";
 import type { ForkOrigin, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import { withRetention } from "../../../metadata/commands/retention.ts";

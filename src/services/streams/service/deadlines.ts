@@ -7,9 +7,10 @@
  * Both rules are applied when the deadline is checked, so they cost other streams nothing. So is the third: a stream that needs consent to
  * expire, and does not get it, counts as used at that moment.
  */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { LoopStats } from "../../../lib/telemetry/loop-stats.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";

@@ -2,9 +2,10 @@
  * Allocates stream ids without a database round trip. The registration holds a reserved block of ids and proposes the next
  * reservation when half of the block is left. Ids are never reused, including those that a dead registration left unused.
  */
+
+import { PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../domain/limits.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../lib/limits.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 
 /** Enough for all the creates that can pass `whenStocked` before the first of them takes its ids. */

@@ -1,7 +1,8 @@
 /** Lets live reads wait in their streams' sessions, and limits how many wait on one node. */
+
+import { WAITERS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { WAITERS_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamSession } from "../sessions/session.ts";

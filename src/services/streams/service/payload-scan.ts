@@ -5,13 +5,14 @@
  * A sweep deletes what a scan does not find, so a scan never skips: if a record cannot be read, even because it was just trimmed, the
  * scan fails.
  */
+
+import { type ClaimCheck, decodeClaimCheck } from "../../../domain/claim-check.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { neededRangeOf } from "../../../engine/objects/retained-range.ts";
 import type { OffsetRange } from "../../../engine/objects/writer.ts";
 import type { RecordBatchView } from "../../../engine/records/record-batch-view.ts";
-import { type ClaimCheck, decodeClaimCheck } from "../../../lib/claim-check.ts";
 import { unavailable } from "../../../lib/errors.ts";
-import { MIB } from "../../../lib/limits.ts";
+import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { scopeIdOf, type TimeWindow, windowOf } from "../../../metadata/state/payload-scope.ts";

@@ -21,11 +21,12 @@
  * Known limit: a fork whose source is written continuously cannot be moved alone while an upload takes more than 10 s: its transfers
  * expire, and it stays where it is.
  */
+
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { TRANSFERS_PROPOSED_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { TRANSFERS_PROPOSED_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { supports } from "../../../metadata/commands/features.ts";

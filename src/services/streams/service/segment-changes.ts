@@ -8,12 +8,13 @@
  *  freeze the parents ─▶ write each child's first state to the WAL ─▶ all durable ─▶ propose ─▶ applied: the parents are sealed
  * ```
  */
+
+import type { HashRange } from "../../../domain/key-hash.ts";
+import { PRODUCERS_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { emptyTailState } from "../../../engine/records/tail-state-format.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import type { HashRange } from "../../../lib/key-hash.ts";
-import { PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import type { Placement } from "../../../metadata/commands/topic-commands.ts";

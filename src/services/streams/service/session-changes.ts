@@ -5,10 +5,11 @@
  * the moment the command is proposed. Requests wait, for a bounded time, until this node has applied the outcome, so no response
  * is based on state that the command may already have changed. Retention is the exception (`../retention/trimmer.ts`).
  */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Command, Outcome } from "../../../metadata/commands/command.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata, Proposal } from "../../../metadata/log/metadata.ts";

@@ -4,7 +4,7 @@
  * origin.
  */
 
-import { isDefaultType, mimeOf } from "../../../lib/mime.ts";
+import { isDefaultType, mimeOf } from "../../../lib/encoding/mime.ts";
 import type { ForkOrigin, StreamSettings } from "../../../metadata/commands/command.ts";
 import { type Retention, sameRetention } from "../../../metadata/commands/retention.ts";
 import { formatTimestamp } from "../../../wire/rfc3339.ts";

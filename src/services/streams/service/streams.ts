@@ -1,11 +1,12 @@
 /** Implements `StreamService` for one node, on top of the sessions, the engine and the command log. */
+
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { ProducerState } from "../../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../../engine/search/create-time-search.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { type LoopStats, LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import type { Outcome, StreamSettings } from "../../../metadata/commands/command.ts";

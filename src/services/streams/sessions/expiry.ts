@@ -2,8 +2,10 @@
  * Expires the streams that this node owns. A touch only extends a session's deadline in memory, and the heap says when to
  * check it again. A stream expires only through a command, which `apply` checks against the database's time.
  */
+
+import { COMMANDS_PER_BATCH_MAX, OFFSET_MAX } from "../../../domain/limits.ts";
+import { WORK_SLICE_STEPS } from "../../../lib/async/time-slicer.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { COMMANDS_PER_BATCH_MAX, OFFSET_MAX, WORK_SLICE_STEPS } from "../../../lib/limits.ts";
 import { LoopStatsRecorder } from "../../../lib/telemetry/loop-stats.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

@@ -5,12 +5,13 @@
  * segment remembers the producer's highest (epoch, sequence). After a merge, that request may have been written in only a part of
  * the range, so the segment also remembers where. A retry then writes exactly the records that are missing.
  */
+
+import type { HashRange } from "../../../domain/key-hash.ts";
+import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../domain/limits.ts";
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import { producerSlots } from "../../../engine/records/producer-slots.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { closedAt, PicoError } from "../../../lib/errors.ts";
-import type { HashRange } from "../../../lib/key-hash.ts";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../lib/limits.ts";
 import { type ProducerRule, reject, staleEpoch } from "./producer-rule.ts";
 
 export const keyedRule: ProducerRule = (state, { producer, records, routed }) => {

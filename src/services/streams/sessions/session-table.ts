@@ -12,6 +12,9 @@
  * Known limit: an acquire that is rejected with an unknown code is proposed again immediately, for up to 10 s.
  */
 
+import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
+import { PROPOSAL_WAIT_MS } from "../../../domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { TailState } from "../../../engine/records/tail-state.ts";
@@ -20,9 +23,6 @@ import { NO_TRANSACTIONS } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { type Clock, settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError, unavailable } from "../../../lib/errors.ts";
-import { type RegistrationName, sameRegistration } from "../../../lib/identity/registration.ts";
-import { PROPOSAL_WAIT_MS } from "../../../lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../lib/memory-budgets.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

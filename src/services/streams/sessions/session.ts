@@ -9,6 +9,7 @@
  * - A response that depends on assigned state waits until that state is durable.
  */
 
+import { PRODUCER_RETRY_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../domain/limits.ts";
 import { notDurable } from "../../../engine/appender.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { EntryCompletion } from "../../../engine/log-cache/pending-appends.ts";
@@ -19,9 +20,8 @@ import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { mayHaveAborted, type TransactionChange } from "../../../engine/records/transactions.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import { PRODUCER_RETRY_MS, PRODUCER_SLOT_BYTES, PRODUCERS_MAX } from "../../../lib/limits.ts";
-import { mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";

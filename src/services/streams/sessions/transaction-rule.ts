@@ -1,8 +1,9 @@
 /** Decides whether a Kafka batch continues or opens a transaction. A pure function of the stream's newest assigned state and the batch. */
+
+import { OPEN_TRANSACTIONS_MAX, TRANSACTION_RANGES_MAX } from "../../../domain/limits.ts";
 import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import { openTransactionOf, rangeCountOf, type TransactionChange } from "../../../engine/records/transactions.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { OPEN_TRANSACTIONS_MAX, TRANSACTION_RANGES_MAX } from "../../../lib/limits.ts";
 import type { KafkaTerms } from "../stream-service.ts";
 import { isSequenceAfter, nextSequenceOf } from "./kafka-append.ts";
 import { staleEpoch } from "./producer-rule.ts";

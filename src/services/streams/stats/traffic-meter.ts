@@ -5,7 +5,7 @@
  * exact. A stream's rate is never too high, and is too low only for a stream that is small among thousands.
  */
 
-import { TRAFFIC_WINDOW_MS } from "../../../lib/limits.ts";
+import { TRAFFIC_WINDOW_MS } from "../../../domain/limits.ts";
 import {
   type AppendRates,
   TRAFFIC_STREAMS_MAX,

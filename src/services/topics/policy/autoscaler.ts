@@ -2,9 +2,10 @@
  * Requests splits and merges while this node holds the lease. A stale or duplicate lease holder is harmless: `apply` rejects a second
  * request for the same segment, and any reshape that would leave the topic's bounds.
  */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isGcHeld } from "../../../metadata/log/gc-hold.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

@@ -3,7 +3,7 @@
  * the upper bound to be low, so whatever the reports leave open causes neither.
  */
 
-import { TRAFFIC_WINDOW_MS } from "../../../lib/limits.ts";
+import { TRAFFIC_WINDOW_MS } from "../../../domain/limits.ts";
 import { type AppendRates, BYTES_PER_RECORD, type TrafficReport, weightOf } from "../../../metadata/membership/heartbeat-traffic.ts";
 
 /** How far a report normally trails the appends: the meter's open interval, a heartbeat interval and a poll. */

@@ -3,9 +3,9 @@
  * round ends early at a sealed segment, whose children may hold the next records.
  */
 
+import { TOPIC_PAGE_RECORDS_MAX } from "../../../domain/limits.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
-import { TOPIC_PAGE_RECORDS_MAX } from "../../../lib/limits.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { Hold, RequestHolds } from "../../ownership/request-holds.ts";

@@ -1,6 +1,7 @@
 /** A random sample of the keys recently appended to a segment, from which its owner chooses where to split it. */
+
+import type { HashRange } from "../../../domain/key-hash.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
-import type { HashRange } from "../../../lib/key-hash.ts";
 import type { Random } from "../../../lib/random.ts";
 import { trafficWeight } from "../../../metadata/membership/heartbeat-traffic.ts";
 import { sizeOf } from "./merge-runs.ts";

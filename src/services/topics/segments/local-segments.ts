@@ -1,11 +1,12 @@
 /** Carries out requests for the segments that this node owns, or can acquire. */
+
+import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../../domain/import-producer.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { IMPORT_PRODUCER_PREFIX, type ImportProducer } from "../../../lib/import-producer.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { SegmentEntry, StreamEntry } from "../../../metadata/state/entries.ts";
 import type { View } from "../../../metadata/state/view.ts";

@@ -1,9 +1,10 @@
 /** What a node asks of the owner of some segments, which may be the node itself. Each request has a part per segment. */
+
+import type { ImportProducer } from "../../../domain/import-producer.ts";
 import type { NewRecords } from "../../../engine/records/packed-records.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import type { PicoError } from "../../../lib/errors.ts";
-import type { ImportProducer } from "../../../lib/import-producer.ts";
 import type { TailSummary } from "../../streams/service/peek.ts";
 import type { AppendResult, PayloadScanPage, PayloadScanRequest, PayloadTerms, RoutedRecords } from "../../streams/stream-service.ts";
 import type { StreamChange } from "../topic-service.ts";

@@ -8,12 +8,12 @@
  * owners are unavailable, and it finishes its appends before it stops.
  */
 
+import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../../domain/key-hash.ts";
 import { type NewRecords, PackedRecords } from "../../../engine/records/packed-records.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
-import { HASH_SPACE, hashKey, hashKeyless, partitionOf, rangeIndexOf } from "../../../lib/key-hash.ts";
 import { type Random, randomBelow } from "../../../lib/random.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";

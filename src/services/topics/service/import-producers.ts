@@ -1,6 +1,7 @@
 /** Collects the producers of `pico import` from the owners of a stream, or of a topic's active segments, which inherit their parents'. */
+
+import type { ImportProducer } from "../../../domain/import-producer.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import type { ImportProducer } from "../../../lib/import-producer.ts";
 import type { View } from "../../../metadata/state/view.ts";
 import { Reroutes } from "../../ownership/reroutes.ts";
 import type { ListenerKind } from "../../ownership/router.ts";

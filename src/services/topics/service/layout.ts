@@ -1,5 +1,5 @@
 /** Describes a topic's segments, their owners and their load, from this node's view and the nodes' heartbeats. */
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { AppendRates, TrafficReport } from "../../../metadata/membership/heartbeat-traffic.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";

@@ -1,8 +1,9 @@
 /** Creates, changes, closes and deletes topics. Any node can, because each of these starts with one command that needs no owner. */
+
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
-import { hasMediaTypeSyntax, isDefaultType, mimeOf, OCTET_STREAM } from "../../../lib/mime.ts";
 import type { Command, Outcome, StreamSettings } from "../../../metadata/commands/command.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
 import { sameRetention } from "../../../metadata/commands/retention.ts";

@@ -1,5 +1,5 @@
 /** Chooses the first owners of new segments. Pure. */
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { homeZones, slotsOf, zonesOf } from "../../ownership/balance/topic-spread.ts";
 
 export interface Candidate {

@@ -3,11 +3,12 @@
  * have no records left. The lease holder does the same for unowned segments. The view determines what is pending, so the work
  * completes whatever happens to the node that requested it.
  */
+
+import { sameRegistration } from "../../../domain/identity/registration.ts";
+import { TRANSFER_TIMEOUT_MS } from "../../../domain/limits.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { sameRegistration } from "../../../lib/identity/registration.ts";
-import { TRANSFER_TIMEOUT_MS } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { isTransferPending } from "../../../metadata/apply/ownership.ts";
 import { isRemovable } from "../../../metadata/apply/topic.ts";

@@ -1,9 +1,9 @@
 /** Implements `TopicService` for one node, on top of its streams, the router and the command log. */
 
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
-import type { RegistrationName } from "../../../lib/identity/registration.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { olderNodeError, supports } from "../../../metadata/commands/features.ts";

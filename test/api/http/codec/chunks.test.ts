@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { base64Chunks, collectPieces } from "../../../../src/api/http/codec/chunks.ts";
 import { runInline } from "../../../../src/lib/async/work-queue.ts";
-import { KIB } from "../../../../src/lib/limits.ts";
+import { KIB } from "../../../../src/lib/units.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 test("parts encode to one base64 value, wherever they are split", () => {

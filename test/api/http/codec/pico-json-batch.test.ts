@@ -1,9 +1,9 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { encodePicoJsonRecord, picoJsonBatchSteps } from "../../../../src/api/http/codec/pico-json-batch.ts";
+import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../../../src/domain/limits.ts";
 import type { StoredRecord } from "../../../../src/engine/records/record.ts";
 import { utf8Decoder } from "../../../../src/lib/bytes.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
-import { BATCH_HEADERS_MAX, BATCH_RECORDS_MAX } from "../../../../src/lib/limits.ts";
 import { decodePicoJsonBatch } from "../../../support/pico-batches.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);

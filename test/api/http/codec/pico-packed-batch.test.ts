@@ -1,13 +1,13 @@
 import { describe, expect, test } from "bun:test";
 import { JsonText } from "../../../../src/api/http/codec/json-text.ts";
 import { packPicoBinaryBatch, packPicoJsonBatch } from "../../../../src/api/http/codec/pico-packed-batch.ts";
+import { BATCH_RECORDS_MAX } from "../../../../src/domain/limits.ts";
 import type { PackedRecords } from "../../../../src/engine/records/packed-records.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { encodePackedBatch } from "../../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
 import { runInline } from "../../../../src/lib/async/work-queue.ts";
 import { ByteWriter, utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { BATCH_RECORDS_MAX } from "../../../../src/lib/limits.ts";
 import { encodePicoBinaryAppend } from "../../../../src/wire/pico-binary-batch.ts";
 import { decodePicoBinaryBatch, decodePicoJsonBatch } from "../../../support/pico-batches.ts";
 

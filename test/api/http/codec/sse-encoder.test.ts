@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { encodeSseEvent, sseEventChunks, sseFrame } from "../../../../src/api/http/codec/sse-encoder.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 const encode = (payload: string, id: string | null = null) =>

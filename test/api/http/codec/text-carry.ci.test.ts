@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { stream } from "@durable-streams/client";
 import { DurableStreamsClient } from "../../../../src/client/index.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { useServedNodes } from "../../../support/served-node.ts";

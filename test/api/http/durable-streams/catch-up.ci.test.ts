@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { stream } from "@durable-streams/client";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { CATCH_UP_BYTES } from "../../../../src/node/config/limits.ts";
 import { useServedNodes } from "../../../support/served-node.ts";
 

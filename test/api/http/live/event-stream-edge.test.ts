@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from "bun:test";
-import { SSE_HEARTBEAT_MS } from "../../../../src/lib/limits.ts";
+import { SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";
 import { listenTo, type TestListeners } from "../../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";

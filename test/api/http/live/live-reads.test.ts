@@ -8,13 +8,14 @@ import {
   type NextChunk,
   type ReserveBytes,
 } from "../../../../src/api/http/live/live-reads.ts";
+import { PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { READS_PER_TURN_MIN } from "../../../../src/lib/async/turn-queue.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
-import { MIB, PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";

@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
 import { denseSpanOf, picoPartEncoder, recordsMaxOf } from "../../../../src/api/http/pico/unbounded-read.ts";
 import { streamPages } from "../../../../src/api/http/server/streamed-pages.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { withGaps } from "../../../engine/records/record-fixtures.ts";
 import { FakeStream } from "../fake-streams.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { parseRelativePosition } from "../../../../src/api/http/pipeline/relative-position.ts";
-import { OFFSET_MAX } from "../../../../src/lib/limits.ts";
+import { OFFSET_MAX } from "../../../../src/domain/limits.ts";
 import { QueryParameters } from "../../../../src/wire/query.ts";
 
 const NOON_MS = Date.UTC(2030, 0, 31, 12);

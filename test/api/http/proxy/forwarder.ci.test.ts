@@ -14,9 +14,10 @@ import { ForwardHeaders } from "../../../../src/api/http/server/forward-headers.
 import { type HttpListener, IDLE_SECONDS } from "../../../../src/api/http/server/listener.ts";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { RequestStats } from "../../../../src/api/http/server/request-stats.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../../src/domain/limits.ts";
 import { type Clock, systemClock } from "../../../../src/lib/clock.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { MIB, REQUEST_BYTES_DEFAULT } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { OwnerDownError } from "../../../../src/services/ownership/owner-down.ts";
 import type { Route } from "../../../../src/services/ownership/router.ts";
 import type { StreamService } from "../../../../src/services/streams/stream-service.ts";

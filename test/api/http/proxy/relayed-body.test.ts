@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { RelayedBody } from "../../../../src/api/http/proxy/relayed-body.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 
 const SIZE = 200 * KIB;

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
-import { STREAM_PERMISSIONS } from "../../../../src/lib/auth/scope.ts";
+import { STREAM_PERMISSIONS } from "../../../../src/domain/auth/scope.ts";
 import { Server } from "../../../cli/copy/servers.ts";
 import { ALL, AUTH, issue, ok, ROOT, send, sign } from "../../../services/auth/secure-cluster.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";

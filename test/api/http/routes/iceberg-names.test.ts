@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { settingsLines } from "../../../../src/cli/topic/settings-lines.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { formatToken, generateToken } from "../../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import { streamDirectory } from "../../../../src/services/export/formats/paths.ts";
 import { encodeStreamPath } from "../../../../src/wire/stream-name.ts";

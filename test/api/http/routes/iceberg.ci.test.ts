@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { formatToken, generateToken } from "../../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
 import { type ServingNode, serveNode } from "../../../support/command.ts";

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { PAGE_BYTES_MAX } from "../../../../src/domain/limits.ts";
 import { PicoError, unavailable } from "../../../../src/lib/errors.ts";
-import { PAGE_BYTES_MAX } from "../../../../src/lib/limits.ts";
 import type { Route } from "../../../../src/services/ownership/router.ts";
 import { CommittedReads } from "../../../../src/services/streams/service/committed-reads.ts";
 import type { StreamService } from "../../../../src/services/streams/stream-service.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:net";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { listenTo } from "../../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";
 

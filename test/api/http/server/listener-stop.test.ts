@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { ExchangeHandler } from "../../../../src/api/http/server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../../../src/api/http/server/listener.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 

@@ -6,7 +6,7 @@ import { connect, type Socket } from "node:net";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { KIB } from "../../../../src/lib/limits.ts";
+import { KIB } from "../../../../src/lib/units.ts";
 import { listenTo, type TestListeners } from "../../../support/test-listener.ts";
 import { TestNode } from "../../../support/test-node.ts";
 

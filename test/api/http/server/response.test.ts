@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { MIB, PAGE_BYTES_MAX } from "../../../../src/lib/limits.ts";
+import { PAGE_BYTES_MAX } from "../../../../src/domain/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { listenTo } from "../../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";
 

@@ -1,6 +1,6 @@
 /** Topics over HTTP: on a single node, and through a node that owns no segment. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { hashKey, partitionOf } from "../../../../src/lib/key-hash.ts";
+import { hashKey, partitionOf } from "../../../../src/domain/key-hash.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { inLongRun } from "../../../support/long-run.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";

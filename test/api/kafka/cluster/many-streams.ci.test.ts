@@ -1,8 +1,8 @@
 /** Kafka's clients on a node that has more streams than a list of all topics can hold. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { LISTED_TOPICS_MAX } from "../../../../src/api/kafka/limits.ts";
+import { GROUP_UNITS_MAX } from "../../../../src/domain/limits.ts";
 import { mapConcurrently } from "../../../../src/lib/async/map-concurrently.ts";
-import { GROUP_UNITS_MAX } from "../../../../src/lib/limits.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
 import { silentLog } from "../../../support/silent-log.ts";

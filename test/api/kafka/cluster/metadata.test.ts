@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { brokerIdOf } from "../../../../src/api/kafka/brokers.ts";
 import { streamNameOf, topicNameOf } from "../../../../src/api/kafka/topic-names.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { NODE_ID_MAX, NODE_ID_MIN } from "../../../../src/lib/limits.ts";
+import { NODE_ID_MAX, NODE_ID_MIN } from "../../../../src/domain/limits.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";

@@ -1,7 +1,7 @@
 /** What a token needs for records and offsets, and what the metrics count. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import type { ScopeInput } from "../../../../src/lib/auth/scope.ts";
+import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { KIB } from "../../../../src/lib/limits.ts";
+import { KIB } from "../../../../src/lib/units.ts";
 import { EventReader } from "../../../support/event-stream.ts";
 import { pendingOf, SubscriptionRequests } from "../../../support/subscription-requests.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";

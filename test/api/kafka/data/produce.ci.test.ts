@@ -1,9 +1,10 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
+import { KAFKA_REQUEST_PARTITIONS_MAX } from "../../../../src/domain/limits.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { KAFKA_REQUEST_PARTITIONS_MAX, MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { settingsIn } from "../../../services/auth/secure-cluster.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";

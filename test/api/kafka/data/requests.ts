@@ -4,7 +4,7 @@ import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../../../src/api/kafka/wire/schema.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { type BatchOptions, buildBatch, readFetchedRecords, textRecord } from "../support/batches.ts";
 import type { KafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";

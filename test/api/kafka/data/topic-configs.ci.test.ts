@@ -6,7 +6,7 @@ import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { mergeRecordBatches } from "../../../../src/engine/records/record-batch.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
 import { ByteWriter } from "../../../../src/lib/bytes.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { batchOf } from "../../../engine/records/record-fixtures.ts";
 import { buildBatch, readFetchedRecords, TIMESTAMP_MS, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";

@@ -4,7 +4,7 @@ import * as format from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS, type Compression } from "../../../../src/engine/kafka-batch/compression.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { buildBatch, editBatch, readFetchedRecords, TIMESTAMP_MS, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";

@@ -2,7 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { FETCH_READ_MS_MAX } from "../../../../src/api/kafka/limits.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { append, NodeGroup } from "../../../services/ownership/node-group.ts";
 import { FaultyStore, failure } from "../../../support/faulty-store.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { CompressionCodecs, CompressionTypes, Kafka, logLevel } from "kafkajs";
 import { ATTRIBUTES_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { COMPRESSIONS, type Compression } from "../../../../src/engine/kafka-batch/compression.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { createStream, produceAll, produceBody } from "../data/requests.ts";
 import { buildBatch, readFetchedRecords, textRecord } from "../support/batches.ts";

@@ -3,10 +3,10 @@
 import { describe, expect, test } from "bun:test";
 import { fetchHandlers } from "../../../../src/api/kafka/fetch/fetch.ts";
 import type { KafkaContext } from "../../../../src/api/kafka/handler.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
+import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { RecordBatchView } from "../../../../src/engine/records/record-batch-view.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
-import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/lib/response-budget.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { quiet } from "../../../support/manual-clock.ts";
 import { type FakeSocket, fakeListener, frameOf } from "../server/fake-listener.ts";
 import { buildBatch, readFetchedRecords, storeWrapped, textRecord } from "../support/batches.ts";

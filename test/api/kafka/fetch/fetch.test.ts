@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { createStream, deleteRecords, fetchAll, fetchFrom, listOffset, produce } from "../data/requests.ts";
 import { textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PREPARED_MS_MAX, PreparedBatches } from "../../../../src/api/kafka/fetch/prepared-batches.ts";
-import { AMPLE_BUDGETS } from "../../../../src/lib/memory-budgets.ts";
+import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 test("batches are encoded once, and hold their room until they are taken or expire", async () => {

@@ -2,7 +2,7 @@
 import { endOffsetOf } from "../../../../src/api/kafka/records/fetch-batch.ts";
 import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Sparse } from "../../../../src/api/kafka/wire/schema.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { splitBatches } from "../support/batches.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 

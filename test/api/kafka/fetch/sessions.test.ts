@@ -1,7 +1,7 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { REMEMBERED_PARTITIONS_MIN, WATCH_LINGER_MS } from "../../../../src/api/kafka/fetch/session-cache.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { KAFKA_REQUEST_PARTITIONS_MAX, WAITERS_MAX } from "../../../../src/lib/limits.ts";
+import { KAFKA_REQUEST_PARTITIONS_MAX, WAITERS_MAX } from "../../../../src/domain/limits.ts";
 import { append, entryOf, NodeGroup, ownerOf, propose, startTransfer } from "../../../services/ownership/node-group.ts";
 import { quiet, settled } from "../../../support/manual-clock.ts";
 import { noted } from "../../../support/noted-log.ts";

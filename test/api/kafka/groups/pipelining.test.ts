@@ -7,7 +7,7 @@ import { Partitions } from "../../../../src/api/kafka/partitions.ts";
 import { transactionHandlers } from "../../../../src/api/kafka/transactions/handlers.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { NO_AUDITOR } from "../../../../src/services/audit/acts.ts";
 import { create, NodeGroup } from "../../../services/ownership/node-group.ts";
 import { NO_ADDRESSES } from "../../../support/core-settings.ts";

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../../src/lib/limits.ts";
+import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../../src/domain/limits.ts";
 import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { encodeFetchBatch } from "../../../../src/api/kafka/records/fetch-batch.ts";
 import { PRODUCE_RECORDS_MAX } from "../../../../src/api/kafka/records/produce-batch.ts";
+import { BATCH_HEADERS_MAX, RECORD_HEADERS_MAX } from "../../../../src/domain/limits.ts";
 import { COMPRESSIONS } from "../../../../src/engine/kafka-batch/compression.ts";
-import { BATCH_HEADERS_MAX, RECORD_HEADERS_MAX } from "../../../../src/lib/limits.ts";
 import { buildBatch, createTimesOf, decodeNow, readFetchedRecords, storeRecords, textRecord, unpackRecords } from "../support/batches.ts";
 import { GOLDEN_RECORDS, goldenBytes } from "../support/golden.ts";
 import { invalidBatches } from "../support/invalid-batches.ts";

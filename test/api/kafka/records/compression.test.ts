@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { RECORDS_AT } from "../../../../src/engine/kafka-batch/batch-format.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { buildBatch, compress, decodeNow, decompressNow, lz4Frame, textRecord, unpackRecords } from "../support/batches.ts";
 import { GOLDEN_TEXT, goldenBytes } from "../support/golden.ts";
 import { rejectionOf } from "../support/rejection.ts";

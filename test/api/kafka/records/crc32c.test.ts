@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { crc32c } from "../../../../src/api/kafka/records/crc32c.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { KIB } from "../../../../src/lib/limits.ts";
+import { KIB } from "../../../../src/lib/units.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 
 /** The checksum of every prefix, by the definition: a bit at a time. */

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { copyFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import type { ScopeInput } from "../../../../src/lib/auth/scope.ts";
+import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { ALL, AUTH, issue, ok, ROOT, revoke } from "../../../services/auth/secure-cluster.ts";
 import { servedFingerprint, TestAuthority } from "../../../support/certificates.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Handlers } from "../../../../src/api/kafka/handler.ts";
 import { bindSystemPort } from "../../../../src/api/kafka/server/socket.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { RawKafkaClient } from "../support/raw-client.ts";
 import { createListener, frameOf } from "./fake-listener.ts";
 

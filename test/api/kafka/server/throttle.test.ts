@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
 import type { Handlers } from "../../../../src/api/kafka/handler.ts";
 import type { ApiName } from "../../../../src/api/kafka/wire/apis.ts";
-import { ROOT_SCOPE } from "../../../../src/lib/auth/scope.ts";
-import type { TokenLimits } from "../../../../src/lib/auth/token-limits.ts";
+import { ROOT_SCOPE } from "../../../../src/domain/auth/scope.ts";
+import type { TokenLimits } from "../../../../src/domain/auth/token-limits.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { Account } from "../../../../src/services/auth/account.ts";
 import { Grant } from "../../../../src/services/auth/grant.ts";
 import { quiet } from "../../../support/manual-clock.ts";

@@ -1,6 +1,6 @@
 /** What a token needs for transactions, and what operators see of them. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
-import type { ScopeInput } from "../../../../src/lib/auth/scope.ts";
+import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { AUTH, issue, ok, ROOT } from "../../../services/auth/secure-cluster.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";

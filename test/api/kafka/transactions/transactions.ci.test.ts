@@ -1,7 +1,7 @@
 /** Kafka's transactions through the listener, in both versions of the protocol. */
 import { describe, expect, spyOn, test } from "bun:test";
+import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../../src/domain/limits.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../../src/lib/limits.ts";
 import { StateLog } from "../../../../src/services/coordination/state-log.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";

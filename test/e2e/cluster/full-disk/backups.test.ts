@@ -3,7 +3,7 @@ import { expect } from "bun:test";
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { join } from "node:path";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { filesIn, makeSite, pico } from "../../../node/ops/backup/site.ts";
 import { requireSmallDisk } from "../../../support/small-disk.ts";
 import { diskTest } from "./disk-test.ts";

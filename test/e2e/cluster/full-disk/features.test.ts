@@ -4,7 +4,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { fetchFrom, produceBody } from "../../../api/kafka/data/requests.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";

@@ -3,7 +3,7 @@
 import { expect } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { longTest } from "../../../support/long-run.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
 import { diskTest } from "./disk-test.ts";

@@ -1,7 +1,7 @@
 /** Some things keep a trim or a delete from freeing space. The errors name them, and their remedies work. */
 import { expect } from "bun:test";
 import { randomBytes } from "node:crypto";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
 import { eventually } from "../eventually.ts";
 import { diskTest } from "./disk-test.ts";

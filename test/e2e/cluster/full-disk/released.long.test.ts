@@ -1,7 +1,7 @@
 /** Release 0.4.0 holds nothing back, so it leaves a full disk with a WAL that is far larger than the free space. */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
 import { extractRelease } from "../../compatibility/release.ts";
 import { program } from "../test-node.ts";

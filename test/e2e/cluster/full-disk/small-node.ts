@@ -4,7 +4,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { RESERVE_FILE_NAME } from "../../../../src/io/disk/fs-disk.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { type FileSystem, requireSmallDisk, type SmallDisk } from "../../../support/small-disk.ts";
 import { eventually } from "../eventually.ts";
 import type { HttpRequest, HttpResponse } from "../http-connection.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { freePort } from "../../../../scripts/free-port.ts";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
-import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../../src/lib/limits.ts";
+import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../../../../src/domain/limits.ts";
 import { startLatencyProxy } from "../../../io/sql/postgres/wire.ts";
 import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";

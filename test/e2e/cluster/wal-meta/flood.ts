@@ -1,5 +1,5 @@
 /** Appends as fast as the nodes accept, with small and large records. */
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import type { TestNode } from "../test-node.ts";
 
 /** One writer for each. */

@@ -3,7 +3,7 @@
  * `docs/reference/durable-streams-differences.md`, under the same names; `run.ts` checks that the two lists agree.
  * The first entry that matches counts.
  */
-import { mimeOf } from "../../../../src/lib/mime.ts";
+import { mimeOf } from "../../../../src/lib/encoding/mime.ts";
 import type { Difference, StreamFacts } from "./session.ts";
 import type { Quirk, Step } from "./steps.ts";
 

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { formatToken, generateToken } from "../../../../src/lib/auth/token-format.ts";
+import { formatToken, generateToken } from "../../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import { readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { cleanEnvironment } from "../../../support/clean-environment.ts";

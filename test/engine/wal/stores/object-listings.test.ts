@@ -1,10 +1,10 @@
 /** The listings of a WAL on a bucket that keeps a marker for each deleted key. */
 import { expect, test } from "bun:test";
+import { formatRegistration } from "../../../../src/domain/identity/registration.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { ALL_NUMBERS } from "../../../../src/engine/wal/wal-store.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { formatRegistration } from "../../../../src/lib/identity/registration.ts";
 
 const EPOCH = 1_790_000_000_000;
 const BYTES = new Uint8Array(500);

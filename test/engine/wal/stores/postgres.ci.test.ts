@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import { startPostgres } from "../../../../scripts/postgres.ts";
+import { formatRegistration, type RegistrationName } from "../../../../src/domain/identity/registration.ts";
+import { isSameWal } from "../../../../src/domain/identity/wal-identity.ts";
 import { PostgresWal } from "../../../../src/engine/wal/stores/postgres.ts";
 import type { PostgresConfig } from "../../../../src/io/sql/postgres/config.ts";
 import { POSTGRES_CHUNK_BYTES, POSTGRES_SMALL_SEGMENT_BYTES, PostgresSegmentTable } from "../../../../src/io/sql/postgres/segment-table.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { formatRegistration, type RegistrationName } from "../../../../src/lib/identity/registration.ts";
-import { isSameWal } from "../../../../src/lib/identity/wal-identity.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { blocksTouched, clearDatabase, testPostgresConfig } from "../../../io/sql/postgres/test-database.ts";
 import { startThrottledProxy } from "../../../io/sql/postgres/wire.ts";
 import { HastyClock } from "../../../support/hasty-clock.ts";

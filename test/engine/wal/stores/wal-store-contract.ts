@@ -1,9 +1,9 @@
 /** The contract of `WalStore`, run against every implementation. */
 import { afterEach, describe, expect, test } from "bun:test";
+import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
 import { TOMBSTONE_BYTES } from "../../../../src/engine/wal/segment-format.ts";
 import { readSmallSegments } from "../../../../src/engine/wal/small-segments.ts";
 import { ALL_NUMBERS, type WalStore } from "../../../../src/engine/wal/wal-store.ts";
-import type { RegistrationName } from "../../../../src/lib/identity/registration.ts";
 import { OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";
 
 /** Storage for a WAL. Each `open` simulates a new process that finds the previous one's data. */

@@ -1,10 +1,10 @@
 /** The survey of a large or unusual table. No relay runs here. */
 import { expect, test } from "bun:test";
+import { OUTBOX_SURVEY_ROWS_MAX } from "../../../../src/domain/limits.ts";
 import { OutboxConnection } from "../../../../src/io/sql/outbox/outbox-connection.ts";
 import { type OutboxSurvey, surveyOutbox } from "../../../../src/io/sql/outbox/survey.ts";
 import { assert } from "../../../../src/lib/assert.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { OUTBOX_SURVEY_ROWS_MAX } from "../../../../src/lib/limits.ts";
 import { type Application, createApplication } from "../../../support/outbox-migration.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 

@@ -207,7 +207,8 @@ describe("SQLite store failures", () => {
   test("a compiled executable finds the worker when started from another directory", async () => {
     const root = join(folder.path, "src");
     await mkdir(join(root, "cli"), { recursive: true });
-    for (const part of ["lib", "io/sql"]) await cp(join(import.meta.dir, "../../../../src", part), join(root, part), { recursive: true });
+    for (const part of ["lib", "domain", "io"])
+      await cp(join(import.meta.dir, "../../../../src", part), join(root, part), { recursive: true });
     await writeFile(join(root, "cli/main.ts"), probeProgram);
     const executable = join(folder.path, "probe");
     const entries = [join(root, "cli/main.ts"), join(root, "io/sql/sqlite/worker.ts")];

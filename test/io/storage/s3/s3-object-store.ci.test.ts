@@ -1,5 +1,6 @@
 /** Tests the S3 store against a scripted fake that reproduces the faults of real stores and networks. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
+import { OBJECT_BYTES_TARGET } from "../../../../src/domain/limits.ts";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { probeObjectStore } from "../../../../src/io/storage/object-store-probe.ts";
 import { S3ObjectStore } from "../../../../src/io/storage/s3/s3-object-store.ts";
@@ -7,7 +8,6 @@ import { S3_CALL_TIMEOUT_MS, S3_OBJECT_BYTES_MAX } from "../../../../src/io/stor
 import { S3_ATTEMPTS_MAX } from "../../../../src/io/storage/s3/transport/retry.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../../src/lib/errors.ts";
-import { OBJECT_BYTES_TARGET } from "../../../../src/lib/limits.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import type { Logger } from "../../../../src/lib/telemetry/log.ts";
 import { FAKE_BUCKET, type FakeAnswer, type FakeRequest, FakeS3, type Habits, refusal } from "../../../support/fake-s3.ts";

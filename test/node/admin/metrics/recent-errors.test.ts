@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { PROBLEM_CHARACTERS_MAX } from "../../../../src/lib/limits.ts";
 import { createLogger, silentLogger } from "../../../../src/lib/telemetry/log.ts";
+import { PROBLEM_CHARACTERS_MAX } from "../../../../src/lib/telemetry/loop-stats.ts";
 import { RECENT_ERRORS_MAX, RecentErrorLogger } from "../../../../src/node/admin/metrics/recent-errors.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 

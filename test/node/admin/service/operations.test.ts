@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
 import { messageOf } from "../../../../src/lib/errors.ts";
-import { PROPOSAL_WAIT_MS } from "../../../../src/lib/limits.ts";
 import { type AdminServiceDeps, createAdminService } from "../../../../src/node/admin/service/admin-service.ts";
 import { describeNodes } from "../../../../src/node/admin/service/nodes.ts";
 import { removeNode, requestTransfer, setNodeSlots } from "../../../../src/node/admin/service/operations.ts";

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
-import { ADMIN_ITEMS_MAX } from "../../../../src/lib/limits.ts";
+import { ADMIN_ITEMS_MAX } from "../../../../src/domain/limits.ts";
 import { objectKey } from "../../../../src/metadata/state/entries.ts";
 import { NodesResponse, StreamResponse } from "../../../../src/node/admin/schemas/cluster.ts";
 import { describeNodes } from "../../../../src/node/admin/service/nodes.ts";

@@ -1,7 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
-import { KIB } from "../../../../src/lib/limits.ts";
+import { KIB } from "../../../../src/lib/units.ts";
 import { objectKey } from "../../../../src/metadata/state/entries.ts";
 import { LargestStreams } from "../../../../src/node/admin/space/largest-streams.ts";
 import { SURVEY_MS_MAX } from "../../../../src/node/admin/space/survey.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { partKey } from "../../../../src/metadata/mirror/object-format.ts";
 import { decodeSnapshotPart } from "../../../../src/metadata/mirror/snapshot-format.ts";
 import { backupKey, type Image, listImages, readImage, writeImage } from "../../../../src/node/ops/backup/archive-format.ts";

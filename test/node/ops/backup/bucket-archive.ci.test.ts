@@ -1,7 +1,7 @@
 /** An archive in a bucket that has other credentials than the store, lacks conditional writes, fails at times, or freezes objects. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { runCommand } from "../../../support/command.ts";
 import { FAKE_BUCKET, FakeS3, refusal } from "../../../support/fake-s3.ts";
 import { FileNode, makeFilledSite } from "./site.ts";

@@ -2,7 +2,7 @@
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { filesIn, flipBit, makeFilledSite, makeSite, onlyFile } from "./site.ts";
 
 setDefaultTimeout(120_000);

@@ -4,7 +4,7 @@ import type { Sql } from "postgres";
 import { isPostgresThere, type PostgresServer, startPostgres } from "../../../../scripts/postgres.ts";
 import { parseStandbyNames } from "../../../../src/io/sql/postgres/standbys.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import type { Settings } from "../../../../src/node/config/settings.ts";
 import { checkDatabase } from "../../../../src/node/ops/doctor/database.ts";
 import type { Finding } from "../../../../src/node/ops/doctor/finding.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { checkSpace } from "../../../../src/node/ops/doctor/space.ts";
 
 test.each([

@@ -1,7 +1,7 @@
 /** An opened backup refuses every change, and starts no work of its own. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { API_NAMES, type ApiName } from "../../../../src/api/kafka/wire/apis.ts";
-import { ROOT_SCOPE } from "../../../../src/lib/auth/scope.ts";
+import { ROOT_SCOPE } from "../../../../src/domain/auth/scope.ts";
 import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
 import { produceBody } from "../../../api/kafka/data/requests.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";

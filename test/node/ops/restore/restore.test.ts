@@ -1,10 +1,10 @@
 /** Restores the lost database of a node from its bucket. */
 import { expect, test } from "bun:test";
+import { formatRegistration } from "../../../../src/domain/identity/registration.ts";
+import { STREAM_IDS_PER_RESERVATION } from "../../../../src/domain/limits.ts";
 import { encodeMarker, markerKey, markerPrefix } from "../../../../src/engine/gc/markers.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import type { WalStore } from "../../../../src/engine/wal/wal-store.ts";
-import { formatRegistration } from "../../../../src/lib/identity/registration.ts";
-import { STREAM_IDS_PER_RESERVATION } from "../../../../src/lib/limits.ts";
 import { encodeBatch, encodeCommand } from "../../../../src/metadata/commands/command-format.ts";
 import { loadState } from "../../../../src/metadata/log/snapshot-loader.ts";
 import { MetadataLog } from "../../../../src/metadata/metadata-log.ts";

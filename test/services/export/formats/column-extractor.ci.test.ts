@@ -1,7 +1,7 @@
 /** Compares the extractor, which has its own parser and shortcuts, with `JSON.parse` and the general conversions. */
 
 import { expect, test } from "bun:test";
-import { COLUMN_KINDS, parseColumnType } from "../../../../src/lib/typed-column.ts";
+import { COLUMN_KINDS, parseColumnType } from "../../../../src/domain/typed-column.ts";
 import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
 import { converterOf } from "../../../../src/services/values/column-values.ts";
 import { jsonOf } from "../../../../src/services/values/json-body.ts";

@@ -1,6 +1,6 @@
 /** New rows beside a merge or a backfill, on a manual clock. */
 import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { settled } from "../../../support/manual-clock.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { startTableStage } from "../table-stage.ts";

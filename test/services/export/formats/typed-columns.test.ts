@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { parquetMetadata } from "hyparquet";
-import type { ColumnType } from "../../../../src/lib/typed-column.ts";
+import type { ColumnType } from "../../../../src/domain/typed-column.ts";
 import { ColumnExtractor } from "../../../../src/services/export/formats/column-extractor.ts";
 import { formatColumns, readColumns } from "../../../../src/services/export/formats/column-list.ts";
 import { proposeColumns } from "../../../../src/services/export/formats/column-proposal.ts";

@@ -1,6 +1,6 @@
 /** The memory that a merge holds. `table-committer.test.ts` and `upkeep.test.ts` check its results. */
 import { expect, spyOn, test } from "bun:test";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { EncodingPriority } from "../../../../src/services/export/formats/encoding-priority.ts";
 import { type OpenFileBuilder, openLocalBuilder } from "../../../../src/services/export/formats/file-builder.ts";
 import { ParquetEncoder } from "../../../../src/services/export/formats/parquet-encoder.ts";

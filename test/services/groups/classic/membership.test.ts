@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../../src/domain/limits.ts";
 import { isPicoError, type PicoError } from "../../../../src/lib/errors.ts";
-import { KAFKA_GROUP_BYTES_MAX, KAFKA_GROUP_MEMBERS_MAX } from "../../../../src/lib/limits.ts";
 import { ClassicMembership, emptyClassicGroup, withoutMembers } from "../../../../src/services/groups/classic/membership.ts";
 import type { ClassicClaim, JoinResult, MemberProfile, SyncResult } from "../../../../src/services/groups/classic/protocol.ts";
 import { selectProtocol } from "../../../../src/services/groups/classic/selection.ts";

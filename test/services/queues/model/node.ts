@@ -1,9 +1,9 @@
 /** One node in memory, without sockets, on a clock that only the test advances. It can crash at any write of its WAL. */
 import { createPicoListener } from "../../../../src/api/http/pico/listener.ts";
 import { SqsStats } from "../../../../src/api/sqs/server/stats.ts";
+import { REQUEST_BYTES_DEFAULT } from "../../../../src/domain/limits.ts";
 import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
-import { REQUEST_BYTES_DEFAULT } from "../../../../src/lib/limits.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { buildSqsListener } from "../../../../src/node/sqs.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import type { NodeCore } from "../../../../src/node/core/node-core.ts";
 import { SMALL_PASS_INTERVAL_MS } from "../../../../src/services/streams/cleaning/check.ts";
 import { FaultyStore, failure as storeFailure } from "../../../support/faulty-store.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Matcher } from "../../../../src/lib/auth/scope.ts";
+import type { Matcher } from "../../../../src/domain/auth/scope.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import type { View } from "../../../../src/metadata/state/view.ts";
 import { NameIndex } from "../../../../src/metadata/tables/name-index.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
+import { WORK_SLICE_STEPS } from "../../../../src/lib/async/time-slicer.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { WORK_SLICE_STEPS } from "../../../../src/lib/limits.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { TestNode } from "../../../support/test-node.ts";
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { PAGE_BYTES_MAX, PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../../src/domain/limits.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { WAL_STALL_MS } from "../../../../src/engine/wal/limits.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import { PAGE_BYTES_MAX, PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../../src/lib/limits.ts";
 import type { Command } from "../../../../src/metadata/commands/command.ts";
 import type { CreateRequest, CreateResult } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../../src/lib/limits.ts";
+import { PROPOSAL_WAIT_MS, STREAM_IDS_PER_RESERVATION } from "../../../../src/domain/limits.ts";
 import { StreamIdAllocator } from "../../../../src/services/streams/service/id-allocator.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { DirectMetadata } from "../../../support/direct-metadata.ts";

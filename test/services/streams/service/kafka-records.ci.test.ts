@@ -1,8 +1,9 @@
 /** Create times and Kafka's producers, through the WAL, uploads, trims and forks. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
 import { type KafkaProducer, noteKafkaBatch } from "../../../../src/engine/records/kafka-producers.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { KAFKA_PRODUCER_IDLE_MS, KAFKA_PRODUCERS_MAX, MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { buildBatch, decodeNow, textRecord } from "../../../api/kafka/support/batches.ts";
 import { CountingStore } from "../../../support/counting-store.ts";
 import { inLongRun } from "../../../support/long-run.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { SSE_HEARTBEAT_MS } from "../../../../src/lib/limits.ts";
+import { SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";

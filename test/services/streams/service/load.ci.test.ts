@@ -1,6 +1,6 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { isPicoError } from "../../../../src/lib/errors.ts";
-import { KIB, MIB } from "../../../../src/lib/limits.ts";
+import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { CountingStore } from "../../../support/counting-store.ts";
 import { ManualClock, settled } from "../../../support/manual-clock.ts";

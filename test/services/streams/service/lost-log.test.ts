@@ -1,8 +1,8 @@
 /** If a WAL is lost and abandoned, acknowledged records that were never uploaded are lost with it. Later appends must not be. */
 import { describe, expect, spyOn, test } from "bun:test";
+import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
-import type { RegistrationName } from "../../../../src/lib/identity/registration.ts";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { CommittedReads } from "../../../../src/services/streams/service/committed-reads.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";

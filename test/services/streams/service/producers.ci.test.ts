@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { MIB, PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../../src/lib/limits.ts";
+import { PRODUCER_ID_BYTES_MAX, PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { gate } from "../../../support/gated-wal.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
+import { PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { PROPOSAL_WAIT_MS } from "../../../../src/lib/limits.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { DirectMetadata } from "../../../support/direct-metadata.ts";
 import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";

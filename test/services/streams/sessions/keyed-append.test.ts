@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
+import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../../src/domain/limits.ts";
 import type { ProducerState } from "../../../../src/engine/records/tail-state.ts";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../../src/lib/limits.ts";
 import { decideAppend } from "../../../../src/services/streams/sessions/append-decision.ts";
 import { inheritProducers } from "../../../../src/services/streams/sessions/keyed-append.ts";
 import type { AppendState } from "../../../../src/services/streams/sessions/producer-rule.ts";

@@ -1,11 +1,11 @@
 import { describe, expect, spyOn, test } from "bun:test";
+import type { RegistrationName } from "../../../../src/domain/identity/registration.ts";
+import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../../src/domain/limits.ts";
 import { TailFold } from "../../../../src/engine/records/tail-fold.ts";
 import type { TailState } from "../../../../src/engine/records/tail-state.ts";
 import { emptyTailState } from "../../../../src/engine/records/tail-state-format.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
-import type { RegistrationName } from "../../../../src/lib/identity/registration.ts";
-import { PRODUCERS_MAX, PROPOSAL_WAIT_MS } from "../../../../src/lib/limits.ts";
 import type { Command, ForkOrigin } from "../../../../src/metadata/commands/command.ts";
 import { OPEN_GATE } from "../../../../src/services/streams/ownership-gate.ts";
 import type { StreamSession } from "../../../../src/services/streams/sessions/session.ts";

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "bun:test";
-import { MIB } from "../../../../src/lib/limits.ts";
+import { MIB } from "../../../../src/lib/units.ts";
 import type { Streams } from "../../../../src/services/streams/service/streams.ts";
 import type { StreamStats } from "../../../../src/services/streams/stats/stream-stats.ts";
 import { codeOf } from "../../../support/code-of.ts";

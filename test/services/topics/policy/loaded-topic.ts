@@ -1,6 +1,6 @@
 /** An elastic topic on whole nodes, which receives keyed appends while simulated time passes. */
 
-import { hashKey } from "../../../../src/lib/key-hash.ts";
+import { hashKey } from "../../../../src/domain/key-hash.ts";
 import type { Scaling } from "../../../../src/metadata/commands/topic-commands.ts";
 import type { SegmentEntry } from "../../../../src/metadata/state/entries.ts";
 import type { TopicEntry } from "../../../../src/metadata/state/topic-entries.ts";

@@ -1,5 +1,5 @@
 /** Runs the plan once a second against the real metadata state, with modelled load, and owners that act at once. */
-import { HASH_SPACE } from "../../../../src/lib/key-hash.ts";
+import { HASH_SPACE } from "../../../../src/domain/key-hash.ts";
 import type { Command } from "../../../../src/metadata/commands/command.ts";
 import type { Scaling } from "../../../../src/metadata/commands/topic-commands.ts";
 import { TRAFFIC_STREAMS_MAX, type TrafficReport } from "../../../../src/metadata/membership/heartbeat-traffic.ts";

@@ -1,5 +1,5 @@
 /** Turns the files of streams and topics on and off, and changes their formats, intervals and columns. */
-import { COLUMN_KINDS, DEFAULT_DECIMAL, type TypedColumn } from "../../../../src/lib/typed-column.ts";
+import { COLUMN_KINDS, DEFAULT_DECIMAL, type TypedColumn } from "../../../../src/domain/typed-column.ts";
 import type { FilesChange } from "../../../../src/metadata/commands/file-commands.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import type { FileStage } from "./file-stage.ts";

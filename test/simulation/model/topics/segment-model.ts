@@ -1,5 +1,5 @@
 /** What is known about one topic segment: its layout, from the command log, and its records, from acknowledgements and reads. */
-import { partitionOf } from "../../../../src/lib/key-hash.ts";
+import { partitionOf } from "../../../../src/domain/key-hash.ts";
 import type { SegmentDetails, TopicEntry } from "../../../../src/metadata/state/topic-entries.ts";
 import type { SentRecord } from "./topic-batch.ts";
 

@@ -1,8 +1,9 @@
 /** The batches that writers send to topics. Each record's body names its batch and index, so a reader can look up what was sent. */
+
+import { hashKey, hashKeyless } from "../../../../src/domain/key-hash.ts";
 import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import type { ProducerStamp } from "../../../../src/engine/records/tail-state.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
-import { hashKey, hashKeyless } from "../../../../src/lib/key-hash.ts";
 
 export interface TopicBatchPlan {
   readonly name: string;

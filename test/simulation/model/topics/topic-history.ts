@@ -1,5 +1,5 @@
 /** Follows the topics and their segments through the command log, and checks each change of layout against the known records. */
-import { HASH_SPACE } from "../../../../src/lib/key-hash.ts";
+import { HASH_SPACE } from "../../../../src/domain/key-hash.ts";
 import type { Command } from "../../../../src/metadata/commands/command.ts";
 import type { StreamEntry } from "../../../../src/metadata/state/entries.ts";
 import type { View } from "../../../../src/metadata/state/view.ts";

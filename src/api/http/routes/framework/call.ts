@@ -3,7 +3,7 @@
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
 import type { LineName } from "../../../../lib/async/turn-queue.ts";
 import { decodeUtf8 } from "../../../../lib/bytes.ts";
-import type { JsonObject } from "../../../../lib/json-value.ts";
+import type { JsonObject } from "../../../../lib/encoding/json-value.ts";
 import type { Act } from "../../../../services/audit/acts.ts";
 import { parseObject } from "../../../../wire/json-object.ts";
 import { readValue } from "../../../../wire/schemas/read-value.ts";

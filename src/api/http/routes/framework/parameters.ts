@@ -1,7 +1,7 @@
 /** The parameters in the path and in the query of a route. */
 import { type Static, type TSchema, Type as t } from "@sinclair/typebox";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, STREAM_NAME_BYTES_MAX } from "../../../../domain/limits.ts";
 import { PicoError } from "../../../../lib/errors.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, STREAM_NAME_BYTES_MAX } from "../../../../lib/limits.ts";
 import { toCount } from "../../../../wire/integers.ts";
 import { isText } from "../../../../wire/json-object.ts";
 import { quoteInput } from "../../../../wire/quote-input.ts";

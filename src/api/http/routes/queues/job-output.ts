@@ -1,6 +1,6 @@
 /** The routes under `/_sys/queues/{queue}/messages/{ref}/output`, for a job's progress and result. */
 import { Type as t } from "@sinclair/typebox";
-import { membersOf } from "../../../../lib/json-text.ts";
+import { membersOf } from "../../../../lib/encoding/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import { valuesOfReport } from "../../../../services/queues/output-streams.ts";

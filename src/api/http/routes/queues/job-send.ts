@@ -1,9 +1,9 @@
 /** `POST /_sys/queues/{queue}/messages`, which sends one job and returns its reference. */
 import { type Static, Type as t } from "@sinclair/typebox";
+import { RECORD_HEADERS_MAX } from "../../../../domain/limits.ts";
 import type { RecordHeader } from "../../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../../lib/bytes.ts";
 import { invalidBody, PicoError } from "../../../../lib/errors.ts";
-import { RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
 import { stampSubject } from "../../../../services/auth/subject.ts";
 import { textHeader } from "../../../../services/queues/message-format.ts";
 import type { QueueService } from "../../../../services/queues/queue-service.ts";

@@ -1,7 +1,7 @@
 /** The routes for a job's steps and signals. */
 import { type Static, Type as t } from "@sinclair/typebox";
+import { depthOf, elementsOf, membersOf } from "../../../../lib/encoding/json-text.ts";
 import { isPicoError, PicoError } from "../../../../lib/errors.ts";
-import { depthOf, elementsOf, membersOf } from "../../../../lib/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import type { NewStep, StepPage, StepRequest } from "../../../../services/queues/queue-service.ts";
 import {

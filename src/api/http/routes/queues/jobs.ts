@@ -1,6 +1,6 @@
 /** The routes under `/_sys/queues/{queue}/messages`, which concern single jobs. */
 import { Type as t } from "@sinclair/typebox";
-import { BATCH_RECORDS_MAX } from "../../../../lib/limits.ts";
+import { BATCH_RECORDS_MAX } from "../../../../domain/limits.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import type { EndedJob, Job, JobService } from "../../../../services/queues/queue-service.ts";
 import { formatRef, JOB_OUTCOMES, LISTED_STATES, refPrefixOf } from "../../../../wire/jobs.ts";

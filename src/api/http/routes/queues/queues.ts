@@ -1,6 +1,6 @@
 /** The routes under `/_sys/queues`. Any node serves them, because the service passes a call on to the queue's coordinator. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import { MIB } from "../../../../lib/limits.ts";
+import { MIB } from "../../../../lib/units.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import { originOf } from "../../../../services/queues/message-format.ts";

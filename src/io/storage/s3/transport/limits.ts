@@ -1,5 +1,5 @@
 /** Limits and defaults of `io/storage/s3/transport/`. */
-import { SEGMENT_BYTES_MAX } from "../../../../lib/limits.ts";
+import { SEGMENT_BYTES_MAX } from "../../../../domain/limits.ts";
 
 /**
  * Timeouts for one attempt and for all attempts of a call. Both grow by 1 ms per KiB transferred. A stalled request is retried

@@ -9,7 +9,7 @@ import { Semaphore } from "../../../../lib/async/semaphore.ts";
 import { type Clock, sleep } from "../../../../lib/clock.ts";
 import { PicoError } from "../../../../lib/errors.ts";
 import type { Random } from "../../../../lib/random.ts";
-import { transferMs } from "../../../../lib/transfer-time.ts";
+import { transferMs } from "../../../transfer-time.ts";
 import type { S3Config } from "./config.ts";
 import { DownloadTimeout } from "./download-timeout.ts";
 import { connectionFailure, isThrottling, responseTimeout, S3Error, storeError } from "./errors.ts";

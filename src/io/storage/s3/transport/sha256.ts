@@ -1,5 +1,5 @@
 /** SHA-256 of request bodies, for signing. */
-import { KIB } from "../../../../lib/limits.ts";
+import { KIB } from "../../../../lib/units.ts";
 
 /** Larger bodies are hashed on a background thread. */
 const INLINE_HASH_BYTES_MAX = 512 * KIB;

@@ -3,8 +3,10 @@
  * timeouts. Each timeout doubles the time allowed for later writes, and a write that needs less than half of its time halves
  * it again.
  */
-import { MIB, OBJECT_CREATE_MS_MAX } from "../../../../lib/limits.ts";
-import { transferMs } from "../../../../lib/transfer-time.ts";
+
+import { OBJECT_CREATE_MS_MAX } from "../../../../domain/limits.ts";
+import { MIB } from "../../../../lib/units.ts";
+import { transferMs } from "../../../transfer-time.ts";
 import { S3_CALL_TIMEOUT_MS } from "./limits.ts";
 
 /** A timeout indicates a slow link only for writes of at least this size. The multiplier never exceeds the maximum below. */

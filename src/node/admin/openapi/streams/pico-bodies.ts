@@ -1,6 +1,6 @@
 /** The JSON schemas of batches and lists in the OpenAPI description of the Pico protocol. */
 import { Type as t } from "@sinclair/typebox";
-import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../../lib/limits.ts";
+import { BATCH_RECORDS_MAX, LIST_LIMIT_MAX, RECORD_HEADERS_MAX } from "../../../../domain/limits.ts";
 import { Omissible } from "../../../../wire/schemas/read-value.ts";
 import { Base64, NewHeader } from "../../../../wire/schemas/records.ts";
 import { valueSchema } from "../../../../wire/schemas/settings.ts";

@@ -5,7 +5,7 @@ import { picoAppendHeaders, picoCreateHeaders, picoListQuery, picoReadQuery } fr
 import type { BodySpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
-import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../lib/limits.ts";
+import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
 import { QUEUE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";

@@ -2,7 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import type { HeaderSpec, ParameterSpec } from "../../../../api/http/routes/framework/operation-spec.ts";
 import { header, Offset } from "../../../../api/http/routes/framework/operation-spec.ts";
-import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../../lib/limits.ts";
+import { PARTITIONS_MAX, TOPIC_SEGMENTS_MAX } from "../../../../domain/limits.ts";
 
 type Headers = Readonly<Record<string, HeaderSpec>>;
 

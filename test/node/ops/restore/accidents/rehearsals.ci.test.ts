@@ -1,6 +1,6 @@
 /** Crosses each way to make a copy with what the copy can reach outside its own locations. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { formatRegistration } from "../../../../../src/lib/identity/registration.ts";
+import { formatRegistration } from "../../../../../src/domain/identity/registration.ts";
 import { lastRestore } from "../../../../../src/metadata/state/restores.ts";
 import { setupIn } from "../../../../../src/node/ops/backup/setup.ts";
 import { MemoryNode } from "../../../../support/memory-node.ts";

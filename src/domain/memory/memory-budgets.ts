@@ -1,0 +1,137 @@
+/**
+ * How a process divides its memory. Every cache, backlog and buffer that can grow large takes its size from this table.
+ *
+ * The budgets of a column add up to more than its limit, because no load fills them all at the same time. `bench/memory-limit` runs
+ * the loads that come closest, so run it after changing a number here or adding a large buffer anywhere.
+ */
+
+import { KIB, MIB } from "../../lib/units.ts";
+import { BACKLOG_BYTES_DEFAULT, OBJECT_BYTES_TARGET, PAYLOAD_TRANSFERS_MAX, REQUEST_BYTES_DEFAULT } from "../limits.ts";
+
+/** The least memory in which those loads have been shown to fit. Less memory gets the same budgets, and a warning. */
+export const MEMORY_BYTES_MIN = 256 * MIB;
+const SMALL_MEMORY_BYTES = 512 * MIB;
+/** From here on, more memory changes nothing. It is below 2 GiB, because a machine of that size reports a little less. */
+export const AMPLE_MEMORY_BYTES = 1792 * MIB;
+
+/** A budget at `MEMORY_BYTES_MIN`, `SMALL_MEMORY_BYTES` and `AMPLE_MEMORY_BYTES`. In between, it grows in a straight line. */
+interface Sizes {
+  readonly least: number;
+  readonly small: number;
+  readonly ample: number;
+  /** What the three count. Every size in between is a whole number of it too. */
+  readonly unit: number;
+}
+
+function mebibytes(least: number, small: number, ample: number): Sizes {
+  return { least, small, ample, unit: MIB };
+}
+
+function kibibytes(least: number, small: number, ample: number): Sizes {
+  return { least, small, ample, unit: KIB };
+}
+
+function count(least: number, small: number, ample: number): Sizes {
+  return { least, small, ample, unit: 1 };
+}
+
+const SIZES = {
+  /** One request body, unless `--max-request-size` is given. */
+  requestBytes: mebibytes(8, 32, REQUEST_BYTES_DEFAULT / MIB),
+  /** The same with the WAL in Postgres. The driver sends bytes as hexadecimal text, and copies that several times. */
+  postgresRequestBytes: mebibytes(4, 8, REQUEST_BYTES_DEFAULT / MIB),
+  /** All request bodies in flight. A body counts from its first byte until the response is sent. */
+  requestBodiesBytes: mebibytes(16, 48, 256),
+  /** Entries that are not uploaded yet, unless `maxUnflushedBytes` is given. */
+  backlogBytes: mebibytes(16, 48, BACKLOG_BYTES_DEFAULT / MIB),
+  /** The entries that start an upload, unless `--wal-upload-threshold` is given. */
+  uploadBytes: mebibytes(6, 16, 48),
+  /** One data object that an upload, a merge or compaction is building. */
+  objectBytes: mebibytes(8, 16, OBJECT_BYTES_TARGET / MIB),
+  /** The objects that each of those is storing while it builds the next one. */
+  storingBytes: mebibytes(4, 8, 24),
+
+  /** Recent records, unless `--wal-cache-size` is given. */
+  logCacheBytes: mebibytes(6, 16, 64),
+  /** Blocks of data objects, unless `--block-cache-size` is given. */
+  blockCacheBytes: mebibytes(8, 24, 100),
+  /** The last page of each stream, for readers that request the same one. */
+  pageCacheBytes: mebibytes(2, 6, 32),
+  /** Kafka batches that were unwrapped for other readers. */
+  unwrapCacheBytes: mebibytes(2, 4, 16),
+  /** Blocks for searches of records, which must evict nothing of readers. */
+  scanCacheBytes: mebibytes(2, 4, 16),
+  /** Large reads from the store that are in flight. A read of any size may run alone. */
+  largeReadsBytes: mebibytes(8, 24, 128),
+  /** The approximate total of the pages that one listener is sending. Pages shrink as requests are added. */
+  pagesBytes: mebibytes(8, 24, 256),
+  /** One listener's responses that are larger than their share of that, such as large records and long lists. One always fits. */
+  largeResponsesBytes: mebibytes(8, 32, 256),
+
+  /** One Produce request. The ample size is Kafka's default: kafkajs and sarama put the batches of all partitions into one request. */
+  kafkaProduceBytes: mebibytes(16, 48, 100),
+  /** The converted records that all Produce requests hold until their submission. */
+  kafkaConvertedBytes: mebibytes(2, 8, 32),
+  /** What the connections of waiting requests hold together. Small requests may wait beyond it. */
+  kafkaWaitingBytes: mebibytes(4, 12, 64),
+  /** Batches that are encoded ahead for consumers that catch up. */
+  kafkaPreparedBytes: mebibytes(2, 8, 32),
+
+  /** The read windows of a merge. As much again is prefetched. */
+  mergeReadBytes: mebibytes(2, 6, 16),
+  /** The uploads that one merge reads side by side, each through a window. */
+  mergeInputs: count(8, 16, 64),
+  /** The new keys of one pass of compaction. Each takes 27 bytes. */
+  compactionKeys: count(125_000, 300_000, 1_250_000),
+  /** Above this many open streams, opening one drops others that are briefly idle. */
+  sessions: count(10_000, 20_000, 50_000),
+  /** A takeover reads this much of a WAL at a time, and keeps as much again for the replay. */
+  takeoverBytes: mebibytes(8, 16, 64),
+  /** The part of a recovered WAL that is uploaded together, on top of the node's own backlog. */
+  recoveryBatchBytes: mebibytes(4, 12, 32),
+
+  /** The ids that one queue remembers, and separately its unique names. It forgets the oldest first. */
+  queueIds: count(50_000, 300_000, 1_000_000),
+  /** The messages that one queue holds singly: those that are leased, wait for a retry, or wait for an earlier one of their key. */
+  queueEntries: count(50_000, 300_000, 1_000_000),
+  /** Uploads and downloads of payloads that pass through the node together. */
+  payloadTransfers: count(64, PAYLOAD_TRANSFERS_MAX, PAYLOAD_TRANSFERS_MAX),
+  /** One read of such a download. A slow client holds about two. */
+  payloadChunkBytes: kibibytes(256, 512, 1024),
+
+  /** An exported file, which is held in memory until it is stored. */
+  fileBytes: mebibytes(8, 24, 128),
+  /** The same for a file with typed columns. They repeat much of each body, and take more memory to encode. */
+  typedFileBytes: mebibytes(4, 12, 32),
+  /** The small files of a table that one merge reads. Its output is held in memory. */
+  tableMergeBytes: mebibytes(16, 16, 32),
+  /** The outbox's appends in flight. */
+  outboxBytes: mebibytes(4, 12, 64),
+  /** The objects that a backup or a restore holds together. A larger one is copied alone. */
+  copyBytes: mebibytes(16, 64, 128),
+  /** One page of `pico copy`. It holds two for each of four partitions, as text and parsed. */
+  copyPageBytes: kibibytes(256, 512, 1024),
+} satisfies Record<string, Sizes>;
+
+export interface MemoryBudgets extends Readonly<Record<keyof typeof SIZES, number>> {
+  /** The memory that the budgets are for, or null if it is ample. */
+  readonly scarceBytes: number | null;
+}
+
+export function budgetsFor(memoryBytes: number): MemoryBudgets {
+  const entries = Object.entries(SIZES).map(([name, sizes]) => [name, sizeAt(sizes, memoryBytes)]);
+  return { ...Object.fromEntries(entries), scarceBytes: memoryBytes < AMPLE_MEMORY_BYTES ? memoryBytes : null };
+}
+
+/** The budgets of a process with 2 GiB or more. */
+export const AMPLE_BUDGETS: MemoryBudgets = budgetsFor(AMPLE_MEMORY_BYTES);
+
+function sizeAt({ least, small, ample, unit }: Sizes, memoryBytes: number): number {
+  const between = (fromBytes: number, toBytes: number, from: number, to: number): number => {
+    const share = Math.min(1, Math.max(0, (memoryBytes - fromBytes) / (toBytes - fromBytes)));
+    return Math.floor(from + (to - from) * share) * unit;
+  };
+  return memoryBytes <= SMALL_MEMORY_BYTES
+    ? between(MEMORY_BYTES_MIN, SMALL_MEMORY_BYTES, least, small)
+    : between(SMALL_MEMORY_BYTES, AMPLE_MEMORY_BYTES, small, ample);
+}

@@ -1,0 +1,16 @@
+import { expect, test } from "bun:test";
+import { concatBytes } from "../../../src/lib/bytes.ts";
+import { zstdContentBytes } from "../../../src/lib/encoding/zstd-frame.ts";
+import { SeededRandom } from "../../support/seeded-random.ts";
+
+test.each([0, 255, 256, 65_791, 65_792, 3_000_000])("reads the size of a frame of %d bytes", (bytes) => {
+  for (const content of [new Uint8Array(bytes), new SeededRandom(1).bytes(bytes)]) {
+    expect(zstdContentBytes(Bun.zstdCompressSync(content, { level: 1 }))).toBe(bytes);
+  }
+});
+
+test("finds no size in a frame that is cut short or followed by another", () => {
+  const frame = Bun.zstdCompressSync(new SeededRandom(1).bytes(300));
+  for (let length = 0; length < frame.length; length++) expect(zstdContentBytes(frame.subarray(0, length))).toBeNull();
+  expect(zstdContentBytes(concatBytes([frame, frame]))).toBeNull();
+});
