@@ -16,7 +16,7 @@ import { nextDayToMerge, UPKEEP_LIMITS } from "../../../../src/services/export/i
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { TestFileStore } from "../table-stage.ts";
 
-export const FIRST_DAY_MS = Date.UTC(2030, 0, 1);
+const FIRST_DAY_MS = Date.UTC(2030, 0, 1);
 export const FILE_RECORDS = 1000;
 const FILE_BYTES = 50_000;
 
