@@ -35,12 +35,12 @@ export class Delivery {
   #state: DeliveryState = "running";
   #halt: { readonly reason: unknown } | null = null;
   #hasProgressed = false;
-  /** A monotonic time. */
+  /** The monotonic time at which the message arrived, or at which its last successful extension was sent. */
   #leaseStartedAtMs: number;
   /** True while an extension is on its way, and permanently once the server has refused one. */
   #isExtending = false;
   #isLeaseRefused = false;
-  /** A lease that the server ends before its time belongs to a job that was `removed`. */
+  /** Why the lease was lost, or null. If the server rejects a lease that still had time left, the job is taken to be `removed`. */
   #leaseLoss: "expired" | "removed" | null = null;
 
   constructor(
@@ -64,7 +64,7 @@ export class Delivery {
     return QueueMessage.abortReasonOf(this.message);
   }
 
-  /** The attempt as the queue counts it now. */
+  /** The attempt's number as the queue counts it now. Storing a step resets it to 1. */
   get attempt(): number {
     return this.#hasProgressed ? 1 : this.message.attempt;
   }
@@ -83,16 +83,16 @@ export class Delivery {
     return STATES.indexOf(this.#state) >= STATES.indexOf(state);
   }
 
-  /** Does nothing if the delivery is further already, as it is when a handler ends after its timeout. */
+  /** Advances to `state`. Does nothing if the delivery has already reached it, as it has when a handler ends after its timeout. */
   moveTo(state: DeliveryState): void {
     if (this.hasReached(state)) return;
     const wasWorking = !this.hasReached("writing");
     this.#state = state;
-    // A handler that has blocked the event loop ends before a timer can notice that its lease has run out.
+    // Check the lease here too. If the handler has blocked the event loop, the timer that checks leases has had no chance to run.
     if (wasWorking && this.hasReached("writing") && this.#hasLeaseRunOut) this.#expire(EXPIRED);
   }
 
-  /** The first reason counts, except that any other replaces a sleep. */
+  /** Stops new steps from starting. The first reason is kept, except that an error replaces a sleep, which would otherwise hide it. */
   haltWith(reason: unknown): void {
     const replacesSleep = this.#halt?.reason instanceof SnoozeError && !(reason instanceof SnoozeError);
     if (this.#halt === null || replacesSleep) this.#halt = { reason };
@@ -132,12 +132,15 @@ export class Delivery {
     this.#isExtending = false;
   }
 
-  /** Call it if the server has called the receipt stale. That means nothing while the delivery's own outcome may have ended the lease. */
+  /**
+   * Call it if the server has reported the receipt as stale. That is ignored in the state `settling`, because the delivery's own outcome
+   * may have reached the server first and ended the lease.
+   */
   noteStale(): void {
     if (this.#state !== "settling") this.noteRefused();
   }
 
-  /** Call it if the lease has certainly ended without the delivery's outcome. */
+  /** Call it if something other than this delivery's outcome has ended the lease, such as its expiry or a cancel. */
   noteRefused(): void {
     this.#isLeaseRefused = true;
     if (this.#hasLeaseRunOut) this.#expire(LOST);

@@ -2,12 +2,15 @@
 import { messageOf } from "../../../lib/errors.ts";
 import { QUEUE_ERROR_CHARACTERS_MAX } from "../../../wire/queue-settings.ts";
 
-/** Also ends a cycle of causes. */
+/** How many levels of `cause` are described. The bound also stops the recursion if the causes form a cycle. */
 const DEPTH_MAX = 4;
 const AGGREGATED_MAX = 3;
-/** A long message leaves this much of a dead letter's error to the stack. */
+/** A dead letter's error has a limited length. A long message is cut, so that this many characters remain for the stack. */
 const STACK_CHARACTERS_MIN = 300;
-/** These choose an outcome or carry a warning, so their names and stacks explain nothing. */
+/**
+ * The errors that only choose a job's outcome or carry a warning. Their names and stacks say nothing about the fault, so the name is left
+ * out, and the stack is taken from their `cause`.
+ */
 const VERDICTS: readonly unknown[] = ["PermanentError", "RetryLaterError", "JobWarning"];
 /** A line of a stack in Bun, Node and Chrome, or in Firefox and Safari. */
 const FRAME = /^\s+at |^[^@]*@.*:\d+$/;
@@ -20,11 +23,16 @@ export function errorText(error: unknown, depth = 0): string {
   try {
     const { name, message, code, cause, errors } = error as Thrown;
     if (typeof message !== "string") return Symbol.toStringTag in error ? describeInstance(error) : JSON.stringify(error, withBigInts);
-    const isNamed = typeof name === "string" && (message === "" || (name !== "Error" && !VERDICTS.includes(name)));
-    let text = [isNamed ? name : "", message].filter((part) => part !== "").join(": ");
-    if ((typeof code === "string" || typeof code === "number") && !text.includes(String(code))) text += ` (${code})`;
-    const inner = [...(Array.isArray(errors) ? errors.slice(0, AGGREGATED_MAX) : []), ...(cause === undefined ? [] : [cause])];
-    const reasons = depth < DEPTH_MAX ? inner.map((each) => errorText(each, depth + 1)).filter((each) => !text.includes(each)) : [];
+    const isNameUseful = typeof name === "string" && (message === "" || (name !== "Error" && !VERDICTS.includes(name)));
+    let text = [isNameUseful ? name : "", message].filter((part) => part !== "").join(": ");
+    const hasCode = typeof code === "string" || typeof code === "number";
+    if (hasCode && !text.includes(String(code))) text += ` (${code})`;
+    if (depth >= DEPTH_MAX) return text;
+
+    const innerErrors: unknown[] = Array.isArray(errors) ? [...errors.slice(0, AGGREGATED_MAX)] : [];
+    if (cause !== undefined) innerErrors.push(cause);
+    // Many errors already quote their cause in their message.
+    const reasons = innerErrors.map((inner) => errorText(inner, depth + 1)).filter((reason) => !text.includes(reason));
     return reasons.length === 0 ? text : `${text}: ${reasons.join("; ")}`;
   } catch {
     return messageOf(error);
@@ -38,7 +46,7 @@ export function errorReport(error: unknown): string {
   return frames.length === 0 ? text : [text.slice(0, QUEUE_ERROR_CHARACTERS_MAX - STACK_CHARACTERS_MIN), ...frames].join("\n");
 }
 
-/** For a failure that the worker itself notices, whose stack would show none of the user's code. */
+/** Creates an error for a failure that the worker itself notices, such as a timeout. A stack would show none of the user's code. */
 export function errorWithoutStack(message: string, options?: ErrorOptions): Error {
   return Object.assign(new Error(message, options), { stack: `Error: ${message}` });
 }
@@ -59,7 +67,7 @@ function describeInstance(value: object): string {
   return value instanceof Response ? `a response with status ${value.status}` : messageOf(value);
 }
 
-/** A replacer for `JSON.stringify`, which throws for a bigint. As a number, it would be rounded by a reader's `JSON.parse`. */
+/** A replacer that lets `JSON.stringify` encode a bigint. It becomes a string, because `JSON.parse` would round a number. */
 export function withBigInts(_: string, value: unknown): unknown {
   return typeof value === "bigint" ? String(value) : value;
 }

@@ -1,16 +1,20 @@
 /**
- * Keeps the errors with which the worker interrupts a handler from ending the process.
+ * The worker interrupts a handler by rejecting its calls, for example when the job goes to sleep. This file *excuses* those errors: they do
+ * not end the process if they become unhandled rejections.
  *
- * A handler may start two async functions that wait, and await them in turn. When the job goes to sleep, both reject, and nothing ever
- * awaits the second. The client cannot reach that promise, so the runtime's event for unhandled rejections is the only place to excuse it.
- * Any other unhandled rejection has the effect that it would have without the client.
+ * For example, a handler starts two async functions that each call `waitFor`, and awaits them in turn. When the job goes to sleep, both
+ * reject, and nothing ever awaits the second. That promise is the program's own, so the client cannot attach a `catch` to it, and has to
+ * listen for unhandled rejections instead. Any other unhandled rejection has the effect that it would have without the client.
  */
 import { printWarning } from "../../core/environment.ts";
 import { errorReport } from "./error-text.ts";
 
-/** All copies of the client share one map and one listener, because each of two listeners would leave the program's errors to the other. */
+/**
+ * The global key under which all copies of the client in a process share one map and one listener. With two listeners, each would take the
+ * other for the program's own, and neither would let a real error end the process.
+ */
 const EXCUSED = Symbol.for("picomq.excusedRejections");
-/** Also ends a cycle of causes. */
+/** How many levels of `cause` are searched. The bound also stops the recursion if the causes form a cycle. */
 const CAUSE_DEPTH_MAX = 8;
 
 /** For each excused error, what is called if it goes unhandled. */
@@ -51,14 +55,14 @@ function listen(runtime: Runtime): Excuses {
   const excused = new WeakMap<object, () => void>();
   const nodeProcess = runtime.process;
   if (nodeProcess?.listenerCount !== undefined) {
-    // It comes first, because a listener that was added with `once` can no longer be counted after its call.
+    // This listener must run first to count the program's listeners, since one that was added with `once` is removed when it runs.
     nodeProcess.prependListener("unhandledRejection", (reason) => {
       const isOnlyListener = nodeProcess.listenerCount?.("unhandledRejection") === 1;
       const onUnhandled = findExcuse(reason, excused);
       if (onUnhandled !== undefined) onUnhandled();
       else if (isOnlyListener) actAsWithoutListener(nodeProcess, reason);
     });
-    // The handler may still get to await such a promise, of which Node would warn at every sleep.
+    // The handler may await an excused promise later. Without this listener, Node would print a warning about that at every sleep.
     nodeProcess.prependListener("rejectionHandled", () => {});
   } else {
     runtime.addEventListener?.("unhandledrejection", (event) => {
@@ -79,7 +83,10 @@ function findExcuse(error: unknown, excused: Excuses, depth = 0): (() => void) |
   return excused.get(error) ?? inner.map((each) => findExcuse(each, excused, depth + 1)).find((excuse) => excuse !== undefined);
 }
 
-/** Any listener turns off two modes of the flag `--unhandled-rejections`, among them the default. The other modes ignore listeners. */
+/**
+ * Does what Node would do with an unhandled rejection if the client had no listener. That depends on `--unhandled-rejections`. A listener
+ * turns off the modes `throw`, which is the default, and `warn-with-error-code`, so only those two are imitated here.
+ */
 function actAsWithoutListener(nodeProcess: NodeProcess, reason: unknown): void {
   const flags = [nodeProcess.env?.NODE_OPTIONS ?? "", ...(nodeProcess.execArgv ?? [])].join(" ");
   const mode = [...flags.matchAll(/--unhandled[-_]rejections[= ]"?([a-z-]+)/g)].at(-1)?.[1] ?? "throw";

@@ -43,7 +43,7 @@ export class QueueRecord<Value = unknown> extends PicoRecord {
 
 /** One delivery of a message. */
 export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
-  /** Created on first use, because most handlers never ask for it. */
+  /** The controller of `signal`. It is created on first use, because most handlers never read the signal. */
   #lease: AbortController | null = null;
   #abortReason: Error | null = null;
   #openSteps: (() => StepMethods) | null = null;
@@ -88,20 +88,20 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
   }
 
   /**
-   * In `work`, appends a value to the job's output if it has one, encoded as by `JSON.stringify`. Resolves once that is durable or has
-   * gone to `onError`. In an outage it resolves after 2 s at most, and the value is written later. So it is if `signal` aborts.
+   * In `work`, appends a value to the job's output if it has one, encoded as by `JSON.stringify`. Resolves once the value is durable, or
+   * its failure has gone to `onError`. It resolves early after 2 s of an outage, or if `signal` aborts; the value is then written later.
    */
   async report(_value: unknown, _options?: CallOptions): Promise<void> {
-    // The worker replaces this method if the job has output. Without output, a report still shows that the handler is working. A handler
-    // may also have taken the method off its message.
+    // The worker replaces this method if the job has output. Without output, a report only shows that the handler is working, which keeps
+    // the job from going to sleep. `this` is checked because a handler may detach the method, as in `({ report }) => report(1)`.
     if (this instanceof QueueMessage && #openSteps in this) await this.#openSteps?.().trackReport(Promise.resolve());
   }
 
   /**
    * In `work`, calls `run` and stores its value as JSON, unless an earlier delivery of the job has. Returns the stored value either way.
    * `name` must be unique within the job. If the worker dies before the value is stored, `run` is called again, so give its effect an
-   * idempotency key, such as `firstRef` with the name. If `run` throws, no other step starts in this delivery, so catch within `run` what
-   * the job should go on after.
+   * idempotency key, such as `firstRef` with the name. If `run` throws, no other step starts in this delivery, so if the job should go on
+   * after an error, catch it within `run`.
    */
   step<Result>(name: string, run: () => Result): Promise<Stored<Awaited<Result>>> {
     return this.#steps.step(name, run) as Promise<Stored<Awaited<Result>>>;
@@ -129,17 +129,17 @@ export class QueueMessage<Value = unknown> extends QueueRecord<Value> {
     return this.#openSteps();
   }
 
-  /** Used by `work`. @internal */
+  /** Connects `step`, `sleep` and `waitFor` to the worker. @internal */
   static allowSteps(message: QueueMessage, open: () => StepMethods): void {
     message.#openSteps = open;
   }
 
-  /** Used by `work`. Unlike a read of `signal`, it does not count as the handler having seen the abort. @internal */
+  /** Returns why `signal` has aborted, or null. Unlike a read of `signal`, it does not affect `isInterrupted`. @internal */
   static abortReasonOf(message: QueueMessage): Error | null {
     return message.#abortReason;
   }
 
-  /** Used by `work`. @internal */
+  /** Aborts `signal`, now or when the handler first reads it. @internal */
   static abort(message: QueueMessage, reason: Error): void {
     message.#abortReason ??= reason;
     message.#lease?.abort(reason);

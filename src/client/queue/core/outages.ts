@@ -5,7 +5,7 @@ import type { Transport } from "../../http/transport.ts";
 
 /** How long a worker that is stopping retries its last requests. The leases then expire, and the messages are delivered again. */
 const STOP_RETRY_MS = 10_000;
-/** Any other failure may pass, and must not cost the job its result or a step. */
+/** The errors that a retry cannot cure. Any other may be temporary, so it is no reason to give up a job's result or a step. */
 const REJECTIONS: readonly StreamErrorCode[] = [
   "bad_request",
   "schema_violation",
@@ -18,7 +18,10 @@ const REJECTIONS: readonly StreamErrorCode[] = [
   "payload_too_large",
 ];
 
-/** Before the first success, these mean a wrong address. Later they come from a gateway, and may pass. */
+/**
+ * The errors for a response that did not come from PicoMQ. Before any request has succeeded, they suggest a wrong URL, and are not retried.
+ * After that they probably come from a gateway during an outage.
+ */
 const FOREIGN_RESPONSES: readonly StreamErrorCode[] = ["request_failed", "malformed_answer"];
 
 export interface OutagesDeps {
@@ -28,7 +31,7 @@ export interface OutagesDeps {
   readonly stoppedAtMs: () => number | null;
   /** An outage is reported once it has lasted this long. */
   readonly quietMs: number;
-  /** Whether an error that does not say if it will pass, such as a 500, counts as an outage. Otherwise each request decides. */
+  /** Whether to also retry errors that are not marked as retryable but may be temporary: a 500, and `FOREIGN_RESPONSES`. */
   readonly retriesUnexplained: boolean;
   readonly onOutage: (error: StreamError) => void;
 }
@@ -39,7 +42,7 @@ export class Outages {
 
   constructor(private readonly deps: OutagesDeps) {}
 
-  /** Throws the last error once the retry limits are reached, or some time after a stop. */
+  /** Retries `attempt` until it succeeds. Throws its last error at the retry limits, or after `STOP_RETRY_MS` if the worker is stopping. */
   async repeat<T>(attempt: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     const { transport, retry, quietMs, onOutage } = this.deps;
     const budget = transport.budget(retry);
@@ -72,7 +75,7 @@ export class Outages {
     return mayPass ? error.with({}, { isRetryable: true }) : error;
   }
 
-  /** Like `repeat`, for a request that a stop makes pointless. Returns null if it fails after one. */
+  /** Like `repeat`, for a request that a stopping worker does not need, such as a poll. If it fails after the stop, this returns null. */
   repeatUntilStop<T>(attempt: () => Promise<T>): Promise<T | null> {
     return this.repeat(() => attempt().catch((error: unknown) => (this.deps.stoppedAtMs() === null ? Promise.reject(error) : null)));
   }

@@ -14,13 +14,16 @@ import { readJsonRecord } from "../../pico/records.ts";
 import { DeadLetter, QueueMessage } from "./message.ts";
 
 export const QUEUES_PATH = "/_sys/queues";
-/** The time for a receive or settle, apart from its wait. It is well below the default lease, so that one retry can still extend it. */
+/**
+ * The timeout of a receive or settle, not counting a long poll's wait. It is well below the default lease, so that an extension that times
+ * out can be retried before the lease expires.
+ */
 const EXCHANGE_MS_MAX = 10_000;
 const SLOW_UPLOAD_BYTES_PER_MS = 20;
 const OUTPUT_WAIT_MS = 20_000;
-/** The largest message and the rest of its page, if JSON needs six bytes for each of theirs. */
+/** Room for the largest message and the rest of its page, even if JSON escapes each byte of that message as six, like `\u0000`. */
 const RESPONSE_BYTES_MAX = 7 * REQUEST_BYTES_MAX;
-/** Short pauses, so that requests resume soon after a failover. The limit on time ends the retries. */
+/** Retries with short pauses, so that requests resume soon after a failover. Only their total time is limited, not their number. */
 export const FAILOVER_RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMax: 1000 };
 
 /** `finished` means that the job has a result, and `stale` that the receipt's lease is over. */
@@ -80,7 +83,7 @@ export interface QueueSettlement {
 }
 
 export interface SettleRequest extends QueueSettlement {
-  /** Receipts that are only reported if they are stale. */
+  /** Receipts to check without changing their leases. The response lists those that are stale. */
   readonly check?: readonly string[];
   /** Ends the waiting receives that have this `receiverId`. */
   readonly interrupt?: string;
@@ -107,7 +110,7 @@ export interface StepPage {
 
 export interface StepExchange extends StepPage {
   readonly steps: readonly (JobStep & StepMarks)[];
-  /** Whether a step may be sent with marks. A node of 0.6.0 refuses them. */
+  /** Whether the server accepts the fields of `StepMarks` on a step. A node of 0.6.0 rejects them. */
   readonly takesMarks: boolean;
   readonly status: "running" | "stale";
   readonly stored: boolean;
@@ -182,18 +185,18 @@ export class QueueRoutes {
     await this.#transport.attempt(this.#request("DELETE", route, signal));
   }
 
-  /** `json` is the body. With `isStart`, the request also reports that the attempt has started. */
+  /** Stores reports or a result; `json` is the request's body. With `isStart`, it also reports that the attempt has started. */
   async writeOutput(ref: string, json: string, isStart: boolean, signal: Signal): Promise<ReportStatus> {
     const route = `/messages/${ref}/output${isStart ? "?started=true" : ""}`;
     return this.#call(this.#handlerRequest(route, json, signal), readReportStatus);
   }
 
-  /** `json` is the body. */
+  /** Stores and reads the step records of one job; `json` is the request's body. */
   async exchangeSteps(ref: string, json: string): Promise<StepExchange> {
     return this.#call(this.#handlerRequest(`/messages/${ref}/steps`, json, undefined), readStepExchange);
   }
 
-  /** `json` is the body. A request whose response is null must be sent alone. */
+  /** Sends several requests of `exchangeSteps` as one. If an item of the result is null, send that request again on its own. */
   async exchangeStepBatch(json: string): Promise<(StepExchange | null)[]> {
     return this.#call(this.#handlerRequest("/steps", json, undefined), (document) =>
       readObjects(document, "responses").map((item) => (item.status === "alone" ? null : readStepExchange(item))),
@@ -201,7 +204,7 @@ export class QueueRoutes {
   }
 
   #handlerRequest(route: string, json: string, signal: Signal): HttpRequest {
-    // As short as an acknowledgement's unless the body is large, because a worker that is stopping waits for it.
+    // A stopping worker waits for this request, so its timeout is as short as a settle's, plus the time for a slow upload of the body.
     const timeoutMs = Math.min(EXCHANGE_MS_MAX + json.length / SLOW_UPLOAD_BYTES_PER_MS, this.#transport.timeoutMs);
     return { ...this.#request("POST", route, signal), ...jsonContent(json), timeoutMs, isUrgent: true };
   }

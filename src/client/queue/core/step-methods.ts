@@ -15,6 +15,6 @@ export type Stored<Value> = unknown extends Value
 export interface StepMethods {
   step(name: string, run: () => unknown): Promise<unknown>;
   wait(type: "wait" | "sleep", name: string, ms: number): Promise<unknown>;
-  /** Keeps the job awake while this report is open, and settles as it does. */
+  /** Keeps the job from going to sleep until this call of `message.report` has settled. Resolves or rejects as that call does. */
   trackReport(report: Promise<void>): Promise<void>;
 }

@@ -14,7 +14,7 @@ import type { PicoHeaderInput } from "../../pico/record-input.ts";
 import { errorText } from "./error-text.ts";
 import { JobWarning, type QueueMessage } from "./message.ts";
 
-/** A hook that hangs before it calls `run` would otherwise keep its job and its slot permanently. */
+/** The handler starts anyway if the hook has not called `run` in this time. A hung hook would otherwise hold its job forever. */
 const RUN_WAIT_MS = 5000;
 const HOOK_NAMES = ["inject", "attempt"] satisfies (keyof Tracing)[];
 
@@ -86,7 +86,7 @@ export class AttemptTracer {
     });
   }
 
-  /** It never rejects. */
+  /** Calls the `attempt` hook, and calls `start` itself if the hook throws, returns or hangs without doing so. It never rejects. */
   async #callHook(message: QueueMessage, start: () => Promise<unknown>): Promise<void> {
     const { clock, tracing, queueOf, onWarning } = this.deps;
     let running: Promise<void> | undefined;
@@ -96,7 +96,7 @@ export class AttemptTracer {
       if (running !== undefined) return running;
       timer?.cancel();
       running = start().then(() => {});
-      // This also keeps a hook that ignores the promise from causing an unhandled rejection.
+      // Remember the handler's error, to tell it from the hook's own. This also prevents an unhandled rejection if the hook ignores it.
       running.catch((reason: unknown) => {
         failure = { reason };
       });

@@ -1,12 +1,15 @@
 /**
- * Takes one delivery from its receipt to its outcome, through the states in `core/delivery.ts`. The methods stand in that order.
+ * Takes one delivery from its arrival to its outcome, through the states in `core/delivery.ts`. The methods stand in that order.
+ * `worker.ts` explains slots.
  *
  * Invariants:
- * - A handler whose signal has aborted has failed, even if it returns. One that never asked for its signal cannot have obeyed it.
- * - If the delivery halts before its handler has ended, the halt is its outcome, whatever the handler catches or returns.
+ * - If a handler has read `message.signal` and the signal aborts, the attempt fails even if the handler returns, because it may have
+ *   stopped halfway. A handler that never read the signal cannot have stopped for it, so its return counts.
+ * - A delivery *halts* when no more steps may start, for example because the job goes to sleep. If that happens before the handler has
+ *   ended, the halt's reason decides the outcome, whatever the handler catches or returns.
  * - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
- * - Only a running handler holds a slot for long. One that has timed out does not, or else a few hung ones would end all work.
- * - A handler that has timed out keeps its lease if other jobs wait for that, so that they do not run next to it.
+ * - A handler that has timed out gives up its slot, although it may still run. Otherwise a few hung handlers would stop the worker.
+ * - Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
  */
 
 import { acceptingSignal } from "../../core/signal-arguments.ts";
@@ -27,10 +30,16 @@ import type { WaitingResults } from "./waiting-results.ts";
 import type { QueueHandler } from "./work-options.ts";
 import type { WorkerLoop } from "./worker-loop.ts";
 
-/** A handler that has timed out keeps its lease for one more term, within these bounds. `pico queue work` kills a command sooner. */
+/**
+ * A handler that has timed out may keep its lease for one more `leaseMs`, clamped to these bounds. The minimum leaves `pico queue work` the
+ * time to kill its command.
+ */
 const HOLD_MS_MIN = 10_000;
 const HOLD_MS_MAX = 60_000;
-/** A result keeps its slot this long. Most are stored sooner, and their acknowledgements then share a request with the next receive. */
+/**
+ * A job keeps its slot this long while its result is being stored. Most results are stored sooner, so the ack and the free slot appear
+ * together, and one request both acknowledges the job and receives the next.
+ */
 const RESULT_SLOT_MS = 100;
 
 /** All of a worker's attempts in one queue share these. */
@@ -73,6 +82,7 @@ export class Attempt {
     else void this.#run();
   }
 
+  /** Settles a job that was delivered again while this worker is still storing the result of its earlier delivery. */
   async #settleAfter(earlierResult: Promise<Written>): Promise<void> {
     this.delivery.moveTo("writing");
     if ((await earlierResult).status === "stale") this.#release();
@@ -80,7 +90,7 @@ export class Attempt {
     this.deps.worker.schedulePump();
   }
 
-  /** It never rejects. */
+  /** Runs the handler in a slot, and queues its outcome for the next request. It never rejects. */
   async #run(): Promise<void> {
     const { worker, isolation, tracer } = this.deps;
     const output = this.#output;
@@ -100,7 +110,10 @@ export class Attempt {
     worker.schedulePump();
   }
 
-  /** Returns `finished` if an earlier delivery has stored a result. Only a later one waits to learn that. */
+  /**
+   * Reports the start of the attempt to the job's output. Returns `finished` if an earlier delivery has stored a result, in which case the
+   * handler must not run. A first delivery cannot find a result, so it does not wait for the response.
+   */
   async #startOutput(output: JobOutput): Promise<"running" | "finished"> {
     const message = this.#message;
     this.deps.leaseChecks.start();
@@ -126,7 +139,10 @@ export class Attempt {
     return result;
   }
 
-  /** The timeout starts again after a wait, whether the job has slept through that or the worker has kept it. */
+  /**
+   * Starts the handler, and returns whether it ends within the timeout. A job that has slept gets a new timeout with its new delivery. So
+   * the timeout also restarts after a `sleep` or `waitFor` during which the job stayed in this worker.
+   */
   async #endsInTime(timeoutMs: number): Promise<boolean> {
     const { clock } = this.deps;
     for (let leftMs = timeoutMs; leftMs > 0; ) {
@@ -152,15 +168,18 @@ export class Attempt {
       failure = { reason };
     }
 
-    // From here on, a halt only ends what the handler has left behind, such as the wait that has lost a race.
+    // The handler has ended, so a later halt does not decide the outcome. It only ends the calls that the handler has left open, such as a
+    // `waitFor` that has lost a `Promise.race`.
     const wasHalted = delivery.state === "halted";
     delivery.moveTo("draining");
-    // A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the job's key, waits for that step.
+    // The steps that still run may all have lost a race, for example against a user's signal to stop. That user is waiting for the result,
+    // so store it now. The acknowledgement still waits for those steps, because it lets the next job of the same key start.
     const hasSucceeded = failure === null && !wasHalted && delivery.abortReason === null;
     if (hasSucceeded && this.#steps?.runsOnlyLosers) void this.#output?.finish(result);
     if (this.#steps !== null) await this.#steps.drain(failure === null ? "returned" : "threw");
 
-    // A step that has had its effect and cannot be stored must not run again, whatever else has failed.
+    // A halt with `PermanentError` counts even after the handler's end. It can mean that a step has run but its value cannot be stored, and
+    // a retry would repeat that step's effect.
     if (wasHalted || delivery.halt?.reason instanceof PermanentError) throw delivery.halt?.reason;
     if (failure !== null) throw failure.reason;
     return result;
@@ -181,7 +200,7 @@ export class Attempt {
     const { ref, receipt, body } = this.#message;
     this.delivery.moveTo("writing");
     const writing = output.finish(result);
-    // If other results wait, this one will too.
+    // If earlier results are still waiting for the server, this one will be slow too, so free the slot at once.
     const isPrompt = waitingResults.count === 0 && (await endsWithin(clock, RESULT_SLOT_MS, () => writing));
     if (!isPrompt) {
       worker.freeSlot();
@@ -199,7 +218,7 @@ export class Attempt {
     const { delivery } = this;
     const message = this.#message;
     const isSnooze = error instanceof SnoozeError;
-    // The server is too old for steps. No job can run, and none must use up its attempts for that.
+    // If the server is too old for steps, every job would fail. Stop the worker and release the job, so that it uses no attempt.
     const lacksSteps = isLackOfSteps(error);
     if (lacksSteps) worker.fail(error);
     // A handler that ends because its job was cancelled has not failed.
@@ -210,7 +229,8 @@ export class Attempt {
 
     if (output !== null) {
       delivery.moveTo("writing");
-      // The readers of the output see each failed attempt, and the server takes no reports after its outcome.
+      // Readers of the output should see a failed attempt too. Store its start and its reports now, because the server rejects them once
+      // the outcome has ended the lease.
       if (!isSnooze) output.start();
       await output.flush();
     }
@@ -223,8 +243,10 @@ export class Attempt {
   }
 
   /**
-   * Waits for a handler that has timed out. A limit on a key holds for as long as it runs, unless the job is cancelled or the worker
-   * stops. Any other hold is bounded, so that a handler that never returns cannot block an ordered key or the whole queue permanently.
+   * Delays the outcome, and so keeps the lease, while a handler that has timed out is still running.
+   *
+   * Under `keyConcurrencyMax`, it waits until the handler ends, the job is cancelled or the worker stops. With only `ordered` or
+   * `concurrencyMax`, the wait is bounded, so that a handler that never returns cannot block its key or the whole queue permanently.
    */
   async #holdLeaseWhileHandling(): Promise<void> {
     const { clock, worker } = this.deps;

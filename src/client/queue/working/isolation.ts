@@ -1,6 +1,11 @@
 /**
- * Gives a message that is marked `alone` the worker to itself, because it or a neighbour may crash the process. A busy worker gives the
- * message back, and receives no more until its handlers have ended. Each pause is bounded, so that a hung handler cannot stop all work.
+ * Runs a message that is marked `alone` with no other handler beside it.
+ *
+ * The server marks a job's last attempt so if its previous lease expired, which suggests that the process crashed. Any job in that process
+ * may have caused the crash. Running them alone keeps the harmless ones from becoming dead letters along with the cause.
+ *
+ * Such a message *pauses* the worker, which then receives nothing until its handlers have ended. An idle worker runs the message, and a
+ * busy one releases it. Each pause is bounded, so that a hung handler cannot stop all work.
  */
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import type { QueueMessage } from "../core/message.ts";
@@ -9,7 +14,7 @@ const PAUSE_MS_MAX = 30_000;
 
 export class Isolation {
   #pause: ClientTimer | null = null;
-  /** The running handlers, without those that have outlasted a pause. */
+  /** The messages whose handlers are running. A handler that outlasts a whole pause counts as hung, and is left out from then on. */
   readonly #running = new Set<QueueMessage>();
 
   constructor(
@@ -21,7 +26,7 @@ export class Isolation {
     return this.#pause !== null;
   }
 
-  /** Returns false if the message must be released instead. Otherwise call `leave` after its handler. */
+  /** Returns whether the message may run now. If so, call `leave` after its handler. If not, release the message. */
   enter(message: QueueMessage): boolean {
     if (this.isPaused) return false;
     if (message.isAlone) {

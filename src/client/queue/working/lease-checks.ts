@@ -27,7 +27,7 @@ export class LeaseChecks {
   readonly #closing = new AbortController();
   /** The queues that have a request in flight. A slow one does not delay the checks of the others. */
   readonly #inFlight = new Set<QueueRoutes>();
-  /** Monotonic times. */
+  /** For each queue that has rejected a check, the monotonic time at which its checks resume. */
   readonly #pausedUntilMs = new Map<QueueRoutes, number>();
   #timer: ClientTimer | null = null;
 

@@ -1,8 +1,8 @@
 /**
- * The deliveries whose leases a worker holds, from their receipt until the queue has their outcomes. Asks for the leases' extensions.
+ * Tracks the deliveries whose leases a worker holds, from their arrival until the queue has their outcomes, and asks for extensions.
  *
- * It also remembers each success until the queue has accepted it. A handler that blocks the event loop beyond its lease would otherwise
- * succeed too late in every attempt.
+ * It also remembers each success until the queue has accepted its ack. If a handler blocks the event loop beyond its lease, the ack may be
+ * rejected and the job delivered again. The worker then acknowledges it without running the handler, which would be too late once more.
  */
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { ClientTimer } from "../../core/environment.ts";
@@ -24,7 +24,7 @@ export interface LeasesDeps extends DeliveryDeps {
 
 export class Leases {
   readonly #byReceipt = new Map<string, Delivery>();
-  /** The attempt in which each message succeeded. */
+  /** The number of the attempt in which each message succeeded, keyed by `identityOf`. */
   readonly #successes = new LruMap<string, number>(2 * WORK_CONCURRENCY_MAX);
   /** One timer serves all leases, because most handlers end long before it fires. */
   #check: { readonly timer: ClientTimer; readonly intervalMs: number } | null = null;
@@ -59,7 +59,11 @@ export class Leases {
     return false;
   }
 
-  /** Takes the response to a request that was sent at `sentAtMs`. In a repeat, an acknowledgement may be stale because it has worked. */
+  /**
+   * Updates the leases from the response to a request that was sent at `sentAtMs`. `stale` has the receipts that the server rejected.
+   *
+   * If the request was a retry (`isRepeat`), a stale ack does not prove a lost lease: the first request may have applied that ack.
+   */
   confirm({ extend = [], ack = [] }: QueueSettlement, stale: ReadonlySet<string>, sentAtMs: number, isRepeat: boolean): void {
     for (const { receipt } of extend) {
       const delivery = this.#byReceipt.get(receipt);
@@ -74,7 +78,7 @@ export class Leases {
     }
   }
 
-  /** Call it once the request with these outcomes has succeeded or been given up. */
+  /** Forgets the deliveries that these outcomes end. Call it once their request has succeeded or been given up. */
   remove({ ack = [], release = [], retry = [], reject = [], snooze = [] }: QueueSettlement): void {
     for (const receipt of [...ack, ...release]) this.#byReceipt.delete(receipt);
     for (const { receipt } of [...retry, ...reject, ...snooze]) this.#byReceipt.delete(receipt);
@@ -91,7 +95,10 @@ export class Leases {
     this.#check = { timer: this.deps.clock.schedule(intervalMs, () => this.#checkAll()), intervalMs };
   }
 
-  /** An expired lease is still extended, because a new coordinator restarts leases, and the handler may ignore its signal. */
+  /**
+   * Extends the leases that are due, even those that have expired by this worker's clock. After a failover the new coordinator may still
+   * honour such a lease, and its handler may have ignored its signal and still be running.
+   */
   #checkAll(): void {
     this.#check = null;
     const nowMs = this.deps.clock.monotonicMs();
@@ -104,7 +111,10 @@ export class Leases {
   }
 }
 
-/** The time tells a message from one at the same position of a source that was created again. */
+/**
+ * Identifies a job across its deliveries. An old server sends no `ref`, so the position stands in for it, with the timestamp in case the
+ * source was deleted and created again.
+ */
 function identityOf({ ref, label, timestampMs }: QueueMessage): string {
   return ref || `${label} ${timestampMs}`;
 }

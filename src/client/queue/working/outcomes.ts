@@ -1,9 +1,9 @@
-/** What a worker has to tell the queue, until a request takes it. */
+/** Buffers a worker's outcomes and lease extensions until its next request to the queue. */
 import { QUEUE_DELAY_MS_MAX, QUEUE_ERROR_CHARACTERS_MAX, QUEUE_SETTLE_MAX } from "../../../wire/queue-settings.ts";
 import type { QueueSettlement } from "../core/routes.ts";
 import type { Extension } from "./leases.ts";
 
-/** These keep a request below the server's limit, even if JSON escapes every character of the errors. */
+/** The most items in each list of a request. They keep it below the server's size limit, even if JSON escapes every character. */
 const RECEIPTS_MAX = 1000;
 const FAILURES_MAX = 50;
 
@@ -18,7 +18,7 @@ export class Outcomes {
     return this.#extend.length > 0;
   }
 
-  /** Extensions do not count. */
+  /** Whether no outcome is waiting. Extensions may still be; see `hasExtensions`. */
   get isEmpty(): boolean {
     return this.#ack.length + this.#release.length + this.#retry.length + this.#reject.length === 0;
   }
@@ -35,7 +35,10 @@ export class Outcomes {
     this.#extend.push(extension);
   }
 
-  /** The delay often comes from another service's header. An invalid one must not fail the request that other outcomes share. */
+  /**
+   * Fails an attempt. `delayMs` often comes from another service's `Retry-After`, so it is clamped, or ignored if it is not a number. The
+   * server would otherwise reject the whole request, including the outcomes of other jobs.
+   */
   retry(receipt: string, error: string, delayMs = Number.NaN): void {
     const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), QUEUE_DELAY_MS_MAX);
     this.#retry.push({ receipt, error: shorten(error), ...(Number.isNaN(wholeMs) ? {} : { delayMs: wholeMs }) });
@@ -46,7 +49,7 @@ export class Outcomes {
   }
 
   /** Removes as much as one request can carry. Empty lists are left out. */
-  take(withExtensions: boolean): QueueSettlement {
+  take({ withExtensions }: { readonly withExtensions: boolean }): QueueSettlement {
     const lists = {
       ack: this.#ack.splice(0, RECEIPTS_MAX),
       release: this.#release.splice(0, RECEIPTS_MAX),
@@ -55,7 +58,8 @@ export class Outcomes {
       reject: this.#reject.splice(0, FAILURES_MAX),
     };
     if (lists.extend.length > 0) {
-      // The extension of an acknowledged message would be stale, and the response does not say which of the two was.
+      // Do not extend a lease that the same request acknowledges. The server would list its receipt as stale because of the extension, and
+      // the worker would conclude that the ack had failed.
       const acknowledged = new Set(lists.ack);
       lists.extend = lists.extend.filter(({ receipt }) => !acknowledged.has(receipt));
     }

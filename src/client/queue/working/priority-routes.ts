@@ -9,6 +9,7 @@ import type { QueueRoutes, QueueStatus, Received, ReceiveRequest, SettleRequest 
 const receiptOf = (item: string | { readonly receipt: string }): string => (typeof item === "string" ? item : item.receipt);
 
 export class PriorityRoutes {
+  /** The queue that issued each unsettled receipt. */
   readonly #byReceipt = new Map<string, QueueRoutes>();
 
   constructor(private readonly queues: readonly [QueueRoutes, ...QueueRoutes[]]) {}
@@ -23,17 +24,26 @@ export class PriorityRoutes {
     return statuses.reduce((found, status) => (status.ready + status.leased + status.delayed > 0 ? status : found));
   }
 
-  async settle({ interrupt, ...lists }: SettleRequest): Promise<readonly string[]> {
-    const settleAt = async (queue: QueueRoutes): Promise<readonly string[]> => {
-      const isOwn = (item: Parameters<typeof receiptOf>[0]) => this.#byReceipt.get(receiptOf(item)) === queue;
-      const own = Object.entries(lists).map(([name, items]) => [name, [...items].filter(isOwn)] as const);
-      // A queue that cannot be reached must not hold up the outcomes of the others. Its wait fails too.
-      if (interrupt !== undefined) queue.settle({ interrupt }).catch(() => {});
-      const stale = own.some(([, items]) => items.length > 0) ? await queue.settle(Object.fromEntries(own)) : [];
-      for (const [name, items] of own) if (name !== "extend") for (const item of items) this.#byReceipt.delete(receiptOf(item));
-      return stale;
-    };
-    return (await Promise.all(this.queues.map(settleAt))).flat();
+  /** Sends each outcome to the queue that issued its receipt, and `interrupt` to all queues. Returns the stale receipts. */
+  async settle(request: SettleRequest): Promise<readonly string[]> {
+    const staleByQueue = await Promise.all(this.queues.map((queue) => this.#settleAt(queue, request)));
+    return staleByQueue.flat();
+  }
+
+  async #settleAt(queue: QueueRoutes, { interrupt, ...lists }: SettleRequest): Promise<readonly string[]> {
+    // This is not awaited, because an unreachable queue must not hold up the outcomes of the others. Its long poll fails by itself.
+    if (interrupt !== undefined) queue.settle({ interrupt }).catch(() => {});
+
+    const isOwn = (item: Parameters<typeof receiptOf>[0]) => this.#byReceipt.get(receiptOf(item)) === queue;
+    const ownLists = Object.entries(lists).map(([name, items]) => [name, [...items].filter(isOwn)] as const);
+    if (ownLists.every(([, items]) => items.length === 0)) return [];
+
+    const stale = await queue.settle(Object.fromEntries(ownLists));
+    for (const [name, items] of ownLists) {
+      if (name === "extend") continue;
+      for (const item of items) this.#byReceipt.delete(receiptOf(item));
+    }
+    return stale;
   }
 
   async receive({ max = 1, waitMs, leaseMs, receiverId = "", ...outcomes }: ReceiveRequest, signal?: AbortSignal): Promise<Received> {
@@ -54,7 +64,8 @@ export class PriorityRoutes {
     if (waits.length > 0) await Promise.race(waits).then(() => this.settle({ interrupt: receiverId }));
     const messages = (await Promise.all(waits)).flat();
     if (messages.length === 0 && failures.length > 0) throw failures[0];
-    // Several queues may have responded together. If this fails, the surplus returns when its leases expire.
+    // Several queues may have responded together, with more than `max` messages in all. Release the surplus. If that fails, those messages
+    // are delivered again when their leases expire.
     await this.settle({ release: messages.splice(max).map(receiptOf) }).catch(() => {});
     return { messages, stale };
   }

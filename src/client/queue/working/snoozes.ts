@@ -1,7 +1,10 @@
 /**
- * Sends a worker's snoozes. They have requests of their own, because during an upgrade the server rejects a settle with `snooze` as a whole.
+ * Sends a worker's *snoozes*, which give a job back to the queue for some time without using an attempt.
  *
- * While that fails, the worker keeps the lease and tries again. It releases the message once the delay is over, or if it is stopping. A
+ * They do not share requests with other outcomes. Until all nodes support snoozes, the server rejects any request that has one, and the
+ * acks in that request would fail too.
+ *
+ * While a snooze fails, the worker keeps the lease and tries again. It releases the message once the delay is over, or if it is stopping. A
  * release does not count as an attempt either.
  */
 
@@ -58,7 +61,7 @@ export class Snoozes {
     this.#isRunning = false;
   }
 
-  /** `batch` is the start of the waiting snoozes. */
+  /** Sends `batch`, which must be the first elements of `#waiting`. If the server accepts them, it removes them and returns true. */
   async #send(batch: readonly Snooze[]): Promise<boolean> {
     const { clock, routes, leases, worker } = this.deps;
     const nowMs = clock.monotonicMs();

@@ -9,7 +9,7 @@ import { errorText } from "../core/error-text.ts";
 import { JobWarning, type QueueMessage } from "../core/message.ts";
 
 export const WORK_CONCURRENCY_MAX = 10_000;
-/** Short, so that work resumes soon after a failover. */
+/** The longest pause between the retries of a request. It is short, so that work resumes soon after a failover. */
 const RETRY_PAUSE_MS_MAX = 1000;
 const SLEEP_AFTER_MS_DEFAULT = 250;
 
@@ -59,7 +59,7 @@ const OPTION_NAMES = [
 
 export type WorkSettings = WorkOptions & Required<Pick<WorkOptions, "concurrency" | "untilEmpty" | "sleepAfterMs" | "onError" | "retry">>;
 
-/** Throws `bad_request`. */
+/** Checks the options and fills in their defaults. Throws `bad_request`. */
 export function toWorkSettings(queue: string, options: WorkOptions, clientRetry: RetryOptions): WorkSettings {
   checkOptionNames("work", options, OPTION_NAMES);
   checkSignal(options);

@@ -1,12 +1,18 @@
 /**
- * The loop behind `work`. It exchanges messages and outcomes with the queue, and an `Attempt` runs each delivery.
+ * The loop behind `work`. It receives messages from the queue and reports their *outcomes*, such as an ack or a retry. An `Attempt` runs
+ * each delivery.
  *
- * - It never prefetches: it asks for as many messages as it has free slots, and starts each at once. So a message never waits behind a
- *   slow one while another worker is idle.
- * - An *exchange* reports the outcomes so far and refills their slots, in one request that does not wait. Outcomes that arrive while
- *   all exchanges are in flight share the next.
- * - One *poll* at a time waits for the slots that exchanges could not fill. It carries no outcomes, so it delays none.
- * - Extensions have a request of their own, which receives nothing. So they never wait for a download or for a limit on reads.
+ * The worker has `concurrency` *slots*, and a running handler occupies one. It never prefetches: it asks for as many messages as it has
+ * free slots, and starts each at once. So a message never waits behind a slow one while another worker is idle.
+ *
+ * It makes three kinds of request:
+ * - An *exchange* reports the outcomes so far and receives messages for the free slots. The server responds at once, even if no message is
+ *   ready. Outcomes that arrive while `EXCHANGES_MAX` exchanges are in flight share the next one.
+ * - A *poll* is a long poll for the slots that exchanges could not fill. There is one at a time. It carries no outcomes, since their
+ *   confirmation would have to wait for its end. An exchange can *interrupt* it, which makes the server respond to it at once.
+ * - An *extension* renews leases. It receives nothing, so it never waits for a download or for a token's limit on reads.
+ *
+ * After each change of state, `#pump` starts the requests that are now needed.
  */
 
 import { MIB } from "../../../lib/units.ts";
@@ -31,7 +37,7 @@ import { WaitingResults } from "./waiting-results.ts";
 import type { QueueHandler, WorkSettings } from "./work-options.ts";
 import type { WorkerLoop } from "./worker-loop.ts";
 
-/** With the poll, the extensions and the checks of leases, this stays within a browser's six connections per host. */
+/** The most exchanges in flight. With a poll, an extension and a lease check, that makes a browser's six connections per host. */
 const EXCHANGES_MAX = 3;
 const POLL_MS = 20_000;
 /** With `untilEmpty`, the worker checks after each poll whether anything is left. The polls' wait doubles within these bounds. */
@@ -39,14 +45,17 @@ const EMPTY_POLL_MS_MIN = 10;
 const EMPTY_POLL_MS_MAX = 1000;
 /** How long a stop waits for the server to end the poll, before it closes the connection. */
 const INTERRUPT_MS_MAX = 2000;
-/** Output that fails for a shorter time delays no job, and is not reported. */
+/** A failure to store output or steps goes to `onError` only after this long, so that a brief outage makes no noise. */
 const OUTPUT_QUIET_MS = 2000;
-/** The worker receives nothing while this many finished jobs wait for the server, or while they have this size with their results. */
+/**
+ * Bounds on the finished jobs whose results or snoozes the server has not yet stored. The bytes are those of their bodies and results.
+ * These jobs occupy memory but no slot, so the worker stops receiving when it reaches either bound.
+ */
 const WAITING_JOBS_MAX = 1000;
 const WAITING_BYTES_MAX = 64 * MIB;
 
 interface Poll {
-  /** The `receiverId` by which an exchange ends it. */
+  /** Sent as `receiverId`. An exchange names it in `interrupt` to end this poll. */
   readonly id: string;
   readonly slots: number;
   readonly abort: AbortController;
@@ -66,7 +75,7 @@ export class QueueWorker implements WorkerLoop {
   readonly #tracer: AttemptTracer;
   readonly #snoozes: Snoozes;
   readonly #outages: Outages;
-  /** Output and steps can fail while receives succeed, because creating their streams needs the database. */
+  /** Outages of output and steps are tracked apart. Creating their streams needs the database, so they can fail while receives succeed. */
   readonly #outputOutages: Outages;
   readonly #outcomes = new Outcomes();
   readonly #waitingResults = new WaitingResults();
@@ -76,7 +85,7 @@ export class QueueWorker implements WorkerLoop {
   #exchangeCount = 0;
   #isExtending = false;
   #poll: Poll | null = null;
-  /** True while an exchange that ends the poll is in flight. The next poll waits for that exchange's slots. */
+  /** True while an exchange interrupts the poll. The next poll starts after it, so that it can include the slots left unfilled. */
   #isInterrupting = false;
   #emptyPollMs = EMPTY_POLL_MS_MIN;
   #isPumpDue = false;
@@ -155,7 +164,7 @@ export class QueueWorker implements WorkerLoop {
     this.#stop();
   }
 
-  /** Handlers that end together then share a request. */
+  /** Runs `#pump` after the pending microtasks, so that the outcomes of handlers that end together share one request. */
   schedulePump(): void {
     if (this.#isPumpDue) return;
     this.#isPumpDue = true;
@@ -186,6 +195,7 @@ export class QueueWorker implements WorkerLoop {
     return mayReceive ? Math.min(this.#freeSlots, QUEUE_RECEIVE_MAX) : 0;
   }
 
+  /** Reserves free slots for a request, and returns their number. The caller adds them to `#freeSlots` again after the response. */
   #takeSlots(): number {
     const slots = this.#wantedSlots;
     this.#freeSlots -= slots;
@@ -193,10 +203,11 @@ export class QueueWorker implements WorkerLoop {
   }
 
   async #exchange(): Promise<void> {
-    const settlement = this.#outcomes.take(false);
+    const settlement = this.#outcomes.take({ withExtensions: false });
     const slots = this.#takeSlots();
     const poll = this.#poll;
-    // A poll from when the worker was busy asks for too little, and would give it less than its share of the next burst.
+    // A poll that began while the worker was busy asks for few messages, so the worker would get less than its share of the next burst.
+    // Once as many slots again are free, interrupt the poll to replace it with a larger one. A stop interrupts it too.
     const interrupts = poll !== null && !poll.isInterrupted && (this.#stoppedAtMs !== null || slots >= poll.slots);
     if (interrupts) {
       poll.isInterrupted = true;
@@ -210,10 +221,10 @@ export class QueueWorker implements WorkerLoop {
     this.schedulePump();
   }
 
-  /** Also takes the outcomes that wait for an exchange. */
+  /** Sends the extensions that are due. Outcomes that are waiting for an exchange go in the same request. */
   async #extend(): Promise<void> {
     this.#isExtending = true;
-    await this.#send(this.#outcomes.take(true), 0);
+    await this.#send(this.#outcomes.take({ withExtensions: true }), 0);
     this.#isExtending = false;
     this.schedulePump();
   }
@@ -225,7 +236,7 @@ export class QueueWorker implements WorkerLoop {
     const attempt = async (): Promise<Received> => {
       const sentAtMs = this.#clock.monotonicMs();
       const isRepeat = ++attempts > 1;
-      // The receiving half may be what failed.
+      // A retry only reports the outcomes. The first request may have failed in receiving, which must not hold up the outcomes.
       const result =
         slots > 0 && this.#stoppedAtMs === null && !isRepeat
           ? await this.#routes.receive({ ...outcomes, max: slots, waitMs: 0, leaseMs: this.#settings.leaseMs })
@@ -269,7 +280,7 @@ export class QueueWorker implements WorkerLoop {
   }
 
   #start({ messages }: Received): void {
-    // All leases run from now, even if the first handler blocks the others.
+    // Record the start of every lease before any handler runs. A handler that blocks would make the later leases seem to start late.
     const deliveries = messages.map((message) => this.#leases.add(message));
     for (const delivery of deliveries) new Attempt(this.#attemptDepsOf(this.#routesOf(delivery.message)), delivery).start();
   }
