@@ -16,7 +16,7 @@ export function sourceOfQueue({ settings }: StreamEntry): string {
   return settings.contentType.slice(TYPE_PREFIX.length);
 }
 
-/** Such a queue must run even if no client uses it. */
+/** Whether the queue of this hidden stream has schedules. Nodes load such a queue without a request, so that it sends its jobs on time. */
 export function hasSchedules(entry: StreamEntry | null): boolean {
   return entry?.settings.options?.hasSchedules === true;
 }
@@ -35,7 +35,10 @@ export function letterSendersOf({ settings }: StreamEntry): number[] {
 /** An option of a queue's hidden stream: the id of the stream to which the queue has last appended dead letters. */
 export const LETTER_STREAM_OPTION = "deadLetterStream";
 
-/** Whether the command log has had this stream of the queue's dead letters. If so, and the view lacks it, it was deleted. */
+/**
+ * Whether the view records this stream as the one with the queue's dead letters. If so, the command log has seen the stream's creation, so
+ * a stream that is missing from the view was deleted, and not lost in a restore.
+ */
 export function isKnownLetterStream(view: View, queueId: number, streamId: number): boolean {
   return view.streamById(queueId)?.settings.options?.[LETTER_STREAM_OPTION] === streamId;
 }

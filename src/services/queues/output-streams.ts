@@ -79,7 +79,7 @@ export function removedEvent(removal: Removal): EventText {
   return plainEvent({ type: "removed", error: REMOVAL_TEXTS[removal], ...(outcome !== undefined && { outcome }) });
 }
 
-/** Such an event closes its stream. */
+/** Whether the event is the last of its output, and so closes the stream. `dead` is not, because a redrive may follow. */
 export function isFinal(event: EventText | undefined): event is EventText & { readonly type: "result" | "removed" } {
   return event?.type === "result" || event?.type === "removed";
 }
@@ -88,7 +88,7 @@ export function toEventRecord({ text }: EventText): NewRecord {
   return { key: null, headers: [], body: utf8Encoder.encode(text) };
 }
 
-/** Anyone with the right can append to the stream, so a record that is not an event counts as progress. */
+/** Decodes an event. An output is an ordinary stream to which a client can append anything, so any other record counts as progress. */
 export function fromEventRecord({ body }: NewRecord): EventText {
   const text = utf8Decoder.decode(body ?? undefined);
   const value = tryParseJson(text);
@@ -102,7 +102,10 @@ export function valuesOfReport(text: string): Pick<Report, "progress" | "result"
   return { progress: elementsOf(members.get("progress") ?? "[]"), result: members.get("result") ?? null };
 }
 
-/** The coordinator may run an older release, which parses this text as it is, and ignores `isStart`. */
+/**
+ * Encodes a report for the call to the coordinator. Keep this layout, since the coordinator may run an older release, which ignores
+ * `isStart`.
+ */
 export function encodeReport({ receipt, seq, isStart, progress, result }: Report): string {
   const head = JSON.stringify({ receipt, seq, isStart }).slice(0, -1);
   return `${head},"progress":[${progress.join(",")}]${result === null ? "" : `,"result":${result}`}}`;
@@ -119,12 +122,15 @@ export function decodeReport(text: string): Report {
   };
 }
 
-/** `name` is the stream, which for a duplicate is the original's. */
+/** Encodes a page for the node that asked the coordinator for it. That node checks the reader's token against the stream's `name`. */
 export function encodeNamedPage(name: string, { events, next, end }: OutputPage): string {
   return `{"name":${JSON.stringify(name)},"page":{"events":[${events.join(",")}],"next":${next},"end":${end ?? "null"}}}`;
 }
 
-/** Stands in for a page that is longer than its reader has asked for. Pages of one stream with the same `from` and `version` are alike. */
+/**
+ * Encodes a placeholder for a page that is too long for a first call (see `QueueJobs.readOutput`). Readers of one stream with the same
+ * `from` and `version` would get the same page, so they can share the call that fetches it.
+ */
 export function encodeLargePage(name: string, { next, end }: OutputPage): string {
   return JSON.stringify({ name, version: `${next} ${end === null ? "open" : "ended"}` });
 }
@@ -137,7 +143,7 @@ export interface DecodedPage {
   readonly name: string;
   /** The page as clients get it: without `end` if that is null. */
   readonly document: string;
-  /** Null unless the text is that of `encodeLargePage`, which has no page. */
+  /** Set only for the placeholder of `encodeLargePage`, whose `document` is empty. */
   readonly version: string | null;
 }
 

@@ -9,10 +9,13 @@ import type { Payer } from "../auth/account.ts";
 import type { Grant } from "../auth/grant.ts";
 import { requireConsume, requireViewOfConsumers } from "../auth/grant.ts";
 
-/** A sender may `inspect` the queue, because it needs the name of the source. `view` also shows messages. */
+/**
+ * What a request does to a queue. `inspect` shows its settings and counts, and is also allowed to a sender, which needs the name of the
+ * source. `view` also shows its messages.
+ */
 export type QueueAction = "consume" | "view" | "inspect" | "send" | "schedule" | keyof typeof ALSO_NEEDED;
 
-/** A worker's token may only read. These actions affect all messages or all workers, so each needs another operation on the source. */
+/** The operation that each of these actions needs besides `read`. They affect the whole queue, so a worker's token must not be enough. */
 const ALSO_NEEDED = { configure: "create", redrive: "append", purge: "trim", delete: "delete" } as const;
 
 export function requireAction(grant: Grant, action: QueueAction): void {
@@ -38,7 +41,7 @@ export class QueueAccess {
     return this.grant?.account.payers() ?? [];
   }
 
-  /** Call it before the queue is looked up. */
+  /** Checks the action and the queue's name. Call it before the queue is looked up, so that a 404 does not reveal which queues exist. */
   checkName(queue: string, action: QueueAction): void {
     const { grant } = this;
     if (grant === null) return;
@@ -46,7 +49,7 @@ export class QueueAccess {
     if (queue.startsWith("/") && !grant.covers(queue)) throw grant.notCovered(`the queue ${JSON.stringify(queue)}`);
   }
 
-  /** The error does not reveal the name of the source. */
+  /** Checks that the token covers the queue's source. The error leaves out the source's name, which this token may not learn. */
   checkSource(source: string): void {
     if (this.grant?.covers(source) === false) throw this.grant.refusal("does not cover the source of this queue");
   }

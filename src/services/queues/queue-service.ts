@@ -1,6 +1,6 @@
 /**
  * The queue operations that the protocols call. Any node serves any queue: it passes a call on to the owner of the queue's hidden stream,
- * which is the queue's coordinator. Numbers arrive in range, except that a lease may be as short as 0.
+ * which is the queue's coordinator. The protocols check the ranges of numbers first. A lease may be as short as 0, which SQS allows.
  *
  * Every result is durable. Any method that takes a queue may throw `not_found`, `unavailable` or `unknown_outcome`.
  */
@@ -14,7 +14,7 @@ import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
 
-/** A client's stream name begins with a slash, so it cannot be this one. */
+/** Returns the name of the queue's hidden stream. It has no leading slash, so no client's stream can have the same name. */
 export function queueStreamName(queue: string): string {
   return STREAM_PREFIX + queue;
 }
@@ -35,7 +35,7 @@ export interface QueueInfo {
 export interface ChangedQueue extends QueueInfo {
   /** Whether the request has turned the protection of the source on or off. */
   readonly hasChangedProtection: boolean;
-  /** Whether the queue now trims a source that was there before it did. */
+  /** Whether the request has made the queue trim a source that already existed. */
   readonly hasBegunTrimming: boolean;
 }
 
@@ -79,6 +79,7 @@ export type Schedule = ScheduleInput & {
   readonly lastRun?: LastRun | undefined;
 };
 
+/** The size of the settled messages that cannot be trimmed yet, and the position of the unsettled message that keeps most of them. */
 export interface Held {
   readonly bytes: number;
   readonly seq: number;
@@ -91,7 +92,7 @@ export interface BusiestKey {
 }
 
 export interface QueueDescription extends QueueInfo, QueueCounts {
-  /** The coordinator leaves it out of `stalled`, because not every caller may see keys. */
+  /** The key with the most waiting messages. It is separate from the text in `stalled`, because not every token may see keys. */
   readonly busiestKey?: BusiestKey | null;
 }
 
@@ -108,14 +109,14 @@ export interface Settlement {
   readonly snooze?: readonly { readonly receipt: string; readonly delayMs: number }[];
   /** The lease ends `leaseMs` after the call, which may shorten it. */
   readonly extend?: readonly { readonly receipt: string; readonly leaseMs: number }[];
-  /** Changes nothing, and so needs no write. An older coordinator ignores the list, and reports none of it as stale. */
+  /** Only asks which of these receipts are stale, and so needs no write. An older coordinator ignores the list, and reports none. */
   readonly check?: readonly string[];
   /**
-   * An earlier receipt acknowledges a message too, and `extend` renews a lease that has ended or lengthens that of another worker, as far
-   * as the order of keys allows. An `ack` is then stale only if that order forbids it. @default false
+   * Treats receipts as SQS does. The receipt of an earlier delivery can then acknowledge a message, and can `extend` a lease that has ended
+   * or that another worker holds. An `ack` is stale only if it would break the order of a key. @default false
    */
   readonly acceptsOldReceipts?: boolean;
-  /** A `receiverId`. Its receives, including later ones, return at once without messages. */
+  /** The `receiverId` of a worker that is stopping. Its receives, including later ones, return at once without messages. */
   readonly interrupt?: string;
 }
 
@@ -127,8 +128,9 @@ export interface ReceiveRequest {
   /** An ordered queue may return several consecutive messages of a key. The key is blocked while any of them is leased. @default false */
   readonly keyRuns?: boolean;
   /**
-   * Returns no suspect (see `state/entries.ts`) while another is leased, because the same worker may have that one. This does not suit SQS,
-   * whose workers fail a message by letting its lease expire. @default false
+   * A *suspect* is a message on its last attempt whose lease has expired, so it may have crashed its worker. With this option, no suspect
+   * is delivered while another is leased, so that one cannot crash the other. It does not suit SQS, whose workers fail a message by letting
+   * its lease expire. @default false
    */
   readonly isolatesSuspects?: boolean;
   /** Lets `Settlement.interrupt` end the wait. */
@@ -190,11 +192,11 @@ export interface Job extends SentMessage {
   readonly isSnoozed?: true;
   /** Only if it is snoozed. */
   readonly wait?: JobWait;
-  /** All that are open, oldest first. Only a lookup has them. */
+  /** All open waits, oldest first. The lookup of one job sets this, but a list does not. */
   readonly waits?: readonly JobWait[];
   /** Only once its dead letter is stored. */
   readonly deadAtMs?: number;
-  /** That of its latest delivery. It must not be shown, because it settles the job. */
+  /** The receipt of the job's latest delivery. Responses must leave it out, because it would let a viewer settle the job. */
   readonly receipt?: string;
 }
 
@@ -227,7 +229,7 @@ export type FoundJob = Job | { readonly state: "done"; readonly ended: EndedJob 
 export interface Report {
   readonly receipt: string;
   readonly seq: number | null;
-  /** Also reports that the attempt has started. A report without any value does so anyway. */
+  /** Whether to add a `started` event before the values. A report with neither progress nor a result always adds one. */
   readonly isStart: boolean;
   readonly progress: readonly string[];
   readonly result: string | null;
@@ -294,7 +296,10 @@ export interface JobService {
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
   /** Here and in `listSteps`, a page ends once it has `pageBytes`. */
   exchangeSteps(ref: string, request: StepRequest, pageBytes?: number): Promise<StepExchange>;
-  /** A response is null if it is large, or if its request is null or has failed. One that has failed may have taken effect. */
+  /**
+   * Exchanges the steps of many jobs. A response is null if it is too large, or if its request is null or has failed. A request that has
+   * failed may still have stored its step.
+   */
   exchangeStepBatch(requests: readonly (readonly [ref: string, request: StepRequest] | null)[]): Promise<(StepExchange | null)[]>;
   listSteps(ref: string, from: number, pageBytes?: number): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
@@ -313,7 +318,9 @@ export interface QueueService {
    * waiting for a failover. One that has begun runs to its end.
    */
   forClient(clientGone: AbortSignal): QueueService;
-  /** `isNew` is false if the queue exists with the settings named. Other settings throw `conflict`, unless it `updates` them. */
+  /**
+   * Creates a queue. If it exists, `isNew` is false, and settings that differ are applied if `updates` is true, or else throw `conflict`.
+   */
   create(queue: string, settings: QueueSettingsInput, updates?: boolean): Promise<ChangedQueue & { readonly isNew: boolean }>;
   /** Throws `conflict` for a change of a fixed setting. */
   update(queue: string, settings: QueueSettingsInput): Promise<ChangedQueue>;

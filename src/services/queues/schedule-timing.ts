@@ -1,4 +1,4 @@
-/** When a schedule's ticks are. Pure. */
+/** Computes the *ticks* of a schedule: the times at which it sends a job. Pure. */
 import { invalidBody, messageOf } from "../../lib/errors.ts";
 import { quoteInput } from "../../wire/quote-input.ts";
 
@@ -10,7 +10,7 @@ const DAY_MS = 24 * HOUR_MS;
 
 const FIELDS = ["minute (0-59)", "hour (0-23)", "day (1-31)", "month (1-12 or JAN-DEC)", "weekday (0-7 or SUN-SAT)"];
 
-/** Throws `bad_request`. */
+/** Validates the timing of a schedule, and throws `bad_request` if it is invalid. */
 export function toTiming(cron: string | null, everyMs: number | null, timeZone: string): Timing {
   if (problemOf("@daily", timeZone) !== null) {
     throw invalidBody(`unknown time zone ${quoteInput(timeZone)}; use an IANA name such as Europe/Berlin, or UTC`);
@@ -43,10 +43,10 @@ export function tickAfter(timing: Timing, afterMs: number): number {
   return Bun.cron.parse(timing.cron, afterMs, { tz: timing.timeZone })?.getTime() ?? Number.MAX_SAFE_INTEGER;
 }
 
-/** Returns the average rate of ticks. For a cron expression it is that of a day on which it fires, and all such days are alike. */
+/** Returns the average rate of ticks. For a cron expression, that is the rate on a day on which it fires: its minutes times its hours. */
 export function ticksPerSecond(timing: Timing): number {
   if ("everyMs" in timing) return 1000 / timing.everyMs;
-  // UTC has no summer time.
+  // Count in UTC, where summer time never skips or repeats an hour.
   const inUtc = { cron: timing.cron, timeZone: "UTC" };
   const firstMs = tickAfter(inUtc, DAY_MS - 1);
   let minuteCount = 0;
@@ -56,7 +56,7 @@ export function ticksPerSecond(timing: Timing): number {
   return (minuteCount * hourCount * 1000) / DAY_MS;
 }
 
-/** Returns the last tick up to `nowMs`. `dueMs` is a tick that is due. A bisection, because a month has 43,200 minutes. */
+/** Returns the last tick up to `nowMs`, given an earlier tick `dueMs`. It bisects, because a month's outage can miss 43,200 ticks. */
 export function latestTick(timing: Timing, dueMs: number, nowMs: number): number {
   if ("everyMs" in timing) return nowMs - ((nowMs - dueMs) % timing.everyMs);
   let latestMs = dueMs;

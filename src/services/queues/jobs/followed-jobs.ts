@@ -1,6 +1,8 @@
 /**
- * Finds the jobs that someone may be following. The queue knows nothing about a job of its backlog, but such a job has an output stream
- * only if a reader has asked for it. So the search begins with the streams.
+ * Finds the *followed* jobs: those that have an output stream, whose readers must be told if the job ends without a result.
+ *
+ * A purge or a delete also ends the jobs of the backlog, which the queue has not read. Such a job has an output stream only if a reader has
+ * opened it. So the search lists the output streams, instead of reading the backlog.
  */
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
@@ -20,14 +22,14 @@ export function unsettledFollowedJobs(state: QueueState): JobOrigin[] {
   return redriven.concat(state.lookups.followedJobs().filter((origin) => isSettled(origin) !== true));
 }
 
-/** Returns the jobs with an output stream that have left the source, latest first. They may be dead letters or redriven. */
+/** Returns the followed jobs whose record in the source is settled, latest first. Each has ended, is a dead letter, or was redriven. */
 export function settledFollowedJobs(state: QueueState): JobOrigin[] {
   const isSettled = settledInSource(state);
   const settled = state.lookups.followedJobs().filter((origin) => isSettled(origin) !== false);
   return settled.sort((left, right) => right.timestampMs - left.timestampMs);
 }
 
-/** The returned function gives null for a job whose segment is gone. */
+/** Returns a function that tells whether a job's record in the source is settled. It returns null if the job's topic segment is gone. */
 function settledInSource(state: QueueState): (origin: JobOrigin) => boolean | null {
   const streamIds = new Map<number | null, number>();
   for (const [streamId, { kind }] of state.cursors) if (kind === "source") streamIds.set(state.segmentIdOf(streamId), streamId);

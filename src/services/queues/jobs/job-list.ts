@@ -16,7 +16,10 @@ import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 
 const PAGE_BYTES = 4 * MIB;
-/** Only its record shows whether a job of the backlog is delayed. A page ends early after this many that are in another state. */
+/**
+ * A page ends early after this many *misses*: records that were read, but whose jobs are not in the wanted state. Only its record shows
+ * whether a job of the backlog is delayed, so without a limit, one request for the delayed jobs would read the whole backlog.
+ */
 const MISSES_MAX = 2000;
 
 /** What the queue knows about a job without its record. */
@@ -33,7 +36,7 @@ export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSu
   return isSnoozed(entry) ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
 }
 
-/** Returns null if the queue no longer holds this record, which is one of the source or a dead letter. */
+/** Describes the job in a record of the source or of the dead letters. Returns null if the queue has finished with that record. */
 export function jobAt(context: QueueContext, { streamId, offset, record }: Located): Job | null {
   const { state, ledger } = context;
   const entry = state.entries.find(streamId, offset);
@@ -51,7 +54,7 @@ export function jobAt(context: QueueContext, { streamId, offset, record }: Locat
   return isDelayed ? { ...fresh, state: "delayed", dueAtMs } : { ...fresh, state: "ready" };
 }
 
-/** A worker keeps its job even if the record is trimmed. The record that stands in for it has only what the entry knows. */
+/** Describes a leased job whose record has been trimmed. Its worker still has it, so it is shown, with no key and no body. */
 function jobWithoutRecord(context: QueueContext, entry: Entry): Job | null {
   const origin = originOfEntry(context.state, entry);
   if (origin === null) return null;
@@ -75,7 +78,8 @@ export async function listJobs(context: QueueContext, wanted: ListedState, pageC
       const tail = wanted === "ready" && cursor?.kind === "letters" ? cursor.end : (tails?.get(streamId) ?? 0);
       const count = Math.max(1, limit - messages.length, misses);
       const start = Math.max(from, cursor?.position ?? 0);
-      // The entry of a single redriven letter lies beyond the cursor, and must not make the list jump over the backlog.
+      // The candidates are the offsets that the queue holds in memory, followed by the backlog from `start` on. A letter that was redriven
+      // by itself has an entry in the middle of that backlog. It is filtered out here, or `from` would skip the records before it.
       const offsets = Array.from(takenOffsets(state, wanted, streamId, from).take(count)).filter((each) => each < start || start >= tail);
       for (let offset = start; offset < tail && offsets.length < count; offset++) offsets.push(offset);
       if (offsets.length === 0) break;
@@ -103,7 +107,7 @@ export function listEnded({ state }: QueueContext, cursor: string | null, limit:
   return { jobs, next: next === null ? null : String(next), ...(purgedAtMs !== undefined && { purgedAtMs }) };
 }
 
-/** Returns the first of the records, up to the size of a page. One that no longer exists is null. */
+/** Reads the records at these offsets in order, and stops at the size of a page. A record that no longer exists maps to null. */
 export async function readRecords(context: QueueContext, streamId: number, offsets: number[]): Promise<Map<number, StoredRecord | null>> {
   const positions = offsets.map((offset) => ({ streamId, offset }));
   const found = await context.records.load(positions, PAGE_BYTES);
@@ -117,6 +121,7 @@ export async function readRecords(context: QueueContext, streamId: number, offse
   return read;
 }
 
+/** Yields the offsets, from `from` on and in order, of the jobs in the wanted state that the queue has *taken* (read into memory). */
 function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, streamId: number, from: number): Generator<number> {
   const runs = Float64Array.from([
     ...entries.indexes[wanted].runsOf(streamId),
@@ -126,7 +131,9 @@ function* takenOffsets({ entries, blocks }: QueueState, wanted: ListedState, str
   for (const start of runs.sort()) {
     for (offset = Math.max(offset, start); offset < start + RUN_OFFSETS; offset++) {
       const entry = entries.find(streamId, offset);
-      if (wanted === (entry === undefined ? blocks.find(streamId, offset) && "delayed" : SHOWN_STATES[entry.state])) yield offset;
+      if (entry !== undefined) {
+        if (SHOWN_STATES[entry.state] === wanted) yield offset;
+      } else if (wanted === "delayed" && blocks.find(streamId, offset) !== undefined) yield offset;
     }
   }
 }

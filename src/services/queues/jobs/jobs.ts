@@ -1,8 +1,9 @@
 /**
- * Looks up, cancels and retries single jobs, on the queue's coordinator.
+ * Looks up, cancels and retries single jobs, on the queue's coordinator. A job is identified by its *origin*, which is what its reference
+ * encodes: the segment, offset and time of the record that was sent.
  *
- * A job only moves forward: from its record in the source to a dead letter, and after each redrive perhaps to a later one. A letter is
- * appended before the previous record is given up, so a search in that order cannot miss a job that moves meanwhile.
+ * A job only moves forward: from its record in the source to a dead letter, and after each redrive perhaps to a later letter. A letter is
+ * appended before the previous record is settled, so a search in that order cannot miss a job that moves meanwhile.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
@@ -47,22 +48,28 @@ export class Jobs {
     return { state: "done", ended: state.history.find(origin), ...(duplicateOf !== null && { duplicateOf }) };
   }
 
-  /** Call it before `state.originalOf`, which otherwise does not know a duplicate that lies deep in the backlog. */
+  /**
+   * Drops the job now if it duplicates an earlier one. Call this before `state.originalOf`, which knows only the duplicates that have been
+   * dropped, and so would miss one that lies deep in the backlog.
+   */
   dropIfDuplicate(origin: JobOrigin): Promise<void> {
     return this.intake.duplicates.dropIfDuplicate(origin);
   }
 
-  /** Tells for each job whether it can never run again. A dead letter can, unless a dead-letter queue has finished it. */
+  /**
+   * Tells for each job whether it has ended for good. A dead letter has not, since it can be redriven, until a dead-letter queue settles
+   * it.
+   */
   haveEnded(origins: readonly JobOrigin[]): Promise<boolean[]> {
     return mapConcurrently(origins, CONCURRENT_LOOKUPS_MAX, async (origin) => {
       const entry = this.entryInSource(origin);
-      // The record of a job that sleeps is days old, and need not be fetched from the store.
+      // The entry is proof enough. The record of a sleeping job may be days old, and would have to be fetched from the object store.
       if (entry !== undefined && entry.state !== "dead") return false;
       try {
         const found = await this.findLatest(origin);
         return found === null || (await this.#statusOf(found)) === "finished";
       } catch (error) {
-        // Another job has its position now.
+        // The source was restored or created again, and no longer has this job.
         if (isPicoError(error, "not_found")) return true;
         throw error;
       }
@@ -75,13 +82,15 @@ export class Jobs {
     return found === null || ["leased", "finished"].includes(await this.#statusOf(found));
   }
 
-  /** Finds a job that has output and an entry in the source, without a read. Returns null for any other, which `findLatest` then finds. */
+  /** Describes a job from memory, if it was sent with `output` and has an entry in the source. If this returns null, use `findLatest`. */
   summaryOfOutputJob(origin: JobOrigin): JobSummary | null {
     const entry = this.entryInSource(origin);
     return entry?.traits?.hasOutput === true ? summaryOf(this.context, entry) : null;
   }
 
-  /** Returns the job's entry if it has one at the place where it was sent. */
+  /**
+   * Returns the entry of the job's record in the source. A job in the backlog has none yet, and a redriven job's entry is at its letter.
+   */
   entryInSource({ segmentId, offset, timestampMs }: JobOrigin): Entry | undefined {
     const { state } = this.context;
     this.intake.followView();
@@ -91,8 +100,11 @@ export class Jobs {
   }
 
   /**
-   * Returns the job as it was before, or null if it was done. A cancel finds a job done if its result is stored. `endWaits` is called before
-   * a retry ends a snooze. With `retryTag`, a job that has another tag stays as it is.
+   * Cancels or retries a job. Returns the job as it was before, or null if it had ended. A job whose result is stored has succeeded, so a
+   * cancel returns null for it too.
+   *
+   * `endWaits` is called before a retry wakes a snoozed job. With `retryTag`, the job changes only if it still has that tag
+   * (`retry-tag.ts`). The job can change during each await, so the loop starts again if it has.
    */
   async change(
     origin: JobOrigin,
@@ -103,7 +115,8 @@ export class Jobs {
     const { state, clock } = this.context;
     const { appender, taker } = this.deadLetters;
     await enableFeature(this.metadata, "secondQueueRecord", clock);
-    // The change may need a mark at once, before the next write would notice the feature.
+    // Only version 2 of the queue's records can store a mark (see `#mark`). The state would otherwise learn of the feature at its next
+    // write, which is too late for this change.
     state.canStoreVersion2 = true;
     const hasOtherTag = (job: Job): boolean => retryTag !== undefined && retryTagOf(job) !== retryTag;
     for (;;) {
@@ -124,7 +137,7 @@ export class Jobs {
         if (record === null || job.deadAtMs === undefined) throw unavailable(appender.failure ?? "the job's dead letter is being stored");
         return (await taker.takeOne(action === "retry" ? "redrive" : action, streamId, record)) ? job : null;
       }
-      // A report of the result has begun since the look for one.
+      // The worker began to store a result after `learnResults` had looked. Look again, because a stored result wins over a cancel.
       if (action === "cancel" && hasUnknownResult(this.context, state.entries.find(streamId, offset))) continue;
       if (action === "cancel") return this.#cancel({ ...found, job }) ? job : null;
       if (job.state === "delayed") this.#runNow(found);
@@ -154,25 +167,30 @@ export class Jobs {
     }
   }
 
-  /** For a job that the queue has not taken yet. */
+  /**
+   * A job in the backlog has no entry to change. So a *mark* on its offset tells the queue to skip it, or ignore its delay, on reading it.
+   */
   #mark(streamId: number, offset: number, mark: Mark): void {
     const { marks } = this.context.state;
     marks.requireRoom(streamId);
     marks.put([streamId, offset, mark]);
   }
 
-  /** Any job but a stored dead letter is listed. */
+  /** Tells what has become of a dead letter, which a dead-letter queue may have leased or finished. Any other job counts as `listed`. */
   async #statusOf(found: Found): Promise<LetterStatus> {
     return found.job.deadAtMs === undefined ? "listed" : this.deadLetters.reader.statusOf(found);
   }
 
-  /** Finds the job as this queue left it, even if it is a dead letter that the queue does not list. */
+  /**
+   * Finds the job's current record: in the source, or else its latest dead letter. Returns null if the job has ended. It does not ask a
+   * dead-letter queue, so it also finds a letter that such a queue has finished; `#statusOf` tells.
+   */
   async findLatest(origin: JobOrigin): Promise<Found | null> {
     if (origin.timestampMs === TRIMMED_ORIGIN.timestampMs) return null;
     for (let found = await this.#findInSource(origin); ; ) {
       const job = found === null ? null : jobAt(this.context, found);
       if (found !== null && job !== null) return { ...found, job };
-      // A dead letter has no outcome, so a job that has one need not be looked for among them.
+      // The history has only jobs that have ended for good, which a dead letter has not. So this saves a search of the letters.
       if (this.context.state.history.find(origin) !== null) return null;
       const letter = (await this.deadLetters.reader.index.find(origin)) ?? this.#findWithoutLetter(origin);
       if (letter === null || (letter.streamId === found?.streamId && letter.offset === found.offset)) return null;
@@ -180,7 +198,7 @@ export class Jobs {
     }
   }
 
-  /** Returns null if the queue has finished with that record. */
+  /** Reads the job's record in the source. Returns null if the queue has settled it, and throws `not_found` if there is no such job. */
   async #findInSource(origin: JobOrigin): Promise<Located | null> {
     const { state, cluster } = this.context;
     const { segmentId, offset, timestampMs } = origin;
@@ -195,7 +213,8 @@ export class Jobs {
     const record = offset < tail ? (await readRecords(this.context, streamId, [offset])).get(offset) : undefined;
     if (record === null) return state.entries.find(streamId, offset)?.sentAtMs === timestampMs ? { streamId, offset, record } : null;
     if (record?.timestampMs === timestampMs) return { streamId, offset, record };
-    // Another job has the position now. A range of purged offsets cannot tell the two apart, but a row of the history can.
+    // The offset is empty or holds another job, as after a restore. A row of the history still proves that this job existed, since it has
+    // the job's time. `purged` does not, because a purge is remembered only as a range of offsets.
     const outcome = state.history.find(origin)?.outcome;
     if (outcome !== undefined && outcome !== "purged") return null;
     throw new PicoError("not_found", "the queue has no job with this reference; its source may have been created again or restored");

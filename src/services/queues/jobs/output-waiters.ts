@@ -1,8 +1,13 @@
-/** The reads that wait for news of a job's output. They use no `AbortController`, because each abort builds an error with a stack trace. */
+/**
+ * The long polls that wait for a change in a job's output. They use no `AbortController`, because each abort builds a costly stack trace.
+ */
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { EventText } from "../output-streams.ts";
 
-/** Every event of a stream that has just been closed, or null if the reader has to look for itself. */
+/**
+ * What a waiter is woken with. If one append wrote the whole output, as for a short job, these are its events, which saves the reader a
+ * read. Otherwise it is null, and the reader must read the stream.
+ */
 export type WholeOutput = readonly EventText[] | null;
 
 export class OutputWaiters {
@@ -22,7 +27,7 @@ export class OutputWaiters {
     return waiter;
   }
 
-  /** The stream or its job may have changed. */
+  /** Wakes the readers of this output stream, because the stream or its job may have changed. */
   wake(name: string, whole: WholeOutput = null): void {
     for (const waiter of this.#waiters.get(name) ?? []) waiter.wake(whole);
   }

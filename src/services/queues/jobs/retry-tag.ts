@@ -1,18 +1,21 @@
-/** The tag that makes a retry conditional, so that a repeated request cannot end a later wait or redrive a later death. Pure. */
+/**
+ * A *retry tag* makes the retry of a job conditional, as an ETag does. A client looks the job up, and sends its tag with the retry. If that
+ * request is repeated after the job has run and is delayed or dead again, the tag no longer matches, and nothing happens. Pure.
+ */
 import type { Job } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
 
-/** Shown for a job that is ready or leased. It matches no job, so a retry with it cannot end a wait that begins meanwhile. */
+/** The tag that a lookup shows for a ready or leased job. It never matches, so a retry with it cannot end a delay that begins later. */
 export const TAG_WITHOUT_EFFECT = "none";
 
 /**
- * Identifies one delay or one death of a job, and is the same on every coordinator. A delivery lies between any two delays, so its receipt
- * tells them apart. Returns null if a retry would do nothing, or if the dead letter is not stored yet.
+ * Returns a tag that identifies the job's current delay or dead letter, and survives a failover. A job is delivered between any two of its
+ * delays, so its latest receipt tells them apart. Returns null if a retry would do nothing, or if the dead letter is not stored yet.
  */
 export function retryTagOf({ state, receipt = "", deadAtMs }: Job): string | null {
   if (state === "dead") return deadAtMs === undefined ? null : `dead-${deadAtMs.toString(36)}`;
   if (state !== "delayed") return null;
   const hasBeenDelivered = (parseReceipt(receipt)?.leaseId ?? 0) !== 0;
-  // The receipt itself must not be shown.
+  // The tag has only a hash of the receipt, because the receipt would let the viewer settle the job.
   return `delayed-${hasBeenDelivered ? Bun.hash.crc32(receipt).toString(36) : "0"}`;
 }

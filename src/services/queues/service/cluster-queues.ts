@@ -38,7 +38,7 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   const orphanedSteps = new OrphanedSteps(deps);
   const scheduled = { name: "schedules", streamPrefix: queueStreamName(""), listener: "pico", isWanted: hasSchedules } as const;
   const loader: EagerLoader = new EagerLoader(deps, host, { ...scheduled, afterRound: () => orphanedSteps.deleteSome() });
-  // Receives that wait must also watch a new partition.
+  // If a source gains a partition or segment, wake its queues, so that their waiting receives watch the new stream too.
   onOwnershipEvent(deps.metadata, (event) => {
     if (event.type !== "layout_changed") return;
     for (const { streamId } of queuesOf(deps.metadata.view, event.name)) deps.clock.soon(() => host.running.get(streamId)?.react());
@@ -49,7 +49,8 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     if (coordinator.log.streamId !== streamId) throw changed(name);
     return coordinator;
   });
-  // Lists and metrics describe many queues, and must not wait for one of them.
+  // A *held* call waits for the failover if the coordinator's node is down. `describe` and `info` are not held, because lists and metrics
+  // ask many queues, and must not wait for one of them.
   const defineHeld: typeof define = (method, handle) => withHold(deps.holds, define(method, handle));
   const queues: OtherQueues = {
     info: define("info", (queue) => queue.info()),

@@ -50,6 +50,9 @@ import type {
   StepRequest,
 } from "../queue-service.ts";
 
+/** For `withJobs`: the call does not need the queue to read ahead in its source first, which is what drops duplicates. */
+const NO_LOOK_AHEAD = false;
+
 export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Clock) {
   return {
     list: define("listJobs", (queue, values: [ListedState, string | null, number]) =>
@@ -58,7 +61,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
     listEnded: define("listEndedJobs", (queue, values: [string | null, number]) =>
       queue.withJobs(async (context) => listEnded(context, ...values)),
     ),
-    // An older node calls this without `withEnd`, and responds to it with null for a job that is done.
+    // Older nodes know only null for a job that is done. As callers they omit `withEnd`, and as coordinators they ignore it.
     find: define("findJob", (queue, [origin, withEnd]: [JobOrigin, boolean?]) =>
       queue.withJobs(async (): Promise<FoundJob | null> => {
         const job = await queue.jobs.find(origin);
@@ -75,13 +78,14 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
         return { changed: job !== null && retryTagOf(job) === tag, previousState: job?.state ?? "done" };
       }),
     ),
-    followed: define("followedJobs", (queue) => queue.withJobs(async ({ state }) => unsettledFollowedJobs(state), false)),
+    followed: define("followedJobs", (queue) => queue.withJobs(async ({ state }) => unsettledFollowedJobs(state), NO_LOOK_AHEAD)),
     open: define("openOutput", (queue, [origin]: [JobOrigin]) => queue.withJobs(() => queue.outputs.open(origin))),
-    // Users' values travel as text, which keeps their digits. Besides, a member named `record` has a meaning between nodes.
+    // The report travels as JSON text. Parsing it would round large numbers, and the encoding of calls between nodes would mistake a user's
+    // member named `record` for a stream record.
     write: define("writeOutput", (queue, [origin, report]: [JobOrigin, string]) =>
-      queue.withJobs(() => queue.outputs.write(origin, decodeReport(report)), false),
+      queue.withJobs(() => queue.outputs.write(origin, decodeReport(report)), NO_LOOK_AHEAD),
     ),
-    // An older node neither sends nor reads `lengthMax`.
+    // A page above `lengthMax` is replaced by a placeholder (see `readOutput`). Older nodes neither send nor obey that limit.
     read: define("readOutput", (queue, [origin, from, waitMs, lengthMax]: [JobOrigin, number | null, number, number?], signal) => {
       const mayBeDuplicate = queue.jobs.summaryOfOutputJob(origin) === null;
       return queue.withJobs(async () => {
@@ -91,17 +95,19 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
     }),
     /** The large pages that this node is fetching, or has just fetched. The result is null if the queue is gone. */
     largePages: new SharedCalls<DecodedPage | null>(clock, (page) => page !== null),
-    // These look ahead themselves, and only if their job has no entry.
+    // The calls about steps skip the look-ahead in the source. `StepOwners.find` does it if it is needed, which is if the job has no entry.
     exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest, number?]) =>
-      queue.withJobs(() => queue.steps.exchange(...values), false),
+      queue.withJobs(() => queue.steps.exchange(...values), NO_LOOK_AHEAD),
     ),
     exchangeStepBatch: define("exchangeStepBatch", (queue, [requests]: [(readonly [JobOrigin, StepRequest])[]]) =>
-      queue.withJobs(() => queue.steps.exchangeBatch(requests), false),
+      queue.withJobs(() => queue.steps.exchangeBatch(requests), NO_LOOK_AHEAD),
     ),
     listSteps: define("listSteps", (queue, values: [JobOrigin, number, number?]) =>
-      queue.withJobs(() => queue.steps.list(...values), false),
+      queue.withJobs(() => queue.steps.list(...values), NO_LOOK_AHEAD),
     ),
-    signal: define("signalJob", (queue, values: [JobOrigin, string, string]) => queue.withJobs(() => queue.steps.signal(...values), false)),
+    signal: define("signalJob", (queue, values: [JobOrigin, string, string]) =>
+      queue.withJobs(() => queue.steps.signal(...values), NO_LOOK_AHEAD),
+    ),
   };
 }
 
@@ -163,8 +169,9 @@ export class QueueJobs implements JobService {
   }
 
   /**
-   * The response budget can reject a page only once it is built. So a large page takes a second call, which all of its readers on this
-   * node share. They cannot share the first, because each has its own wait.
+   * Reads a page of a job's output. A large result wakes all of its readers at once, and a copy for each could exhaust the memory before
+   * the response budget rejects any. So each reader waits in a call of its own, which returns only a small page or a placeholder. The
+   * readers on this node then share a second call, which fetches the large page.
    */
   async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string> {
     await this.#checkOutput(ref, "view", ["view"]);
@@ -213,7 +220,9 @@ export class QueueJobs implements JobService {
     return this.#call("send", this.calls.signal, [this.#parse(ref), name, value]);
   }
 
-  /** An older node could be given the queue, and would neither wake its jobs nor delete their steps. */
+  /**
+   * Throws unless all nodes support steps. An older node could become the coordinator, and would neither wake jobs nor delete their steps.
+   */
   async #enableSteps(action: QueueAction): Promise<void> {
     await this.findQueue(action);
     await enableFeature(this.deps.metadata, "steps", this.deps.clock);

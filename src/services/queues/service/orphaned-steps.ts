@@ -1,6 +1,8 @@
 /**
- * Deletes the steps that deleted queues have left. They go after their queue, because a job must never run without its steps, and a crash may
- * come between the two. So each node looks for them in its view: when it starts, when another node ends, and when a queue is deleted.
+ * Deletes the *orphans*: the step streams of queues that have been deleted.
+ *
+ * A queue is deleted before its steps, because a job must never run without them. A crash can come between the two, so the request cannot
+ * be relied on to finish. Instead each node searches its view when it starts, when the set of nodes changes, and when a queue is deleted.
  */
 
 import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
@@ -12,9 +14,9 @@ import type { CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { queueStreamName } from "../queue-service.ts";
 import { parseStepStreamName, STEP_STREAM_PREFIX, stepStreamPrefix } from "../steps/step-format.ts";
 
-/** Keeps a round short, since its loop also loads the queues that have schedules. */
+/** The most streams that one round deletes. The same background loop loads the queues that have schedules, and must not be held up. */
 const ROUND_STREAMS_MAX = 2000;
-/** Sorts after every digit, and so after every stream with the preceding prefix. */
+/** A queue's prefix is followed by a digit, and ":" sorts after every digit. So listing after `prefix + ":"` skips to the next queue. */
 const AFTER_DIGITS = ":";
 
 export class OrphanedSteps {
@@ -26,7 +28,7 @@ export class OrphanedSteps {
     });
   }
 
-  /** Deletes some of those that this node owns, or that have no owner. The search is repeated until it finds none on any node. */
+  /** Deletes some orphans that this node owns, or that have no owner. Later rounds search again, until no node has any left. */
   async deleteSome(): Promise<void> {
     if (!this.#isSearchDue) return;
     const { metadata, cluster } = this.deps;
@@ -36,7 +38,7 @@ export class OrphanedSteps {
     await mapConcurrently(own, COMMANDS_PER_BATCH_MAX, ({ streamId }) => cluster.deleteById(streamId));
   }
 
-  /** Looks at one stream of each queue that has any. */
+  /** Returns orphans, up to the limit of a round. For a queue that still exists, it looks at one stream and skips the rest. */
   #find(): StreamEntry[] {
     const { view } = this.deps.metadata;
     const orphans: StreamEntry[] = [];

@@ -20,7 +20,7 @@ export async function endOutputs({ cluster }: CleanupDeps, names: readonly strin
   });
 }
 
-/** Concurrent deletes share a write to the database. */
+/** Deletes the streams concurrently, so that the deletes share a write to the database. */
 export async function deleteOutputs({ cluster }: CleanupDeps, outputs: readonly OutputStream[]): Promise<void> {
   await mapConcurrently(outputs, COMMANDS_PER_BATCH_MAX, ({ name }) => cluster.delete(name));
 }

@@ -27,7 +27,7 @@ interface Output {
   readonly origin: JobOrigin;
 }
 
-/** Whether the stream is the output of a job whose queue still exists, and can be asked. An older coordinator does not know the call. */
+/** Whether the stream is a job's output whose queue must be asked before it expires. False while any node is too old to know that call. */
 export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): boolean {
   const output = settings.ttlSeconds === OUTPUT_TTL_SECONDS ? parseOutputName(name) : null;
   const queue = output === null ? null : liveEntry(view, output.queueId);
@@ -35,7 +35,7 @@ export function isOutputOfQueue(view: View, { name, settings }: StreamEntry): bo
   return name === outputName(sourceOfQueue(queue), output.queueId, output.origin) && hasFeature(view, "outputExpiry");
 }
 
-/** Makes one call for each queue. Never rejects. */
+/** Asks each queue, in one call, which of these outputs may expire. The result is by stream id, and omits a queue whose call has failed. */
 export async function askQueuesForConsent(
   { log, onFatal }: ExpiryDeps,
   haveJobsEnded: HaveJobsEnded,

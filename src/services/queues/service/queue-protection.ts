@@ -1,4 +1,4 @@
-/** A queue's setting `protected`. It is not stored with the queue: it is that of the queue's source. */
+/** Implements a queue's setting `protected`. The queue does not store it, but reads and changes the setting of its source. */
 import { PicoError } from "../../../lib/errors.ts";
 import { requireFeature } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
@@ -16,7 +16,7 @@ export class QueueProtection {
     return isProtectedName(this.deps.metadata.view, source);
   }
 
-  /** Throws `protected` if the queue is. `refused` completes the phrase "it cannot". */
+  /** Throws `protected` if the queue is protected. `refused` completes the phrase "it cannot", as in "be purged". */
   checkQueue(queue: string, source: string, refused: string): void {
     if (this.isOn(source)) throw protectedQueueError(queue, refused);
   }
@@ -26,7 +26,10 @@ export class QueueProtection {
     if (this.isOn(name)) throw protectedError(name, refused);
   }
 
-  /** A queue that already trims its source goes on, but one that begins to would remove the records that the setting protects. */
+  /**
+   * Throws if a queue would begin to trim a protected source, unless the same request removes the protection (`wanted` is false). A queue
+   * that was trimming before its source was protected may go on.
+   */
   checkNewTrimming(source: string, wanted: boolean | undefined): void {
     if (wanted !== false) this.checkStream(source, "get a queue that trims it");
   }

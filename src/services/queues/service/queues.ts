@@ -89,7 +89,7 @@ export class Queues implements QueueService {
     this.access.checkName(queue, "consume");
     await refreshView(this.deps.metadata);
     const isNew = this.#entryOf(queue) === null && (await this.#createStream(queue, input, updates));
-    // A queue must get its source even if the client leaves now.
+    // These calls ignore a disconnect of the client, because a queue that has been created must also get its source.
     const detached = new Queues(this.deps, this.calls, this.access);
     let info = await (isNew ? detached : this).#call(queue, "consume", this.calls.info, []);
     // A queue that an older version created lacks the later settings.
@@ -99,7 +99,8 @@ export class Queues implements QueueService {
     if (isChanged) info = await this.#updateStored(queue, input);
     if (!isNew) checkSameSettings(queue, info.settings, input);
     const hasBegunTrimming = info.settings.trim && (isNew ? !info.hasCreatedSource : !current.trim);
-    // The source comes second, so that a create that is repeated after a crash still knows that the source is the queue's own.
+    // The source is created after the queue, which stores `hasCreatedSource`. In the other order, a create that is repeated after a crash
+    // would take the source for someone else's, and never trim or delete it.
     const { source } = info.settings;
     if (!cluster.exists(source)) this.access.require("create", source);
     const sourceId = await cluster.ensure(source);
@@ -162,7 +163,7 @@ export class Queues implements QueueService {
     return { ...done.result, hasBegunTrimming };
   }
 
-  /** An older coordinator would store these settings, and ignore them. */
+  /** Throws unless all nodes support the settings in the input. An older coordinator would store them, but not obey them. */
   async #enableSettings(input: QueueSettingsInput): Promise<void> {
     const { metadata, clock } = this.deps;
     if (hasLimits(input)) await enableFeature(metadata, "queueLimits", clock);
@@ -228,7 +229,7 @@ export class Queues implements QueueService {
     try {
       return await this.#call(queue, "consume", this.calls.receive, [request], signal);
     } catch (error) {
-      // The abort has closed the connection to the coordinator.
+      // The abort has cut off the call to the coordinator. The call settled nothing, so there is no unknown outcome to report.
       if (signal.aborted && request.settle === undefined && isPicoError(error, "unknown_outcome")) return { messages: [], stale: [] };
       throw error;
     }
@@ -239,7 +240,7 @@ export class Queues implements QueueService {
     return this.#call(queue, "consume", this.calls.settle, [settlement]);
   }
 
-  /** An older coordinator would ignore the list, and report that it had worked. */
+  /** Throws unless all nodes support snoozes. An older coordinator would ignore `Settlement.snooze`, and still report success. */
   async #enableSnoozing(queue: string): Promise<void> {
     await this.#find(queue, "consume");
     await enableFeature(this.deps.metadata, "thirdQueueRecord", this.deps.clock);
@@ -279,7 +280,8 @@ export class Queues implements QueueService {
     for (const name of owned) this.#protection.checkStream(name, "be deleted with its queue");
     const followed = await this.#followedOutputs(queue, source, streamId);
     requireClient(this.clientGone);
-    // The streams come first, so that a delete that is repeated after a crash still finds them. The source may then be gone already.
+    // The queue is deleted after its streams, because only the queue knows which streams it owns. A delete that is repeated after a crash
+    // can then finish the work, and may find the source gone already.
     const removesOutput = owned.includes(source) || (!keepsSource && !cluster.exists(source));
     if (removesOutput) {
       const outputs = listOutputs(metadata.view, source, owned.includes(source) ? null : streamId);
@@ -295,7 +297,7 @@ export class Queues implements QueueService {
     } catch (error) {
       if (!isPicoError(error) || this.#entryOf(queue)?.streamId === streamId) throw error;
     }
-    // If the source stays, it is only now certain that these jobs will never run.
+    // If the source is kept, jobs can run until the queue itself is deleted. So their readers are told only now.
     if (!removesOutput) await endOutputs(this.deps, [...followed]);
   }
 
@@ -352,7 +354,7 @@ export class Queues implements QueueService {
     values: NoInfer<Values>,
     signal?: AbortSignal,
   ): Promise<Result> {
-    // A queue that turns out to be gone may have been created again.
+    // Null means that the queue with this id has been deleted. Look the name up again, which finds a new queue or throws `not_found`.
     for (;;) {
       const done = await call((await this.#find(queue, action)).streamId, values, signal, this.clientGone);
       if (done !== null) return done.result;
@@ -364,7 +366,7 @@ function hasSnoozes(settlement: Settlement | undefined): boolean {
   return settlement?.snooze !== undefined && settlement.snooze.length > 0;
 }
 
-/** A queue whose state cannot be read must still be deletable. Nothing then shows that its streams are its own, so they stay. */
+/** Returns an empty list if the queue's state is corrupt, so that the queue can still be deleted. Its streams are then kept. */
 async function noneIfCorrupt<Item>(items: Promise<readonly Item[]>): Promise<readonly Item[]> {
   try {
     return await items;

@@ -1,10 +1,10 @@
 /**
- * Tells a queue that records of its source or of its dead letters are gone, if that cannot wait until it is next used. A queue without
- * workers is not in memory.
+ * Tells a queue when a trim or a delete has removed records of its source or of its dead letters. A queue without workers is not in memory,
+ * and would notice only when it is next used. That is too late in three cases:
  *
- * - If any of its jobs has an output stream, a page would otherwise wait for a job that is gone.
- * - If any has steps, those would stay.
- * - If its dead letters are deleted, it must stop counting them before a new stream takes their name.
+ * - A job has an output stream. A browser that follows it would keep waiting for a job that is gone.
+ * - A job has steps, which would never be deleted.
+ * - The stream of dead letters is deleted. The queue must stop counting them before a new stream takes that name.
  */
 
 import { sameRegistration } from "../../../domain/identity/registration.ts";
@@ -24,10 +24,10 @@ type RemovalDeps = Pick<CoordinatorDeps, "metadata" | "clock" | "log" | "onFatal
 
 export function followRemovals({ metadata, clock, log, onFatal }: RemovalDeps, followSource: OwnerCall<[], void>): void {
   const { view } = metadata;
-  /** The ids of the queues that are about to be told. One row of the log may trim a thousand partitions. */
+  /** The ids of the queues that are about to be told. One command may trim a thousand partitions, and their queue is told only once. */
   const due = new Set<number>();
 
-  /** Every node sees the event. The queue's owner acts on it, and all do if it has none. */
+  /** Every node sees the event, but only the queue's owner acts on it. If the queue has no owner, every node does. */
   const isResponsibleFor = (queue: StreamEntry): boolean => {
     const owner = view.ownerOf(queue)?.owner;
     return owner === undefined || sameRegistration(owner.name, metadata.registration);
@@ -65,7 +65,10 @@ function hasOutputOrSteps(view: View, queue: StreamEntry): boolean {
   );
 }
 
-/** A delete of a source is among the changes of a layout. Only the deleted entry names the queues that have sent dead letters to it. */
+/**
+ * Returns the queues that may have lost records by this event. The delete of a source arrives as `layout_changed`. The delete of a stream
+ * of dead letters arrives as `stream_changed`, and the stream's previous entry lists the queues that have appended to it.
+ */
 function affectedQueues(view: View, event: OwnershipEvent): readonly StreamEntry[] {
   const sendersOf = (stream: StreamEntry): StreamEntry[] => letterSendersOf(stream).flatMap((queueId) => liveEntry(view, queueId) ?? []);
   if (event.type === "layout_changed") return queuesOf(view, event.name);

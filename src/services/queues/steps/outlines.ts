@@ -1,17 +1,20 @@
-/** A cache of what the records of recently used jobs say about their waits. Records never change, so none has to be read twice for that. Pure. */
+/**
+ * Caches the *outlines* of recently used jobs. An outline says which sleeps and waits of a job have started and ended. Without it, each
+ * signal or lookup would read all of the job's steps. Records never change, so an outline is only ever extended. Pure.
+ */
 import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { StoredStep } from "./step-format.ts";
 import { Waits } from "./waits.ts";
 
-/** For one queue. Each job counts as one, and so does each start and each end of a wait. */
+/** The capacity of one queue's cache. An outline weighs 1, plus 1 for each start and each end of a wait. */
 const WEIGHT_MAX = 10_000;
 
-/** What a job's records before `next` say, without their values. */
+/** The waits in a job's step records before the offset `next`. */
 export class Outline {
   readonly waits = new Waits();
   next = 0;
 
-  /** Takes all records from `from` to `next`, by their offsets. It ignores them if it lacks earlier ones. */
+  /** Adds the records from `from` to `next`, which `steps` has by offset. Does nothing if that would leave a gap, or add nothing new. */
   extend(from: number, next: number, steps: ReadonlyMap<number, StoredStep>): void {
     if (from > this.next || next <= this.next) return;
     for (const [offset, step] of steps) this.waits.add(step, offset);

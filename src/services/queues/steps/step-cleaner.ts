@@ -1,14 +1,17 @@
 /**
- * Deletes the steps of the jobs that can no longer run, during the queue's upkeep. It never opens a stream of steps to decide that.
+ * Deletes the step streams of the jobs that can no longer run, during the queue's periodic upkeep. It decides that from the streams' names,
+ * without opening them.
  *
- * Most ends name their job. The others do not: a purge of the backlog, a trim of the dead letters, or any end just before a crash. These
- * call for a *sweep*, which looks for the job of each stream. A job moves from an entry to a dead letter, from there to a copy in the source,
- * and then to an entry again. Each is stored before the previous one is given up, so the sweep looks in that order:
+ * Usually the queue knows which job has ended, and notes it in `state.stepEnds`. It does not know after a purge of the backlog, a trim of
+ * the dead letters, or a crash. Then a *sweep* searches for the job of each stream. A stream is *doubted* until its job is found.
  *
- * 1. It doubts each stream whose job has no entry.
- * 2. It clears those whose job is a dead letter.
- * 3. It waits until the queue has taken all that the source has by then, which may be long if there is a backlog.
- * 4. It clears those whose job has an entry now. A job that has died meanwhile has cleared itself (`StepEnds.keep`).
+ * A job can move during the sweep: from an entry to a dead letter, by a redrive to a copy in the source, and then to an entry again. Each
+ * form is stored before the previous one is removed, so a search in the same order cannot miss it:
+ *
+ * 1. Doubt each stream whose job has no entry.
+ * 2. Keep those whose job is a dead letter.
+ * 3. Wait until the queue has read the source up to its present tail, which may take long if there is a backlog.
+ * 4. Keep those whose job has an entry now, and delete the rest. A job that has died meanwhile was kept then, by `StepEnds.keep`.
  */
 
 import { COMMANDS_PER_BATCH_MAX } from "../../../domain/limits.ts";
@@ -34,9 +37,11 @@ interface StepCleanerDeps {
 
 export class StepCleaner {
   isBusy = false;
-  /** The tails for which a sweep waits in its third phase. */
+  /** The tails of the source that the queue must reach in phase 3. Null if no sweep is waiting. */
   #awaitedTails: Tails | null = null;
-  /** What `#lettersVersion` was at the last upkeep. It is null at first, because a new coordinator has not seen the earlier ends. */
+  /**
+   * `#lettersVersion` at the last upkeep. It starts as null, so that a new coordinator sweeps once for the jobs that ended before it began.
+   */
   #seenLetters: string | null = null;
 
   constructor(
@@ -115,7 +120,7 @@ export class StepCleaner {
     }
   }
 
-  /** The returned function tells whether a job has an entry, or a bit in a delayed block, at the place where it was sent. */
+  /** Returns a function that tells whether the queue holds a job's record of the source in memory, as an entry or as a delayed job. */
   #takenInSource(): (origin: JobOrigin) => boolean {
     const { state, view } = this.context;
     const streamIds = new Map(streamsOf(view, state.config.settings.source).map((each) => [each.segment?.segmentId ?? 0, each.streamId]));
@@ -123,12 +128,12 @@ export class StepCleaner {
       const streamId = streamIds.get(segmentId);
       if (streamId === undefined) return false;
       const sentAtMs = state.entries.find(streamId, offset)?.sentAtMs;
-      // An entry that an older release has stored has no time.
+      // An entry that an older release stored has 0 for its time. It may be this job, so its steps are kept.
       return sentAtMs === timestampMs || sentAtMs === 0 || state.blocks.find(streamId, offset) !== undefined;
     };
   }
 
-  /** Changes whenever dead letters may have left, whether by a trim, a delete, a purge or a redrive. */
+  /** A fingerprint that changes whenever a trim, a delete, a purge or a redrive may have removed dead letters. A change starts a sweep. */
   get #lettersVersion(): string {
     const { state, view, ledger } = this.context;
     const current = streamsOf(view, state.config.settings.deadLetters).map(({ streamId }) => streamId);
@@ -137,13 +142,13 @@ export class StepCleaner {
     return [...current, ...known, lastAppendedTo].map((id) => `${id} ${ledger.firstOffset(id)} ${state.marks.of(id)?.size ?? 0}`).join();
   }
 
-  /** Concurrent deletes share a write to the database. */
+  /** Deletes the step streams of these jobs. The deletes run concurrently, so that they share a write to the database. */
   async #delete(jobs: readonly JobOrigin[]): Promise<void> {
     const { store, ended } = this.context;
     const { streams } = this.deps;
     const names = jobs.map((first) => streams.nameOf(first)).filter((name) => streams.mayExistSoon(name));
     if (names.length === 0) return;
-    // A job whose end is not durable may run again.
+    // Make the ends of these jobs durable first. Otherwise a crash could bring a job back without its steps.
     await store();
     await mapConcurrently(names, COMMANDS_PER_BATCH_MAX, async (name) => {
       if (!ended.aborted) await streams.inTurn(name, () => streams.delete(name));

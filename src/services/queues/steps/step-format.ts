@@ -10,9 +10,10 @@
  *   {"type":"signal","name":"approval","value":true}    ends the wait of that name, even one that starts later
  *   {"type":"elapsed","name":"cool off"}                ends it without a value
  *
- * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"`. A node of 0.6.0 ignores them.
+ * A worker's record may end with the marks `"seen":3` and `"outer":"<name>"` (see `StepMarks`). A node of 0.6.0 ignores them.
  *
- * The first value, the first start and the first end of a name count. Values stay JSON text, because parsing them would round their numbers.
+ * If a name has several values, several starts or several ends, only the first of each counts.
+ * Values stay JSON text, because parsing them would round their numbers.
  */
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { utf8Decoder, utf8Encoder } from "../../../lib/bytes.ts";

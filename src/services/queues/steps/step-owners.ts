@@ -1,8 +1,10 @@
 /**
- * Finds the job whose steps a reference means, if that job can still run.
+ * Resolves a reference to the job that owns the steps, if that job can still run.
  *
- * A sender keeps the reference that it got, and a child job keeps the one that its parent had. So the reference of a duplicate leads to the
- * earlier job, and the first reference of a job that a redrive has moved leads to its copy.
+ * A reference can outlive its record, because senders and child jobs keep it to send signals later. So two indirections are followed:
+ *
+ * - The reference of a job that was dropped as a duplicate leads to the original job.
+ * - A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. The job's first reference leads to that copy.
  */
 import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
@@ -38,7 +40,7 @@ export class StepOwners {
   async find(origin: JobOrigin): Promise<StepOwner | null> {
     const { jobs, intake } = this.deps;
     const entry = jobs.entryInSource(origin);
-    // The record of a job that sleeps may be days old, and need not be fetched from the store.
+    // The entry of a waiting job has all that is needed. Its record may be days old, and would have to be fetched from the object store.
     if (entry?.traits?.wait !== undefined && entry.state !== "dead") return this.ofEntry(entry);
     if (entry === undefined) {
       await intake.lookAhead();
@@ -52,7 +54,7 @@ export class StepOwners {
       if (original !== null) return this.find(original);
       if (state.history.find(origin) !== null) return null;
     }
-    // The letter of a job that is being moved is still there while its copy may already run.
+    // Prefer a copy to the dead letter. A move appends the copy before it removes the letter, so the copy may already be running.
     return (await this.#findCopy(origin)) ?? this.#unlessFinished(found);
   }
 
@@ -79,7 +81,10 @@ export class StepOwners {
     return found === null || isFinished ? null : this.#ofFound(found);
   }
 
-  /** A copy goes from the backlog to an entry, from there to a dead letter, and after another move to the backlog again. */
+  /**
+   * Finds the copy of a moved job, among the entries and then among the dead letters. The backlog is not searched: if the job still has
+   * steps and there is a backlog, the copy is assumed to be there. The entries are searched twice, since the queue reads on meanwhile.
+   */
   async #findCopy(first: JobOrigin): Promise<StepOwner | null> {
     const { state, cluster } = this.context;
     const { intake, streams } = this.deps;

@@ -1,8 +1,10 @@
 /**
- * Reads and writes the streams of one queue's steps.
+ * Reads and writes the hidden streams that hold the steps of one queue's jobs.
  *
- * Everything that is done to one job's stream takes turns. So a signal cannot come between a worker's read and what the queue notes about
- * that read, and a request that is in flight cannot create a stream again after the end of its job has deleted it.
+ * The operations on one job's stream run one at a time, each in its *turn* (`inTurn`). This prevents two races:
+ *
+ * - A signal arrives after a worker's request has read the open waits, but before it notes them on the entry, which is then out of date.
+ * - A request that is in flight creates the stream again after the end of its job has deleted it.
  */
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -15,7 +17,7 @@ import { fromStepRecord, type StoredStep, stepStreamName, stepStreamPrefix, toSt
 
 /** A page ends once it has this size. */
 const PAGE_BYTES = 4 * MIB;
-/** One read from a stream. Many jobs may be woken together, and each holds that much in several forms. */
+/** The size of one read. It is small because many jobs may wake together, and each holds what it reads as bytes and as text. */
 const READ_BYTES = 256 * KIB;
 
 interface ReadSteps {
@@ -119,11 +121,13 @@ export class StepStreams {
     return (await this.#read(name, offset, offset + 1, READ_BYTES)).steps.get(offset);
   }
 
-  /** Reads only the records that the cached outline lacks. A job may have a gigabyte of steps, so they are never all in memory. */
+  /**
+   * Returns the job's current outline. It reads the records that the cache lacks in small parts, since a job may have a gigabyte of steps.
+   */
   async outlineOf(name: string): Promise<Outline> {
     const tail = await this.tailOf(name);
     const known = this.#knownOutline(name);
-    // A restore may have lost records.
+    // An outline that goes beyond the tail describes records that a restore has lost, so it is built again.
     const outline = known.next <= tail ? known : new Outline();
     while (outline.next < tail) {
       const from = outline.next;

@@ -2,7 +2,8 @@
  * Serves the steps and signals of a queue's jobs, on its coordinator.
  *
  * Invariants:
- * - Every append names the tail that its writer has seen. So all writers agree on which record of a name is the first.
+ * - An append succeeds only if its writer has seen all earlier records. So if a signal races with its wait's timeout, or two workers run
+ *   the same step, all agree on which came first.
  * - A signal is stored before its job is woken, and the wake is durable before the signal is acknowledged. A sender that gets no
  *   response repeats the signal, which wakes the job again.
  * - A worker is told `running` only if its lease is current after its step has been stored.
@@ -22,7 +23,7 @@ import type { StepOwner, StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
 import { noteWaits, shownWait, Waits, wake } from "./waits.ts";
 
-/** A lookup goes without a job's waits after this long, because it must also work while the store or the database is down. */
+/** How long a lookup waits for a job's steps. It then responds without the list of waits, so that it works while the store is down. */
 const LOOKUP_WAIT_MS = 5000;
 
 export class Steps {
@@ -40,22 +41,24 @@ export class Steps {
     const result = await this.#withJob(origin, find, async (name) => {
       const isStored = step !== null && (await this.#store(name, receipt, step, from));
       const page = isStored ? { steps: [], next: from + 1, more: false } : await this.streams.readPage(name, from, formatStep, pageBytes);
-      // A job must not begin its first step while the database or the disk could not take its value.
+      // A worker reads the steps before it runs the first one. Creating the stream now makes an outage of the database or a full disk fail
+      // that read, instead of the write after the step has had its effect.
       if (step === null && this.#leasedEntry(receipt) !== null) await this.streams.create(name);
-      // A poll that finds nothing new changes no wait. The request that gave the worker its last record has noted them.
+      // Update the wait on the job's entry only if this request has stored a wait's record, or has read new records up to the tail. After
+      // an empty poll the entry is already up to date.
       const mayShowWaits = isStored ? step.type !== "step" : !page.more && page.next > from;
       if (mayShowWaits) this.#noteWaits(this.#entryOf(receipt), (await this.streams.outlineOf(name)).waits);
-      // A restore has lost records that the worker has seen. It must start again from those that are left.
+      // If the tail is before `from`, a restore has lost records that the worker has seen. `stale` makes it give up this delivery.
       const isRunning = page.next >= from && this.#leasedEntry(receipt) !== null;
       return { status: isRunning ? "running" : "stale", stored: isStored, ...page } as const;
     });
     const ofEndedJob = { status: "stale", stored: false, steps: [], next: from, more: false } as const;
-    // The worker's next request may reach any node, and one of 0.6.0 would refuse it for its marks.
+    // Invite the worker to send `StepMarks` only once all nodes know them. Its next request may reach any node, and 0.6.0 rejects them.
     const takesMarks = hasFeature(this.context.view, "stepMarks");
     return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()), ...(takesMarks && { takesMarks }) };
   }
 
-  /** One job's failure or size must not affect the others, so its response is null then. */
+  /** Runs `exchange` for many jobs. A response that fails or is large becomes null, and the worker then repeats that request by itself. */
   async exchangeBatch(requests: readonly (readonly [JobOrigin, StepRequest])[]): Promise<(StepExchange | null)[]> {
     const exchange = async (origin: JobOrigin, request: StepRequest): Promise<StepExchange | null> => {
       try {
@@ -67,7 +70,7 @@ export class Steps {
       }
     };
     const responses = await Promise.all(requests.map(([origin, request]) => exchange(origin, request)));
-    // A job may have been cancelled while the batch waited for another.
+    // Check the leases again, because one job may have been cancelled while the batch waited for another.
     return responses.map((response, at) => {
       const receipt = parseReceipt(requests[at]?.[1].receipt ?? "");
       return response === null || (receipt !== null && this.#leasedEntry(receipt) !== null) ? response : { ...response, status: "stale" };
@@ -80,7 +83,7 @@ export class Steps {
     return this.streams.readPage(this.streams.nameOf(owner.first), from, formatStepWithoutMarks, pageBytes);
   }
 
-  /** Adds all open waits to a job that sleeps. Its entry has only one, because a job can have a thousand. */
+  /** Adds the list of open waits to a sleeping job, from its steps. Its entry keeps only one wait, because a job can have a thousand. */
   async withWaits(job: Job): Promise<Job> {
     const receipt = job.wait === undefined ? null : parseReceipt(job.receipt ?? "");
     const entry = receipt === null ? undefined : this.#entryOf(receipt);
@@ -96,7 +99,7 @@ export class Steps {
     return wait === undefined ? job : { ...job, wait, waits };
   }
 
-  /** Returns false if the job has ended, or if its wait has ended in another way. */
+  /** Stores a signal and wakes its job. Returns false if the job has ended, or if the wait has timed out or has got another value. */
   async signal(origin: JobOrigin, waitName: string, value: string): Promise<boolean> {
     const find = (): Promise<StepOwner | null> => this.owners.find(origin);
     const isAccepted = await this.#withJob(origin, find, async (name, owner) => {
@@ -110,12 +113,14 @@ export class Steps {
     return isAccepted ?? false;
   }
 
-  /** Call it before a job that sleeps is run early. It would otherwise find its waits still open, and go back to sleep. */
+  /**
+   * Ends the open waits of a sleeping job as if they had timed out. A retry calls this first, or the job would go straight back to sleep.
+   */
   async endWaits(entry: Entry): Promise<void> {
     const owner = this.context.state.stepEnds.isTracking ? this.owners.ofEntry(entry) : null;
     const name = owner === null ? null : this.streams.nameOf(owner.first);
     if (name === null || !this.streams.exists(name)) return;
-    // The job may have gone on to its next wait before this turn begins.
+    // The job may run and reach its next wait before the turn begins. It then has another lease id, and that wait must stay open.
     const { leaseId } = entry;
     await this.streams.inTurn(name, async () => {
       while (isSnoozed(entry) && entry.leaseId === leaseId) {
@@ -129,8 +134,11 @@ export class Steps {
   }
 
   /**
-   * Runs `work` in the turn of the job's stream, or returns null if the job has ended. The job is looked for within that turn, so that an
-   * end which the search misses deletes the stream after `work`. Only the search shows that a reference is not the job's first one.
+   * Runs `work` in the turn of the job's step stream, or returns null if the job has ended. `find` runs within the turn, so if the job ends
+   * just after it, the delete of the stream waits for `work`.
+   *
+   * The stream is named after the job's first reference. If `find` shows that `first` is another one, such as that of a redriven copy, this
+   * starts again in the turn of the right stream.
    */
   async #withJob<Result>(
     first: JobOrigin,
@@ -159,7 +167,9 @@ export class Steps {
     return owner !== null && (first === undefined || isSameOrigin(first, owner.first)) ? owner : null;
   }
 
-  /** Returns false if the wait has ended in another way. A repeated signal is not stored again. */
+  /**
+   * Returns false if the wait has timed out or has got another value. A repeat of the same signal returns true, and is not stored again.
+   */
   async #storeSignal(name: string, waitName: string, value: string): Promise<boolean> {
     for (;;) {
       const { next: tail, waits } = await this.streams.outlineOf(name);
@@ -175,7 +185,8 @@ export class Steps {
 
   /** Returns false if nothing was stored. */
   async #store(name: string, receipt: Receipt, step: NewStep, from: number): Promise<boolean> {
-    // A function that outlasts its lease would be late in every attempt, so its value counts. It has had its effect, too.
+    // A wait needs a current lease, but a step's value does not. The step has had its effect, and one that always outlasts the lease could
+    // otherwise never be stored.
     if (step.type !== "step" && this.#leasedEntry(receipt) === null) return false;
     const entry = this.#entryOf(receipt);
     const hasFailedBefore = (): boolean => entry?.leaseId === receipt.leaseId && entry.attempts > 1 && entry.state !== "dead";
@@ -183,7 +194,8 @@ export class Steps {
     const endsOpenWait =
       from >= STEP_RECORDS_MAX && step.type === "elapsed" && (await this.streams.outlineOf(name)).waits.isOpen(step.name);
     if (!endsOpenWait) requireRoom(from, "go on in a new job");
-    // This comes first, because a request that is repeated after a crash finds its step stored, and changes nothing.
+    // A job that makes progress gets all its attempts back. Store that before the step: after a crash between the two in the other order,
+    // the repeated request would find its step stored, and never get here.
     if (entry !== undefined && hasFailedBefore()) {
       this.context.state.entries.countAsFirstAttempt(entry);
       await this.context.store();
@@ -207,7 +219,9 @@ export class Steps {
   }
 }
 
-/** The limit does not apply to the end of a wait that has started, or the job could never get past that wait. */
+/**
+ * Throws if the job has its maximum of records. Callers skip this for the end of an open wait, or the job could never get past that wait.
+ */
 function requireRoom(recordCount: number, remedy: string): void {
   if (recordCount < STEP_RECORDS_MAX) return;
   throw new PicoError("conflict", `the job has ${STEP_RECORDS_MAX} records of steps, waits and signals, which is the limit; ${remedy}`);

@@ -6,14 +6,14 @@ import type { StoredStep } from "./step-format.ts";
 
 export class Waits {
   readonly #started = new Map<string, JobWait>();
-  /** The offset of each name's first end. */
+  /** For each wait that has ended, the offset of the first `signal` or `elapsed` record with its name. */
   readonly #ended = new Map<string, number>();
 
   get size(): number {
     return this.#started.size + this.#ended.size;
   }
 
-  /** Call it with each of the job's records, in order. A record that it has had before changes nothing. */
+  /** Call this with each of the job's records, in order. Adding a record twice changes nothing. */
   add({ type, name, ms, atMs }: StoredStep, offset: number): void {
     if (type === "signal" || type === "elapsed") this.#ended.set(name, this.#ended.get(name) ?? offset);
     else if (type !== "step" && !this.#started.has(name)) this.#started.set(name, { type, name, untilMs: atMs + (ms ?? 0) });
@@ -31,13 +31,16 @@ export class Waits {
     return this.#started.has(name) && !this.#ended.has(name);
   }
 
-  /** In the order in which they started. */
+  /** The waits that have started and not ended, oldest first. */
   get open(): JobWait[] {
     return [...this.#started.values()].filter(({ name }) => !this.#ended.has(name));
   }
 }
 
-/** Prefers a wait for a signal to a sleep, and then the last to have started, because a wait that has lost a race stays open. */
+/**
+ * Chooses the one wait that is shown for a job: the latest wait for a signal, or else the latest sleep. An earlier one may be obsolete,
+ * because the loser of a `Promise.race` stays open.
+ */
 export function shownWait(open: readonly JobWait[]): JobWait | undefined {
   return open.findLast(({ type }) => type === "wait") ?? open.at(-1);
 }
@@ -49,15 +52,17 @@ export function noteWaits({ entries }: QueueState, entry: Entry, { open }: Waits
 }
 
 /**
- * Makes a job look at its steps again. A worker that has it may have missed the news, and be about to put it to sleep, so that snooze will
- * not wait. A job that is in its backoff, or was sent with a delay, reads its steps when it runs anyway.
+ * Makes a job read its steps again, as after a signal. A snoozed job becomes ready. A leased job is marked so that its next snooze ends at
+ * once, because its worker may be about to put it to sleep without having seen the signal. Any other job reads its steps when it runs.
  */
 export function wake({ entries }: QueueState, entry: Entry, nowMs: number): void {
   if (entry.state === "leased") entries.changeTraits(entry, { isWoken: true });
   else if (isSnoozed(entry)) entries.endDelay(entry, nowMs);
 }
 
-/** After a restore, a job's steps may have a signal that came later than the queue's state. */
+/**
+ * Wakes every waiting job after a restore. A job's steps may have been backed up later than the queue's state, and hold a signal already.
+ */
 export function wakeAll(state: QueueState, nowMs: number): void {
   for (const entry of state.entries.all()) if (entry.traits?.wait !== undefined) wake(state, entry, nowMs);
 }
