@@ -31,6 +31,7 @@ import { decideAppend } from "./append-decision.ts";
 import { appendPurposeOf } from "./append-purpose.ts";
 import { placeRuns } from "./copy-rule.ts";
 import { deadlineAfter } from "./expiry.ts";
+import { LastPage } from "./last-page.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
 import { resolvePosition } from "./read-position.ts";
@@ -51,9 +52,6 @@ export interface SessionEvents {
   appended(session: StreamSession): void;
 }
 
-/** Estimates the JSON overhead of a page: about 60 bytes per record, less per header. Each has at least two bytes of framing. */
-const JSON_BYTES_PER_FRAMING_BYTE = 32;
-
 /** Shared by all sessions that have no waiting requests. */
 const NO_WAITS: DurabilityWait[] = [];
 
@@ -72,8 +70,8 @@ export class StreamSession implements AppendState {
   /** Created by the first live read. */
   #waiters: WaiterList | null = null;
   #durabilityWaits: DurabilityWait[] = NO_WAITS;
-  /** Readers that request the same page share one object, so its encoded form can be shared too. */
-  #lastPage: { readonly page: ReadPage; readonly request: ReadRequest; readonly tail: number } | null = null;
+  /** Created by the first read. */
+  #lastPage: LastPage | null = null;
 
   constructor(
     /** The stream's entry in the view. Replaced when it changes. */
@@ -378,9 +376,7 @@ export class StreamSession implements AppendState {
 
   /** Releases the shared page, which keeps its underlying buffers in memory. */
   releasePage(): void {
-    if (this.#lastPage === null) return;
-    this.#lastPage = null;
-    this.engine.pageCache.remove(this);
+    this.#lastPage?.releasePage();
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
@@ -393,23 +389,8 @@ export class StreamSession implements AppendState {
     const tail = this.#endFor(request);
     // An offset behind an open transaction is valid, and its page is empty.
     const from = resolvePosition(request.from, this.entry, typeof request.from === "number" ? durableTail : tail);
-    const last = this.#lastPage;
-    if (
-      last !== null &&
-      last.tail === tail &&
-      last.request.isUncommitted === isUncommitted &&
-      last.page.info.nextOffset === this.stableOffset &&
-      (last.page.info.highWatermark ?? last.page.info.nextOffset) === durableTail &&
-      last.page.from === from &&
-      last.request.end === request.end &&
-      last.request.recordsMax === recordsMax &&
-      last.request.bytesMax === bytesMax &&
-      last.request.wrappedCodecs === wrappedCodecs &&
-      last.page.info.startOffset === this.entry.startOffset &&
-      last.page.info.isClosed === this.isDurablyClosed
-    ) {
-      return last.page;
-    }
+    const shared = this.#lastPage?.find(request, from, tail) ?? null;
+    if (shared !== null) return shared;
     const end = Math.min(request.end ?? tail, tail);
     const generation = this.entry.base?.streamId;
     const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs, isUncommitted }, request.isScan);
@@ -417,8 +398,8 @@ export class StreamSession implements AppendState {
       const page = this.#page(request, from, tail, ready);
       // If the session has ended, nothing would release a cached page.
       if (!this.log.isHeld || request.isScan) return page;
-      this.#lastPage = { page, request, tail };
-      this.engine.pageCache.add(this, page.slices, bytesMax - ready.bytesLeft + ready.framingBytes * JSON_BYTES_PER_FRAMING_BYTE);
+      this.#lastPage ??= new LastPage(this.engine.pageCache, this);
+      this.#lastPage.keep({ page, request, tail }, ready);
       return page;
     };
     if (!(built instanceof Promise)) return finish(built);
