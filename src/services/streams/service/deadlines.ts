@@ -134,7 +134,7 @@ export class StreamDeadlines {
   #setDeadline(streamId: number, deadlineMs: number): void {
     const session = this.#deps.table.byId(streamId);
     if (session === undefined) this.#expiry.saveDeadline(streamId, deadlineMs);
-    else session.deadlineMs = deadlineMs;
+    else session.extendDeadline(deadlineMs);
   }
 
   #watch(streamId: number): void {
@@ -184,8 +184,10 @@ export class StreamDeadlines {
 
   /** Gives a new session the deadline saved from the previous one, if there is one. */
   opened(session: StreamSession): void {
-    session.deadlineMs = this.#expiry.takeSavedDeadline(session.streamId) ?? this.#deps.metadata.view.unownedDeadlineMs(session.entry);
-    if (session.deadlineMs !== null) this.#expiry.watch(session.streamId, session.deadlineMs);
+    const deadlineMs = this.#expiry.takeSavedDeadline(session.streamId) ?? this.#deps.metadata.view.unownedDeadlineMs(session.entry);
+    if (deadlineMs === null) return;
+    session.extendDeadline(deadlineMs);
+    this.#expiry.watch(session.streamId, deadlineMs);
   }
 
   dropped({ streamId, entry, deadlineMs }: StreamSession): void {
@@ -206,11 +208,7 @@ export class StreamDeadlines {
   /** Keeps a TTL stream alive until the append is acknowledged or rejected, and renews it then. */
   touchUntilAcked<T>(session: StreamSession, ack: Promise<T>): Promise<T> {
     if (session.entry.settings.ttlSeconds === null) return ack;
-    session.pendingAppends += 1;
-    return ack.finally(() => {
-      session.pendingAppends -= 1;
-      this.touch(session);
-    });
+    return session.keepAliveUntil(ack, this.#deps.metadata);
   }
 
   /** Renews a stream whose transfer failed. Clients that waited at the target need time to come back. */
@@ -236,7 +234,7 @@ export class StreamDeadlines {
     const session = table.byId(streamId);
     const entry = metadata.view.streamById(streamId);
     if (session !== undefined) {
-      session.renew(table.isRenewed(session) ? metadata.databaseNowMs() : table.touchesKnownSinceMs(session.entry));
+      session.renew(session.isKeptAlive ? metadata.databaseNowMs() : table.touchesKnownSinceMs(session.entry));
       if (entry !== null) this.#addPause(entry);
       return session.deadlineMs;
     }

@@ -46,7 +46,7 @@ export class StreamExpirer {
       const outcome = await changes.change(session, { type: "expire_stream", streamId: session.streamId, deadlineMs });
       if (outcome.applied || outcome.code !== "not_due") return false;
       // `apply` may use a later deadline than the session started with, if the previous owner's registration has ended since.
-      session.deadlineMs = Math.max(deadlineMs, metadata.view.unownedDeadlineMs(session.entry) ?? 0);
+      session.extendDeadline(metadata.view.unownedDeadlineMs(session.entry) ?? deadlineMs);
       return true;
     } catch (error) {
       if (!(error instanceof PicoError)) throw error;

@@ -112,7 +112,7 @@ export class StreamReleaser {
     try {
       if (await this.#cut(TRANSFER_HOLD_OFF_MS)) await this.#releaseReady([...held.keys()], true, held);
     } finally {
-      for (const { session } of held.values()) if (session.frozen === until) session.frozen = null;
+      for (const { session } of held.values()) session.thaw(until);
       resume();
     }
   }
@@ -122,7 +122,7 @@ export class StreamReleaser {
     for (const streamId of streamIds) {
       const session = this.#deps.table.byId(streamId);
       if (session === undefined || session.frozen !== null) continue;
-      session.frozen = until;
+      session.freeze(until);
       held.set(streamId, { session, until });
     }
     return held;

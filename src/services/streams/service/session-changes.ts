@@ -54,9 +54,9 @@ export class SessionChanges {
 
   #freeze(sessions: readonly StreamSession[], until: Promise<void>): void {
     void until.then(() => {
-      for (const session of sessions) if (session.frozen === until) session.frozen = null;
+      for (const session of sessions) session.thaw(until);
     });
-    for (const session of sessions) session.frozen = until;
+    for (const session of sessions) session.freeze(until);
   }
 
   /** Resolves once the sessions reflect the outcome, however long that takes. Never resolves if the outcome stays unknown. */

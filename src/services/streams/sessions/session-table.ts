@@ -144,12 +144,7 @@ export class SessionTable {
     if (session.entry.settings.ttlSeconds === null) return true;
     if (this.metadata.needsConsentToExpire(session.entry)) return false;
     // A TTL is paused during a transfer, because this node cannot see the requests that wait at the target.
-    return !this.isRenewed(session) && (this.metadata.view.streamById(session.streamId)?.transfer ?? null) === null;
-  }
-
-  /** Whether a sliding deadline is renewed at every moment: a live read or an append is waiting. */
-  isRenewed({ waiterCount, pendingAppends }: StreamSession): boolean {
-    return waiterCount > 0 || pendingAppends > 0;
+    return !session.isKeptAlive && (this.metadata.view.streamById(session.streamId)?.transfer ?? null) === null;
   }
 
   /**
@@ -367,7 +362,7 @@ export class SessionTable {
   #isIdle(session: StreamSession, idleMs: number): boolean {
     // Only the sessions are searched for overdue transactions.
     if (session.hasOpenTransaction) return false;
-    return session.lastUsedMs <= this.clock.monotonicMs() - idleMs && !this.isRenewed(session) && session.frozen === null;
+    return session.lastUsedMs <= this.clock.monotonicMs() - idleMs && !session.isKeptAlive && session.frozen === null;
   }
 
   #drop(session: StreamSession): void {

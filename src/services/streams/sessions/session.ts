@@ -19,6 +19,7 @@ import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { mayHaveAborted, type TransactionChange } from "../../../engine/records/transactions.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
@@ -57,14 +58,11 @@ const NO_WAITS: DurabilityWait[] = [];
 
 export class StreamSession implements AppendState {
   mimeType: string;
-  /** When the stream expires, in database time, or null if it never does. Touches extend it. */
-  deadlineMs: number | null = null;
-  /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
-  frozen: Promise<void> | null = null;
-  /** Appends to a TTL stream that have not been acknowledged yet. */
-  pendingAppends = 0;
   /** Monotonic time of the last request. */
   lastUsedMs = 0;
+  #deadlineMs: number | null = null;
+  #frozen: Promise<void> | null = null;
+  #pendingAppends = 0;
   /** The close is durable, or the stream is a sealed topic segment. */
   #isDurablyClosed: boolean;
   /** Created by the first live read. */
@@ -116,10 +114,49 @@ export class StreamSession implements AppendState {
     return mimeType !== null && mimeType !== this.mimeType && this.mimeType === OCTET_STREAM && this.entry.segment !== undefined;
   }
 
+  /** Settles when a command that may end this node's ownership has its outcome; requests wait for it. */
+  get frozen(): Promise<void> | null {
+    return this.#frozen;
+  }
+
+  /** Holds back requests until `thaw` is called with the same promise. It replaces an earlier freeze. */
+  freeze(until: Promise<void>): void {
+    this.#frozen = until;
+  }
+
+  /** Ends that freeze, unless a later one has replaced it. */
+  thaw(until: Promise<void>): void {
+    if (this.#frozen === until) this.#frozen = null;
+  }
+
+  /** When the stream expires, in database time, or null if it never does. */
+  get deadlineMs(): number | null {
+    return this.#deadlineMs;
+  }
+
+  /** Sets the first deadline, or a later one. A deadline never moves back, since a client may rely on a renewal. */
+  extendDeadline(deadlineMs: number): void {
+    this.#deadlineMs = Math.max(this.#deadlineMs ?? deadlineMs, deadlineMs);
+  }
+
+  /** Whether a live read is waiting or an append is unacknowledged. Either keeps a TTL stream from expiring. */
+  get isKeptAlive(): boolean {
+    return this.waiterCount > 0 || this.#pendingAppends > 0;
+  }
+
+  /** Keeps a TTL stream alive until the append is acknowledged or rejected, and renews it then. */
+  keepAliveUntil<T>(ack: Promise<T>, time: { databaseNowMs(): number }): Promise<T> {
+    this.#pendingAppends += 1;
+    return ack.finally(() => {
+      this.#pendingAppends -= 1;
+      this.renew(time.databaseNowMs());
+    });
+  }
+
   /** Extends a sliding deadline to one TTL after `atMs` (database time). Never shortens it, even if the clock went backwards. */
   renew(atMs: number): void {
     const { ttlSeconds } = this.entry.settings;
-    if (ttlSeconds !== null) this.deadlineMs = Math.max(this.deadlineMs ?? 0, deadlineAfter(atMs, ttlSeconds));
+    if (ttlSeconds !== null) this.extendDeadline(deadlineAfter(atMs, ttlSeconds));
   }
 
   /** Readers learn of a close only once no transaction is open, because its records would still follow. */
@@ -302,6 +339,7 @@ export class StreamSession implements AppendState {
   ): Promise<AppendResult> {
     const { producer, records, streamSeq, close: closes, copy } = request;
     const startOffset = this.tail.nextOffset;
+    assert(this.log.durableOffset <= startOffset, "the durable tail never passes the assigned tail");
     const hasRecords = records.length > 0;
     const hasReferences = request.payloads !== undefined;
     const result: AppendResult = {
@@ -359,7 +397,9 @@ export class StreamSession implements AppendState {
 
   /** Resolves when everything assigned so far is durable and this node is verified to still be the owner. */
   async #whenSafeToRespond(): Promise<void> {
+    const { changeNumber } = this.tail;
     await this.whenSettled();
+    assert(this.log.durableChangeNumber >= changeNumber, "a response waits until the state that it depends on is durable");
     if (!this.gate.isOpen) await this.gate.whenOpen();
   }
 
@@ -419,6 +459,9 @@ export class StreamSession implements AppendState {
 
   /** `tail` is the end when the read began. The page is not marked as the end if the stream has grown since. */
   #page(request: ReadRequest, from: number, tail: number, built: PageBuilder): ReadPage {
+    const recordsEnd = built.slices.at(-1)?.to ?? 0;
+    assert(recordsEnd <= this.log.durableOffset, "readers never pass the durable tail");
+    assert(recordsEnd <= tail, "readers pass the stable offset only if they ask to");
     const info = this.info();
     const isUpToDate = built.next >= this.#endFor(request) && built.next >= tail;
     return {

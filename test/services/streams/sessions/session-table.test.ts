@@ -355,10 +355,10 @@ describe("a frozen session", () => {
     const session = await fixture.ready("/a");
     const timers = fixture.clock.timerCount;
     const thaw = Promise.withResolvers<void>();
-    session.frozen = thaw.promise;
+    session.freeze(thaw.promise);
     const ready = fixture.table.ready("/a");
     await fixture.clock.advance(PROPOSAL_WAIT_MS - 10);
-    session.frozen = null;
+    session.thaw(thaw.promise);
     thaw.resolve();
     expect(await settled(ready)).toBe(session);
     expect(fixture.clock.timerCount).toBe(timers);
@@ -369,7 +369,7 @@ describe("a frozen session", () => {
     await fixture.create("/a");
     const session = await fixture.ready("/a");
     const timers = fixture.clock.timerCount;
-    session.frozen = new Promise(() => {});
+    session.freeze(new Promise(() => {}));
     const code = codeOf(() => fixture.table.ready("/a"));
     await fixture.clock.advance(PROPOSAL_WAIT_MS);
     expect(await settled(code)).toBe("unavailable");
@@ -382,7 +382,7 @@ describe("a frozen session", () => {
     const session = await fixture.ready("/a");
     const pending = new Promise<void>(() => {});
     const reactions = spyOn(pending, "then");
-    session.frozen = pending;
+    session.freeze(pending);
     for (let round = 0; round < 5; round++) {
       const code = codeOf(() => fixture.table.ready("/a"));
       await fixture.clock.advance(PROPOSAL_WAIT_MS);
@@ -398,7 +398,7 @@ describe("a deadline", () => {
     await fixture.create("/a");
     const session = await fixture.ready("/a");
     expect(fixture.table.isDue(session)).toBe(false);
-    session.deadlineMs = fixture.clock.nowMs() + 5000;
+    session.extendDeadline(fixture.clock.nowMs() + 5000);
     await fixture.clock.advance(4999);
     expect(fixture.table.isDue(session)).toBe(false);
     expect(fixture.table.ready("/a")).toBe(session);
@@ -420,7 +420,7 @@ describe("a deadline", () => {
     const due: boolean[] = [];
     for (const name of ["/sliding", "/absolute"]) {
       const session = await fixture.ready(name);
-      session.deadlineMs = fixture.clock.nowMs();
+      session.extendDeadline(fixture.clock.nowMs());
       const stop = new AbortController();
       const waiting = session.waiters.wait(0, 1_000_000, stop.signal, fixture.clock);
       due.push(fixture.table.isDue(session));
@@ -435,7 +435,7 @@ describe("a deadline", () => {
     const fixture = await TableFixture.open();
     const streamId = await fixture.create("/a");
     const session = await fixture.ready("/a");
-    session.deadlineMs = fixture.clock.nowMs();
+    session.extendDeadline(fixture.clock.nowMs());
     expect(await fixture.ready("/a")).toBe(session);
     fixture.onExpire = () => false;
     expect(await fixture.codeOfReady("/a")).toBe("unavailable");
@@ -454,13 +454,13 @@ describe("an expiry that fails immediately", () => {
     const fixture = await TableFixture.open();
     await fixture.create("/a");
     const session = await fixture.ready("/a");
-    session.deadlineMs = fixture.clock.nowMs();
+    session.extendDeadline(fixture.clock.nowMs());
     fixture.onExpire = () => {
       if (fixture.expired.length > 3) throw new Error("expiry was attempted again");
       const frozen = quiet().then(() => {
-        if (session.frozen === frozen) session.frozen = null;
+        session.thaw(frozen);
       });
-      session.frozen = frozen;
+      session.freeze(frozen);
       return false;
     };
     expect(await Promise.all([1, 2, 3].map(() => fixture.codeOfReady("/a")))).toEqual(Array(3).fill("unavailable"));
@@ -542,10 +542,11 @@ describe("a sweep", () => {
     expect(fixture.table.size).toBe(1);
     stop.abort();
     await waiting;
-    session.frozen = Promise.resolve();
+    const decided = Promise.resolve();
+    session.freeze(decided);
     fixture.table.sweep();
     expect(fixture.table.size).toBe(1);
-    session.frozen = null;
+    session.thaw(decided);
     void fixture.table.ready("/a");
     fixture.table.sweep();
     expect(fixture.table.size).toBe(1);
@@ -662,7 +663,7 @@ describe("a full table", () => {
     for (const name of ["/waited", "/frozen", "/writing", "/idle"]) await fixture.create(name);
     const stop = new AbortController();
     const waiting = (await fixture.ready("/waited")).waiters.wait(0, 1_000_000, stop.signal, fixture.clock);
-    (await fixture.ready("/frozen")).frozen = Promise.resolve();
+    (await fixture.ready("/frozen")).freeze(Promise.resolve());
     gated.gated().hold();
     const appended = fixture.append(await fixture.ready("/writing"), "x");
     await fixture.ready("/idle");
