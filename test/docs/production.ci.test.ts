@@ -3,7 +3,7 @@ import { afterAll, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isStreamError, JobWarning, type PicoClient } from "../../src/client/index.ts";
-import { eventually } from "../e2e/cluster/eventually.ts";
+import { eventually } from "../support/eventually.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 import { Caller, REQUIRES_TOKENS } from "./permissions/caller.ts";

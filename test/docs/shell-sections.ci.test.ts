@@ -1,7 +1,7 @@
 /** Runs the sections of the guides that show `pico` commands with their output, each after the events that the section assumes. */
 import { expect, test } from "bun:test";
 import { PermanentError, PicoClient } from "../../src/client/index.ts";
-import { eventually } from "../e2e/cluster/eventually.ts";
+import { eventually } from "../support/eventually.ts";
 import { Machine } from "./recovery/support/machine.ts";
 import { RUNBOOK_MS_MAX, Runbook } from "./recovery/support/runbook.ts";
 

@@ -4,7 +4,7 @@ import { freePort } from "../../scripts/free-port.ts";
 import { StartGate } from "../../src/api/http/pipeline/start-gate.ts";
 import { NodeCore } from "../../src/node/core/node-core.ts";
 import { logSlowStart } from "../../src/node/slow-start-log.ts";
-import { eventually } from "../e2e/cluster/eventually.ts";
+import { eventually } from "../support/eventually.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 import { silentLog } from "../support/silent-log.ts";

@@ -1,6 +1,6 @@
 /** A history that compaction turns into three records, with gaps before and between them. */
 import { PicoClient, type PicoStream, type TopicPartition } from "../../src/client/index.ts";
-import { eventually } from "../e2e/cluster/eventually.ts";
+import { eventually } from "./eventually.ts";
 
 const HISTORY = [
   ...Array.from({ length: 1000 }, (_, at) => ({ key: "a", body: String(at) })),

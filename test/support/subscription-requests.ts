@@ -1,5 +1,5 @@
 /** Requests for one subscription under a root of its own, and a webhook receiver on loopback. */
-import { eventually } from "../e2e/cluster/eventually.ts";
+import { eventually } from "./eventually.ts";
 
 export interface WakeLink {
   path: string;

@@ -1,7 +1,7 @@
 /** Puts all streams on one node. It uses slots, because the hidden streams of coordinators cannot be moved by name. */
 import { SLOTS_MAX } from "../../../src/domain/limits.ts";
-import { eventually } from "../../../test/e2e/cluster/eventually.ts";
 import type { PostgresCluster } from "../../../test/e2e/cluster/postgres-cluster.ts";
+import { eventually } from "../../../test/support/eventually.ts";
 import { fetchJson } from "../../lib/local-cluster.ts";
 
 const MOVE_MS_MAX = 120_000;

@@ -1,5 +1,5 @@
 /** Sends numbered records through one client, one at a time, and notes when they complete. */
-import { eventually } from "../../../test/e2e/cluster/eventually.ts";
+import { eventually } from "../../../test/support/eventually.ts";
 
 const SEND_PAUSE_MS = 50;
 /** More than one, because a client can stall again after its first success. */

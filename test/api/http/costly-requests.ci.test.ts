@@ -1,7 +1,7 @@
 /** Costly requests go through the work queue, so cheap ones are served while they wait. */
 import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { LANE_JOBS_MAX, WorkQueue } from "../../../src/lib/async/work-queue.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { SteppedLoop } from "../../support/stepped-loop.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";

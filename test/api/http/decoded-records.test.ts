@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "bun:test";
 import { Streams } from "../../../src/services/streams/service/streams.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { listenTo } from "../../support/test-listener.ts";
 import { TestNode } from "../../support/test-node.ts";

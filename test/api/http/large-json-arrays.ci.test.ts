@@ -3,7 +3,7 @@ import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { DurableStream, IdempotentProducer } from "@durable-streams/client";
 import { BATCH_RECORDS_MAX } from "../../../src/domain/limits.ts";
 import { MIB } from "../../../src/lib/units.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { gate } from "../../support/gated-wal.ts";
 import { inLongRun } from "../../support/long-run.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";

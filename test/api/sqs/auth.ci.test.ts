@@ -3,7 +3,7 @@ import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { formatToken, generateToken } from "../../../src/domain/auth/token-format.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import type { SqsKeys } from "../../../src/services/auth/sqs-keys.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Json, RawSqsClient, replyOf, signerOf } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 

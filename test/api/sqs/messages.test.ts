@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Json, type Message, type RawQueue, RawSqsClient } from "./support/raw-client.ts";
 import { startSqsNode, useSqsNode } from "./support/sqs-node.ts";
 

@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import { listMessageMoveTasks, startMessageMoveTask } from "../../../src/api/sqs/actions/move-tasks.ts";
 import { Call } from "../../../src/api/sqs/call.ts";
 import { Input } from "../../../src/api/sqs/wire/input.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { PayloadCluster } from "../../services/payloads/payload-cluster.ts";
 import { QueueRequests } from "../../services/queues/queue-requests.ts";
+import { eventually } from "../../support/eventually.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import type { Json } from "./support/raw-client.ts";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import type { Json, RawQueue } from "./support/raw-client.ts";
 import { useSqsNode } from "./support/sqs-node.ts";
 

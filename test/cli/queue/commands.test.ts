@@ -4,8 +4,8 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
+import { eventually } from "../../support/eventually.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 import { FakeProcess } from "../fake-process.ts";
 

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { FakeProcess } from "../fake-process.ts";

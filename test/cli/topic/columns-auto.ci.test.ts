@@ -1,8 +1,8 @@
 /** What `--columns auto` does with columns that exist, and what it says about the fields that it does not take. */
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
 import { MIB } from "../../../src/lib/units.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { avroRecord, FakeRegistry, framed } from "../../services/schemas/fake-registry.ts";
+import { eventually } from "../../support/eventually.ts";
 import { useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(120_000);

@@ -4,8 +4,8 @@ import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
 import type { FlagValues } from "../../../src/cli/framework/flag-values.ts";
 import { readRegistryConfig } from "../../../src/cli/server/serve-registry.ts";
 import { connectToRegistry } from "../../../src/io/registry-connection.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { avroRecord, FakeRegistry, framed } from "../../services/schemas/fake-registry.ts";
+import { eventually } from "../../support/eventually.ts";
 import { readParquetColumns } from "../../support/parquet-columns.ts";
 import { useFileCommands } from "../file-commands.ts";
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { LiveReads } from "../../../src/api/http/live/live-reads.ts";
 import { withPriority } from "../../../src/client/http/priority-fetch.ts";
 import { DurableStreamsClient, PicoClient } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const WAITS = 270;

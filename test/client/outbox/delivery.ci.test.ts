@@ -12,8 +12,8 @@ import {
 } from "../../../src/client/index.ts";
 import { OUTBOX_ROW_BYTES_MAX } from "../../../src/domain/limits.ts";
 import { OUTBOX_TABLES_SQL } from "../../../src/io/sql/outbox/tables.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { type ServingNode, serveNode } from "../../support/command.ts";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../support/temporary-folder.ts";
 

@@ -9,8 +9,8 @@ import {
   SnoozeError,
 } from "../../../src/client/index.ts";
 import { MIB } from "../../../src/lib/units.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { AUTH, issue, ROOT } from "../../services/auth/secure-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 setDefaultTimeout(180_000);

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { PicoClient, type QueueMessage } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 test("a worker whose queues all get a message together keeps to its concurrency, and spends no attempts", async () => {

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { PicoClient, type TokenLimits } from "../../../src/client/index.ts";
 import { MIB } from "../../../src/lib/units.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { AUTH, issue, ok, READ_WRITE, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 
 const BUN_REQUESTS_MAX = 256;

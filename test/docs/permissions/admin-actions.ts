@@ -1,5 +1,5 @@
 /** The rows about the admin API. */
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Actions, requireListed, type Way } from "./action.ts";
 import { createStream } from "./stream-actions.ts";
 

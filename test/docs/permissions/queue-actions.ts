@@ -1,6 +1,6 @@
 /** The rows about queues and their jobs. */
 import { PermanentError } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Actions, requireListed, type Scene, type Way } from "./action.ts";
 import type { Caller } from "./caller.ts";
 import { createStream } from "./stream-actions.ts";

@@ -1,8 +1,8 @@
 /** Follows the runbooks for a node on a bucket. */
 import { expect, test } from "bun:test";
 import { MINIO_CREDENTIALS, type MinioServer } from "../../../scripts/minio.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { regionOf, StoreLink } from "../../e2e/cluster/store-link.ts";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { DATA_DIRECTORY } from "./support/machine.ts";
 import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
 import type { PostgresServer } from "../../../scripts/postgres.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { RUNBOOKS } from "./support/blocks.ts";
 import { DATA_DIRECTORY, Machine } from "./support/machine.ts";

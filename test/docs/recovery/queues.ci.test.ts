@@ -1,7 +1,7 @@
 /** Follows the runbooks for the jobs of a queue that was purged or deleted. */
 import { expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import type { Machine } from "./support/machine.ts";
 import { RUNBOOK_MS_MAX, type Runbook, rehearse } from "./support/runbook.ts";
 import { startWorkflow, workUntilAsleep } from "./support/workflow.ts";

@@ -1,6 +1,6 @@
 /** Follows the runbooks for a node on files that has exited, or refuses to start. */
 import { expect, test } from "bun:test";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { DATA_DIRECTORY } from "./support/machine.ts";
 import { RUNBOOK_MS_MAX, rehearse } from "./support/runbook.ts";
 import { startWorkflow, workUntilAsleep } from "./support/workflow.ts";

@@ -3,8 +3,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, setDefaul
 import type { Browser, BrowserContext, Route } from "playwright-core";
 import { REPLAY_MS } from "../../../src/client/relay/relay.ts";
 import { launchLightChromium } from "../../support/chromium.ts";
+import { eventually } from "../../support/eventually.ts";
 import { describeInBrowser } from "../browser/describe-in-browser.ts";
-import { eventually } from "../cluster/eventually.ts";
 import { Application } from "./application.ts";
 import { ChatTab, WAIT_MS_MAX } from "./chat-tab.ts";
 import { TOOL } from "./gate.ts";

@@ -1,5 +1,5 @@
 /** Lets a test hold the mock model before a word, or in its tool. The other side is `gated-pauses.ts`. */
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { WAIT_MS_MAX } from "./chat-tab.ts";
 
 export const TOOL = "(tool)";

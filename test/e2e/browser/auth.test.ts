@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import type { Page } from "playwright-core";
 import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { appendPayload, ok, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 

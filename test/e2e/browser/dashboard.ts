@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser, BrowserContext, BrowserContextOptions, Page } from "playwright-core";
 import { launchLightChromium } from "../../support/chromium.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { freePorts, type NodeOptions, NodeProcess, type Ports } from "../cluster/node-process.ts";
 import { program } from "../cluster/test-node.ts";
 import { loadAsBundle } from "./bundle.ts";

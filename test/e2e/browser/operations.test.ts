@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { SETTINGS } from "../../../src/wire/stream-settings.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Dashboard, HOSTILE, until } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";

@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { AUTH, issue, ok, READ_WRITE } from "../../services/auth/secure-cluster.ts";
 import { launchChromium } from "../../support/chromium.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { eventually } from "../cluster/eventually.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
 const DOCUMENT = readFileSync(join(import.meta.dir, "../../../docs/start/event-source.md"), "utf8");

@@ -1,7 +1,7 @@
 /** All tabs of a browser share six connections to the node. Every tab must load and stay live, and hidden tabs send no requests. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Dashboard, until } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";

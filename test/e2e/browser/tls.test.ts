@@ -3,8 +3,8 @@ import { expect, test } from "bun:test";
 import { createHash } from "node:crypto";
 import { pairOf, TestAuthority } from "../../support/certificates.ts";
 import { launchChromium } from "../../support/chromium.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { eventually } from "../cluster/eventually.ts";
 import { describeInBrowser } from "./describe-in-browser.ts";
 
 const TAB_COUNT = 8;

@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { MinioServer } from "../../../scripts/minio.ts";
 import { PicoClient } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
 import { longTest } from "../../support/long-run.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeWithPostgresTools } from "../../support/postgres.ts";
@@ -14,7 +15,6 @@ import { pendingOf, SubscriptionRequests } from "../../support/subscription-requ
 import { readTable } from "./backup/load.ts";
 import { ClusterClient } from "./cluster-client.ts";
 import { DatabaseDump, emptyBucket, syncBuckets } from "./cluster-copies.ts";
-import { eventually } from "./eventually.ts";
 import { PicoCommand } from "./pico-command.ts";
 import { TestNode } from "./test-node.ts";
 

@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
-import { eventually } from "./eventually.ts";
 import { PicoCommand } from "./pico-command.ts";
 import { TestNode } from "./test-node.ts";
 

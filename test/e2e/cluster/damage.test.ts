@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { closeSync, cpSync, openSync, readSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
 import { basename, join } from "node:path";
 import { checksum64 } from "../../../src/lib/checksum.ts";
+import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
-import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
 
 const TEST_MS = 60_000;

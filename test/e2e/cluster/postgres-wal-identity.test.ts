@@ -1,8 +1,8 @@
 /** Nodes share a WAL in Postgres only if both the URL and the database's identity match. */
 import { expect, test } from "bun:test";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { eventually } from "./eventually.ts";
 import { PostgresCluster } from "./postgres-cluster.ts";
 import { TestNode } from "./test-node.ts";
 

@@ -2,8 +2,8 @@
 import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { eventually } from "../../support/eventually.ts";
 import { mountSmallDisk } from "../../support/small-disk.ts";
-import { eventually } from "./eventually.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { freePorts } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";

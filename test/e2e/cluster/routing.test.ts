@@ -1,8 +1,8 @@
 /** Two real nodes share one SQLite file, and each receives requests for the other's streams. */
 import { afterEach, describe, expect, test } from "bun:test";
+import { eventually } from "../../support/eventually.ts";
 import { type SplitCluster, startSplitCluster } from "../../support/split-cluster.ts";
 import type { ServerProcess } from "../pico/server-process.ts";
-import { eventually } from "./eventually.ts";
 
 const TEXT = { "content-type": "text/plain" };
 const JSON_TYPE = { "content-type": "application/json" };

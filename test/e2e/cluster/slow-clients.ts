@@ -1,6 +1,6 @@
 /** Scenarios with deliberately slow clients. The regular and the long test suites run them at different sizes. */
 import { expect } from "bun:test";
-import { eventually } from "./eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { openSocket, SseSocket } from "./open-sockets.ts";
 import { TestNode } from "./test-node.ts";
 

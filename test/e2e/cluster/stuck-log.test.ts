@@ -1,7 +1,7 @@
 /** Runs a server whose log pipe is open but not being read, as with a stuck log shipper or Ctrl-S on a terminal. */
 import { expect, test } from "bun:test";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
-import { eventually } from "./eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { TestNode } from "./test-node.ts";
 
 /** Creates a full pipe with both ends open. */

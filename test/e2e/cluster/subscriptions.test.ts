@@ -1,12 +1,12 @@
 /** Subscriptions on real processes: across crashes and failover, with HTTPS webhooks, and on data of the release. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnMinio } from "../../support/minio.ts";
 import { describeOnPostgres } from "../../support/postgres.ts";
 import { outcomeOf, pendingOf, SubscriptionRequests, WebhookReceiver } from "../../support/subscription-requests.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
 import { extractRelease, isReleaseThere } from "../compatibility/release.ts";
-import { eventually } from "./eventually.ts";
 import { PostgresCluster } from "./postgres-cluster.ts";
 import { program, TestNode } from "./test-node.ts";
 

@@ -4,8 +4,8 @@ import { mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 
 import { join } from "node:path";
 import { type IssuedCertificate, pairOf, servedFingerprint, TestAuthority } from "../../support/certificates.ts";
 import { EventReader } from "../../support/event-stream.ts";
+import { eventually } from "../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { eventually } from "./eventually.ts";
 import { TestNode } from "./test-node.ts";
 
 const TIMEOUT_MS = 120_000;

@@ -7,7 +7,7 @@ import type { SqsKeys } from "../../../src/services/auth/sqs-keys.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
 import { TestAuthority } from "../../support/certificates.ts";
 import { runCommand } from "../../support/command.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { installJavaScript, installPython, PYTHON_SOURCES } from "./install.ts";
 import { Program, runProgram, type Target } from "./programs.ts";
 import { startPico } from "./servers.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { installJavaScript } from "./install.ts";
 import { Program } from "./programs.ts";
 import { startPico } from "./servers.ts";

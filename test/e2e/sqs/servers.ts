@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { freePort } from "../../../scripts/free-port.ts";
 import { QUICK_START_FLAGS } from "../../api/kafka/support/java.ts";
-import { eventually } from "../cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { program } from "../cluster/test-node.ts";
 import { type ServerProcess, startServer } from "../pico/server-process.ts";
 import { installElasticMq } from "./install.ts";

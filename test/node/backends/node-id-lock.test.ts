@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { FsWalDirectory } from "../../../src/io/storage/file/fs-wal-directory.ts";
 import { NODE_ID_LOCK_RETRY_MS, NodeIdLock } from "../../../src/node/backends/node-id-lock.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { codeOf } from "../../support/code-of.ts";
+import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { silentLog } from "../../support/silent-log.ts";
 

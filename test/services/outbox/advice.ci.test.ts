@@ -1,6 +1,6 @@
 /** The relay's remedies for faults whose obvious remedy would be wrong. */
 import { expect, setDefaultTimeout, test } from "bun:test";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { describeOnPostgres, setStandbys } from "../../support/postgres.ts";
 import { Stage } from "./stage.ts";
 

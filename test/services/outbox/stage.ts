@@ -19,9 +19,9 @@ import type { ClusterStreams, Sent } from "../../../src/services/cluster/cluster
 import { streamsOf } from "../../../src/services/cluster/units.ts";
 import { OutboxRounds, type OutboxRoundsDeps, RETRY_MS } from "../../../src/services/outbox/rounds.ts";
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
+import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { noted } from "../../support/noted-log.ts";
 import { silentLog } from "../../support/silent-log.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
-import { eventually } from "../../e2e/cluster/eventually.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { ALL, issue, ok, ROOT, revoke, type SecureCluster, send, settingsIn, sign, startSecureCluster } from "../auth/secure-cluster.ts";
 

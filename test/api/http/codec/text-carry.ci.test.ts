@@ -3,8 +3,8 @@ import { expect, test } from "bun:test";
 import { stream } from "@durable-streams/client";
 import { DurableStreamsClient } from "../../../../src/client/index.ts";
 import { MIB } from "../../../../src/lib/units.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { EventReader } from "../../../support/event-stream.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { useServedNodes } from "../../../support/served-node.ts";
 
 const serve = useServedNodes();

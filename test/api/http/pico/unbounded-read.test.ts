@@ -5,8 +5,8 @@ import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { withGaps } from "../../../engine/records/record-fixtures.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { FakeStream } from "../fake-streams.ts";
 
 /** Opens a two-page response. Only the response holds a strong reference to the first page. */

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { appendInOrder } from "../../../../src/api/http/pipeline/ordered-append.ts";
 import { openExchange } from "../../../../src/api/http/server/exchange.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { useServedNodes } from "../../../support/served-node.ts";
 

@@ -5,7 +5,7 @@ import { RelayedBody } from "../../../../src/api/http/proxy/relayed-body.ts";
 import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 
 const SIZE = 200 * KIB;
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { createPublicKey, verify } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { startSplitCluster } from "../../../support/split-cluster.ts";
 import { outcomeOf, pendingOf, SubscriptionRequests, WebhookReceiver } from "../../../support/subscription-requests.ts";

@@ -5,7 +5,7 @@ import { connect, type Socket } from "node:net";
 import type { ExchangeHandler } from "../../../../src/api/http/server/exchange.ts";
 import { createHttpListener, type HttpListener } from "../../../../src/api/http/server/listener.ts";
 import { MIB } from "../../../../src/lib/units.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const DEADLINE_MS = 15_000;

@@ -9,8 +9,8 @@ import { createHttpListener, suspendIdleTimer } from "../../../../src/api/http/s
 import { RENEWAL_HOLD_MS } from "../../../../src/api/http/server/renewing-server.ts";
 import type { CertificatePair } from "../../../../src/io/tls/certificate-pair.ts";
 import { type Clock, systemClock } from "../../../../src/lib/clock.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { pairOf, servedFingerprint, TestAuthority } from "../../../support/certificates.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const authority = new TestAuthority();

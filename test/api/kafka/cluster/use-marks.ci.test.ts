@@ -6,8 +6,8 @@ import { renewedMark, usedUntilMs } from "../../../../src/api/kafka/cluster/use-
 import { LISTED_TOPICS_MAX } from "../../../../src/api/kafka/limits.ts";
 import { mapConcurrently } from "../../../../src/lib/async/map-concurrently.ts";
 import type { StreamSettings } from "../../../../src/metadata/commands/command.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send, settingsIn } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 
 const MINUTE_MS = 60_000;

@@ -1,8 +1,8 @@
 /** What the clients of two nodes in two zones see. */
 import { expect, test } from "bun:test";
 import { PicoClient } from "../../../../src/client/index.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, settingsIn } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { ConsumerClient, settle } from "../groups/consumer-client.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";

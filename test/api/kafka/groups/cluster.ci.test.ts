@@ -1,7 +1,7 @@
 /** A Kafka group on two nodes, whose coordinator moves. */
 import { expect, test } from "bun:test";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { startKafkaCluster } from "../support/nodes.ts";
 import { ConsumerClient, settle } from "./consumer-client.ts";
 import { GroupClient } from "./group-client.ts";

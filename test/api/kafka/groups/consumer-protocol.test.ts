@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { NO_PARTITIONS } from "../../../../src/services/groups/classic/protocol.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { KAFKA_ON_ANY_PORT, type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { GROUP, RawProducer, settledOffset } from "../transactions/producer.ts";
 import { ConsumerClient, type HeartbeatFields, settle } from "./consumer-client.ts";

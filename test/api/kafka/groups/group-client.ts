@@ -3,7 +3,7 @@ import { encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-p
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import type { RequestBody } from "../../../../src/api/kafka/wire/frames.ts";
 import type { Int64, Sparse } from "../../../../src/api/kafka/wire/schema.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 
 type Fields<Api extends "JoinGroup" | "SyncGroup" | "Heartbeat" | "OffsetCommit"> = Sparse<RequestBody<Api>>;

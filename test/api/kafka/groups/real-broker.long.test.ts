@@ -1,6 +1,6 @@
 /** Shows that the cases for our group coordinator are what Apache Kafka answers. */
 import { afterAll, beforeAll, setDefaultTimeout } from "bun:test";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type KafkaBroker, startKafkaBroker } from "../support/broker.ts";
 import { RawKafkaClient } from "../support/raw-client.ts";
 import { defineGroupCases, TOPIC } from "./cases.ts";

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { decodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { GROUP_UNITS_MAX, KAFKA_GROUP_BYTES_MAX } from "../../../../src/domain/limits.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { ok, send } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { defineGroupCases, TOPIC } from "./cases.ts";
 import { errorName, GroupClient, subscriptionTo } from "./group-client.ts";

@@ -4,7 +4,7 @@ import { Connection } from "../../../../src/api/kafka/server/connection.ts";
 import { CoordinatorHost } from "../../../../src/services/coordination/coordinator-host.ts";
 import { Coordinator } from "../../../../src/services/transactions/coordinator.ts";
 import { coordinatorStreamOf } from "../../../../src/services/transactions/coordinator-table.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { startKafkaNode } from "../support/nodes.ts";
 import { GROUP, RawProducer, TOPIC } from "./producer.ts";
 

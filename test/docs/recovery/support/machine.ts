@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
 import type { MinioServer } from "../../../../scripts/minio.ts";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { COMPILER_SETTINGS } from "../../../support/clean-environment.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM_IN_SHELL } from "../../../support/pico-program.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 

@@ -1,6 +1,6 @@
 /** A workflow that charges a customer and then sleeps for a day, for the runbooks that must not make it charge again. */
 import { PicoClient } from "../../../../src/client/index.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import type { Machine } from "./machine.ts";
 
 const DAY_MS = 86_400_000;

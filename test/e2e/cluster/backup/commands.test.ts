@@ -6,8 +6,8 @@ import { runProgram } from "../../../../src/cli/program.ts";
 import { PicoClient } from "../../../../src/client/index.ts";
 import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
 import { FakeProcess } from "../../../cli/fake-process.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
-import { eventually } from "../eventually.ts";
 import { TestNode } from "../test-node.ts";
 
 setDefaultTimeout(120_000);

@@ -7,11 +7,11 @@ import { LazyFileStore } from "../../../../src/node/backends/file-store.ts";
 import { parseBucketUri } from "../../../../src/node/config/bucket-uri.ts";
 import { storageFromUri } from "../../../../src/node/config/settings.ts";
 import { TableDirectory } from "../../../../src/services/export/iceberg/table-directory.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { readParquetColumns } from "../../../support/parquet-columns.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
-import { eventually } from "../eventually.ts";
 
 /** Each number goes to these in turn. They are created on different nodes, as are the streams of the transactions. */
 const CHAIN = ["/Chain-1", "/chain-2", "/chain-3"] as const;

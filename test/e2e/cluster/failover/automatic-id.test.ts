@@ -3,10 +3,10 @@ import { expect, test } from "bun:test";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
 import type { NodesResponse } from "../../../../src/node/admin/schemas/cluster.ts";
 import { AUTOMATIC_NODE_ID_MIN as FIRST } from "../../../../src/node/config/node-id.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { ClusterClient } from "../cluster-client.ts";
-import { eventually } from "../eventually.ts";
 import type { HttpRequest, HttpResponse } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 

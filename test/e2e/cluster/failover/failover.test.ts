@@ -3,12 +3,12 @@ import { afterAll, expect, test } from "bun:test";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
 import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
 import { startLatencyProxy } from "../../../io/sql/postgres/wire.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { ClusterClient, ClusterProducer } from "../cluster-client.ts";
 import { LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
-import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
 

@@ -8,7 +8,7 @@ import { basename, join } from "node:path";
 import { Value } from "@sinclair/typebox/value";
 import { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
 import { pinFile } from "../../../io/storage/file/pinned-file.ts";
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { TestNode } from "../test-node.ts";
 
 /** A destroyed object is kept for a minute, and a failed delete is retried after ten seconds. */

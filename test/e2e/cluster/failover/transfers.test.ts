@@ -1,9 +1,9 @@
 /** Three real nodes on one host: transfers under appends, a drain and a rolling restart. */
 import { expect, test } from "bun:test";
 import type { ClusterResponse } from "../../../../src/node/admin/schemas/cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN } from "../../../support/long-run.ts";
 import { LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
-import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 

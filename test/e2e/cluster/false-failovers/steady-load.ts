@@ -4,7 +4,7 @@
  */
 import { isStreamError, PicoClient, type PicoProducer, type PicoStream } from "../../../../src/client/index.ts";
 import { messageOf } from "../../../../src/lib/errors.ts";
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { HttpConnection, type HttpRequest, type HttpResponse } from "../http-connection.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 import { describe } from "../stream-requests.ts";

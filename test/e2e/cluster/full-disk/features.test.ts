@@ -9,8 +9,8 @@ import { fetchFrom, produceBody } from "../../../api/kafka/data/requests.ts";
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { RawSqsClient } from "../../../api/sqs/support/raw-client.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
-import { eventually } from "../eventually.ts";
 import { diskTest } from "./disk-test.ts";
 import { SmallNode } from "./small-node.ts";
 

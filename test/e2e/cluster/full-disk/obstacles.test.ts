@@ -2,8 +2,8 @@
 import { expect } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { MIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
-import { eventually } from "../eventually.ts";
 import { diskTest } from "./disk-test.ts";
 import { RECORD_BYTES, SmallNode } from "./small-node.ts";
 

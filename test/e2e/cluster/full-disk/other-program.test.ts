@@ -7,9 +7,9 @@ import { afterAll, expect, test } from "bun:test";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { RESERVE_FILE_NAME } from "../../../../src/io/disk/fs-disk.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { inLongRun } from "../../../support/long-run.ts";
 import { fillDisk, mountSmallDisk, requireSmallDisk, type SmallDisk } from "../../../support/small-disk.ts";
-import { eventually } from "../eventually.ts";
 import type { HttpResponse } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 

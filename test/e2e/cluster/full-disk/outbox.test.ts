@@ -1,8 +1,8 @@
 import { expect } from "bun:test";
 import { startPostgres } from "../../../../scripts/postgres.ts";
 import { Application } from "../../../services/outbox/application.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { fillDisk } from "../../../support/small-disk.ts";
-import { eventually } from "../eventually.ts";
 import { diskTest } from "./disk-test.ts";
 import { SmallNode } from "./small-node.ts";
 

@@ -5,8 +5,8 @@ import { statSync } from "node:fs";
 import { join } from "node:path";
 import { RESERVE_FILE_NAME } from "../../../../src/io/disk/fs-disk.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type FileSystem, requireSmallDisk, type SmallDisk } from "../../../support/small-disk.ts";
-import { eventually } from "../eventually.ts";
 import type { HttpRequest, HttpResponse } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 

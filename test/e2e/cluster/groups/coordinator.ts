@@ -1,4 +1,4 @@
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 

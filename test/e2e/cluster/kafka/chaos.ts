@@ -10,10 +10,10 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { freePort } from "../../../../scripts/free-port.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos, unexpectedErrors } from "../chaos-run.ts";
 import { describeTimes } from "../describe-times.ts";
-import { eventually } from "../eventually.ts";
 import { findCoordinator, moveCoordinator } from "../groups/coordinator.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";

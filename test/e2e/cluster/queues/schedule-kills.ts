@@ -6,9 +6,9 @@
  */
 import { parseArgs } from "node:util";
 import { PicoClient } from "../../../../src/client/index.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos } from "../chaos-run.ts";
-import { eventually } from "../eventually.ts";
 import { NodeFaults } from "../topics/node-faults.ts";
 
 const KILLS = 10;

@@ -8,10 +8,10 @@
  * kind of fault has occurred, even if that takes longer than `--seconds`. Pauses are printed, but have no limit short of a hang.
  */
 import { parseArgs } from "node:util";
+import { eventually } from "../../../support/eventually.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { CHAOS_FLAGS, type ChaosRun, runChaos, unexpectedErrors } from "../chaos-run.ts";
 import { describeTimes } from "../describe-times.ts";
-import { eventually } from "../eventually.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 import { problemsOf } from "../problems-of.ts";
 import { FAULTS, NodeFaults } from "./node-faults.ts";

@@ -1,6 +1,7 @@
 /** The faults of the topic chaos run. Each ends when its node is ready again. */
+
+import { eventually } from "../../../support/eventually.ts";
 import type { SeededRandom } from "../../../support/seeded-random.ts";
-import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 

@@ -1,6 +1,6 @@
 /** Topics on one real node with the default storage, across graceful restarts and `kill -9`. */
 import { describe, expect, setDefaultTimeout, test } from "bun:test";
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { HttpConnection, type HttpRequest } from "../http-connection.ts";
 import { TestNode } from "../test-node.ts";
 import { appendRequest } from "./topic-requests.ts";

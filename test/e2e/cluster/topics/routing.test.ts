@@ -1,8 +1,8 @@
 /** Topics whose segments are spread over three real nodes, in both routing modes. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
-import { eventually } from "../eventually.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
 import { describe } from "../stream-requests.ts";

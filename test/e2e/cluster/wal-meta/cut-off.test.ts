@@ -2,9 +2,9 @@
 import { expect, test } from "bun:test";
 import type { Sql } from "postgres";
 import type { PostgresServer } from "../../../../scripts/postgres.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { eventually } from "../eventually.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 240_000;

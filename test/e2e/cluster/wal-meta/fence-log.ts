@@ -1,6 +1,6 @@
 /** Reads from the nodes' logs how they noticed that a peer was gone. */
 import { readFileSync } from "node:fs";
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import type { PostgresCluster } from "../postgres-cluster.ts";
 
 const FENCE_MS_MAX = 90_000;

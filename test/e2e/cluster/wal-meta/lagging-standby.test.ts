@@ -1,7 +1,7 @@
 /** A node with `--wal meta` whose database loses acknowledged commands or WAL segments. */
 import { expect, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
-import { eventually } from "../eventually.ts";
 import { TestNode } from "../test-node.ts";
 import { startReplicatedPostgres } from "./replicated-postgres.ts";
 

@@ -4,9 +4,9 @@ import type { PostgresServer } from "../../../../scripts/postgres.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { runChecks } from "../../../../src/node/ops/doctor/doctor.ts";
 import { settingsOf } from "../../../deploy/launch.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { eventually } from "../eventually.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 240_000;

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type PostgresServer, startPostgres } from "../../../../scripts/postgres.ts";
 import { giveToUnprivilegedUser, makeReachableDirectory } from "../../../../scripts/unprivileged.ts";
-import { eventually } from "../eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 
 export interface ReplicatedPostgres extends AsyncDisposable {
   /** Lists both servers. */

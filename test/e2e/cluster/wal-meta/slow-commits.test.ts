@@ -1,9 +1,9 @@
 /** With `--wal meta`, a node trusts a heartbeat for a second, which a slow database uses up before it has accepted the heartbeat. */
 import { expect, test } from "bun:test";
 import postgres from "postgres";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { eventually } from "../eventually.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 240_000;

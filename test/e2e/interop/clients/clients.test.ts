@@ -1,8 +1,8 @@
 /** The official Durable Streams clients, with their default settings, against a real `pico serve`. Needs Node, Python 3 and Go. */
 import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { FaultProxy, type ProxyRule } from "../../../client/fault-proxy.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { inLongRun, longTest } from "../../../support/long-run.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { type ServerProcess, startServer } from "../../pico/server-process.ts";
 import { type Command, DriverRun } from "./driver.ts";
 import { installGoDriver, installPythonDriver, installTypeScriptDriver } from "./install.ts";

@@ -3,13 +3,13 @@
  * has every kind of kill once. With `PICO_CHAOS_SECONDS`, it goes on for that long, with pauses and graceful restarts too.
  */
 import { beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { LIGHT_LOAD_PAUSE_MS } from "../../cluster/cluster-load.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { PostgresCluster } from "../../cluster/postgres-cluster.ts";
 import { FAULTS, type Fault, NodeFaults } from "../../cluster/topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../../cluster/topics/operator.ts";

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import type { Sql } from "postgres";
 import { PicoClient, type QueueMessage } from "../../../../src/client/index.ts";
 import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM, CURRENT_PROGRAM_IN_SHELL } from "../../../support/pico-program.ts";
 import { describeWithPostgresTools } from "../../../support/postgres.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { TestNode } from "../../cluster/test-node.ts";
 import { installOnce, installPythonDriver, runTool } from "../clients/install.ts";
 

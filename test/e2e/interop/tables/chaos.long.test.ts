@@ -3,11 +3,11 @@
  * Other programs then read it through the catalog. There is one fault of every kind, and more until `PICO_CHAOS_SECONDS` have passed.
  */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { PostgresCluster } from "../../cluster/postgres-cluster.ts";
 import { FAULTS, NodeFaults } from "../../cluster/topics/node-faults.ts";
 import { Operator, SEGMENTS_MAX } from "../../cluster/topics/operator.ts";

@@ -9,9 +9,9 @@ import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { RawProducer } from "../../../api/kafka/transactions/producer.ts";
 import { COMPACTED_TAIL, createCompactedStream, SURVIVORS } from "../../../support/compacted-history.ts";
 import { EventReader } from "../../../support/event-stream.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../../support/long-run.ts";
 import { fetchWith, Security } from "../../../support/security.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { type KafkaServer, startKafkaServer } from "../server.ts";
 import { CodecTap } from "./codec-tap.ts";
 import {

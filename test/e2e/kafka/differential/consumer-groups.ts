@@ -2,7 +2,7 @@
  * A group with `group.protocol=consumer`. The servers number epochs differently, and take different steps to the same assignment. So
  * the members report until both groups are stable before anything is compared. They use `range`, which leaves the server no choice.
  */
-import { eventually } from "../../cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import type { Outcome, Peer, Request } from "./peer.ts";
 import type { Session } from "./session.ts";
 

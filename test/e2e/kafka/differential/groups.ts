@@ -5,7 +5,7 @@
 import { encodeConsumerMessage } from "../../../../src/api/kafka/wire/consumer-protocol.ts";
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
 import { subscriptionTo } from "../../../api/kafka/groups/group-client.ts";
-import { eventually } from "../../cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type GroupState, type Member, probeGroup } from "./group-probes.ts";
 import type { Request, Response } from "./peer.ts";
 import type { Exchange, Session } from "./session.ts";

@@ -1,7 +1,7 @@
 /** One seeded sequence of requests, sent to both servers. It ends at the first difference after which their states may differ. */
 import { APIS, type ApiName } from "../../../../src/api/kafka/wire/apis.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { compare } from "./compare.ts";
 import { type Difference, KNOWN_DIFFERENCES } from "./known-differences.ts";
 import { type Outcome, Peer, type Request, type Response } from "./peer.ts";

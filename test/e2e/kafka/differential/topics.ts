@@ -1,6 +1,6 @@
 /** A sequence of requests that create, change, describe and delete a few topics. */
 import { ERROR_CODES } from "../../../../src/api/kafka/wire/errors.ts";
-import { eventually } from "../../cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type Session, TOPIC_RESOURCE } from "./session.ts";
 
 const STEPS = 40;

@@ -1,6 +1,6 @@
 /** One transactional producer of either protocol version, whose requests are sometimes out of place or have another epoch. */
 import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
-import { eventually } from "../../cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { PRODUCER_ID } from "./peer.ts";
 import type { Session } from "./session.ts";
 

@@ -5,8 +5,8 @@ import { startKafkaBroker } from "../../../api/kafka/support/broker.ts";
 import { runKafkaTool } from "../../../api/kafka/support/java.ts";
 import { KAFKA_ON_ANY_PORT, startKafkaNode } from "../../../api/kafka/support/nodes.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { Clients, GROUP, SESSION_MS, TOPIC } from "../../cluster/kafka/clients.ts";
 import { History } from "../../cluster/kafka/history.ts";
 

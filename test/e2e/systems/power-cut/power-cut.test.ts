@@ -1,9 +1,9 @@
 /** Cuts the power of a real file system under a loaded node, and checks everything that the node had acknowledged. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
+import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
-import { eventually } from "../../cluster/eventually.ts";
 import { freePorts, NodeProcess, type Ports } from "../../cluster/node-process.ts";
 import { StreamLoad } from "../../cluster/stream-load.ts";
 import { verifyStreams } from "../../cluster/stream-reading.ts";

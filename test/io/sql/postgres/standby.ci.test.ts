@@ -8,9 +8,9 @@ import { systemRandom } from "../../../../src/lib/random.ts";
 import { silentLogger } from "../../../../src/lib/telemetry/log.ts";
 import { MetadataLog } from "../../../../src/metadata/metadata-log.ts";
 import { checkDatabase } from "../../../../src/node/ops/doctor/database.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
 import { createCommand } from "../../../metadata/log-fixture.ts";
 import { nodeName, registerCommand } from "../../../metadata/state-fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres, setStandbys } from "../../../support/postgres.ts";
 import { clearDatabase, testPostgresConfig } from "./test-database.ts";
 

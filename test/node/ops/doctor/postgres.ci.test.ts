@@ -11,7 +11,7 @@ import type { Finding } from "../../../../src/node/ops/doctor/finding.ts";
 import { checkWal } from "../../../../src/node/ops/doctor/wal.ts";
 import { describeWalTable } from "../../../../src/node/ops/doctor/wal-table.ts";
 import { settingsOf } from "../../../deploy/launch.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { setStandbys } from "../../../support/postgres.ts";
 

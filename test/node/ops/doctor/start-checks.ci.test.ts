@@ -11,7 +11,7 @@ import type { Settings } from "../../../../src/node/config/settings.ts";
 import { startNode } from "../../../../src/node/node.ts";
 import { runChecks } from "../../../../src/node/ops/doctor/doctor.ts";
 import type { Finding } from "../../../../src/node/ops/doctor/finding.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { silentLog } from "../../../support/silent-log.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";

@@ -8,7 +8,7 @@ import { buildBatch, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { errorNameOf } from "../../../api/kafka/transactions/producer.ts";
 import { Caller, REQUIRES_TOKENS } from "../../../docs/permissions/caller.ts";
-import { eventually } from "../../../e2e/cluster/eventually.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { WebhookReceiver } from "../../../support/subscription-requests.ts";
 import { makeSite } from "../backup/site.ts";

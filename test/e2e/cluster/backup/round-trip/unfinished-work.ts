@@ -2,7 +2,7 @@
 import { expect } from "bun:test";
 import type { Producer, Transaction } from "kafkajs";
 import { RawSqsClient } from "../../../../api/sqs/support/raw-client.ts";
-import { eventually } from "../../eventually.ts";
+import { eventually } from "../../../../support/eventually.ts";
 import { type Clients, requestJson, WAIT_MS } from "./clients.ts";
 
 const HOUR_MS = 3_600_000;

@@ -2,8 +2,8 @@
 import { expect } from "bun:test";
 import type { Producer } from "kafkajs";
 import type { ProducerStamp } from "../../../../../src/client/index.ts";
+import { eventually } from "../../../../support/eventually.ts";
 import { readTable } from "../../../interop/tables/readers.ts";
-import { eventually } from "../../eventually.ts";
 import { type Clients, requestJson, upTo, WAIT_MS } from "./clients.ts";
 
 /** Each writer stores this many numbers in a setup before its backup begins. */
