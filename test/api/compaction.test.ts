@@ -1,5 +1,6 @@
 /** Compaction as HTTP and Kafka clients meet it. `test/services/streams/cleaning` tests the cleaner itself. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { eventually } from "../support/eventually.ts";
 import { createStream, fetchFrom, produce } from "./kafka/data/requests.ts";
 import { textRecord } from "./kafka/support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "./kafka/support/nodes.ts";
@@ -102,7 +103,7 @@ test("a pass changes the ETag of a page but fails no conditional append, and kee
   const before = await fetchFrom(kafka, { topic: "tagged", offset: 2 });
   const etag = (await send("GET", "tagged")).headers.get("etag") ?? "";
   await patch("tagged", { compactMaxLagMs: 1 });
-  while ((await send("GET", "tagged", { "if-none-match": etag })).status === 304) await Bun.sleep(20);
+  await eventually(async () => (await send("GET", "tagged", { "if-none-match": etag })).status !== 304);
 
   expect(await (await send("GET", "tagged")).json()).toMatchObject([{ seq: 1 }, { seq: 2 }, { seq: 3 }]);
   expect(before.sizeBytes).toBeLessThan(value.length);

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { ERROR_CODES } from "../../src/api/kafka/wire/errors.ts";
 import { PicoClient } from "../../src/client/index.ts";
 import { AUTH, type Call, issue, ok, ROOT, send, startSecureCluster, statusOf } from "../services/auth/secure-cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { type KafkaNode, startKafkaNode } from "./kafka/support/nodes.ts";
 import type { RawKafkaClient } from "./kafka/support/raw-client.ts";
 import { RawSqsClient } from "./sqs/support/raw-client.ts";
@@ -115,7 +116,7 @@ describe("a protected queue", () => {
     const { messages } = await ok(null, urlOf("trimming", "/receive"), { method: "POST", body: { waitMs: 30_000 } });
     await ok(null, urlOf("trimming", "/settle"), { method: "POST", body: { ack: [messages[0].receipt] } });
     const startOf = async () => (await send(null, `${node.http.pico}/trimming`, { method: "HEAD" })).headers.get("pico-start-seq");
-    while ((await startOf()) !== "1") await Bun.sleep(50);
+    await eventually(async () => (await startOf()) === "1");
     expect(await client.queue("trimming").describe()).toMatchObject({ protected: true });
   });
 

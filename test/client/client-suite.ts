@@ -29,8 +29,7 @@ export interface ClientCase {
 const FLAGS = ["--long-poll-timeout-sec", "1", "--sse-max-duration-sec", "1"];
 
 /** Only a case that hangs reaches this limit. It is below the runners' limit for a case, whose error does not name the condition. */
-const WAIT_MS_MAX = 100_000;
-const POLL_MS = 10;
+export const WAIT_MS_MAX = 100_000;
 
 /** The server that the cases share. */
 export class ClientSuite {
@@ -86,15 +85,6 @@ export async function expectError(promise: Promise<unknown>, code: StreamErrorCo
   if (!("error" in outcome)) throw new Error(`expected ${code}, but it succeeded with ${JSON.stringify(outcome.value)}`);
   if (isStreamError(outcome.error, code)) return outcome.error;
   throw new Error(`expected ${code}, got ${String(outcome.error)}`, { cause: outcome.error });
-}
-
-/** Waits until the condition is true. */
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  const endMs = Date.now() + WAIT_MS_MAX;
-  while (!(await condition())) {
-    if (Date.now() > endMs) throw new Error(`timed out waiting for ${condition}`);
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-  }
 }
 
 /** Returns the first `count` items and ends the iteration. */

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { globalSeams } from "../../src/client/core/environment.ts";
 import { type ClientClock, type Fetch, PicoClient } from "../../src/client/index.ts";
 import { AUTH, ROOT } from "../services/auth/secure-cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 let node: MemoryNode;
@@ -13,10 +14,6 @@ beforeAll(async () => {
   root = new PicoClient({ url: node.pico, token: ROOT });
 });
 afterAll(() => node[Symbol.asyncDispose]());
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await Bun.sleep(5);
-}
 
 /** Starts a member on empty streams. Its clock shortens the pauses, and can be moved ahead. */
 async function startMember(streamCount: number, connections: number) {
@@ -65,23 +62,23 @@ async function startMember(streamCount: number, connections: number) {
 test("a member with more units than connections reads them all, and lets the token append", async () => {
   await using member = await startMember(6, 3);
   const { names, seen } = member;
-  await until(() => seen.refusals > 0);
+  await eventually(() => seen.refusals > 0);
   for (const name of names) await member.client().stream(name).append(name);
-  await until(() => seen.texts.length === names.length);
+  await eventually(() => seen.texts.length === names.length);
   expect(seen.texts.toSorted()).toEqual(names);
 });
 
 test("a member whose long polls take exactly all connections gives way to another client of the token", async () => {
   await using member = await startMember(1, 1);
   const { names, seen } = member;
-  await until(() => seen.openPolls === 1 || seen.refusals > 0);
+  await eventually(() => seen.openPolls === 1 || seen.refusals > 0);
   await root.stream("/other").create();
   const other = member.client().stream("/other");
   // The first appends may arrive before the long poll.
   while (seen.refusals === 0) await other.append("early");
   await other.append("late");
   for (const name of names) await root.stream(name).append(name);
-  await until(() => seen.texts.length === 1);
+  await eventually(() => seen.texts.length === 1);
   expect(seen.texts).toEqual(names);
 });
 
@@ -91,11 +88,11 @@ test("a member returns to long polls a minute after the last refusal", async () 
   await root.stream("/idle").create();
   const other = new AbortController();
   const reading = Array.fromAsync(member.client().stream("/idle").records({ live: "long-poll", signal: other.signal })).catch(() => []);
-  await until(() => seen.openPolls === 2 || seen.refusals > 0);
-  await until(() => seen.refusals > 0 && seen.openPolls === 1);
+  await eventually(() => seen.openPolls === 2 || seen.refusals > 0);
+  await eventually(() => seen.refusals > 0 && seen.openPolls === 1);
   other.abort();
   await reading;
-  await until(() => seen.openPolls === 0);
+  await eventually(() => seen.openPolls === 0);
   while (seen.openPolls === 0) {
     seen.aheadMs += 60_000;
     await Bun.sleep(50);

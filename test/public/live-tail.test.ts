@@ -1,6 +1,7 @@
 /** The dashboard's live tail, against a node. */
 import { expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
+import { eventually } from "../support/eventually.ts";
 import { MemoryNode } from "../support/memory-node.ts";
 
 const { LiveTail } = await import(join(import.meta.dir, "../../public/app/live-tail.js"));
@@ -39,7 +40,7 @@ test.each([
     });
     const followUntil = async (body: string) => {
       tail.start();
-      while (!shown.includes(body)) await Bun.sleep(5);
+      await eventually(() => shown.includes(body));
       tail.stop();
     };
 

@@ -10,6 +10,7 @@ import {
   type PostgresServer,
   startPostgres,
 } from "../../scripts/postgres.ts";
+import { eventually } from "./eventually.ts";
 
 /** Like `describe`, but starts Postgres before the first test and stops it after the last. */
 export function describeOnPostgres(name: string, define: (server: () => PostgresServer) => void): void {
@@ -29,7 +30,7 @@ export async function setStandbys(server: PostgresServer, names: string): Promis
     await admin.unsafe(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
     await admin`SELECT pg_reload_conf()`;
     // Commits wait only once the checkpointer has read the setting, which can be after a session shows it.
-    while ((await doesCommitWait(server, admin)) !== (names !== "")) await Bun.sleep(10);
+    await eventually(async () => (await doesCommitWait(server, admin)) === (names !== ""));
   } finally {
     await admin.end();
   }

@@ -4,8 +4,9 @@ import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PicoClient } from "../../src/client/index.ts";
 import { startPico } from "../../src/testing/index.ts";
-import { waitUntil } from "../e2e/compatibility/checkout.ts";
+import { WAIT_MS_MAX } from "../e2e/compatibility/checkout.ts";
 import { cleanEnvironment } from "../support/clean-environment.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeTemporaryFolder } from "../support/temporary-folder.ts";
 
 setDefaultTimeout(120_000);
@@ -86,9 +87,9 @@ test("kill -9 of the caller during the start leaves no data", async () => {
   await using folder = await makeTemporaryFolder();
   const caller = runProgram(folder.path, "await startPico(); await Bun.sleep(120_000);");
   const countDirectories = (): number => readdirSync(join(folder.path, "tmp")).length;
-  await waitUntil("the directory exists", async () => countDirectories() === 1);
+  await eventually("the directory exists", async () => countDirectories() === 1, WAIT_MS_MAX);
   caller.kill("SIGKILL");
-  await waitUntil("the directory is removed", async () => countDirectories() === 0);
+  await eventually("the directory is removed", async () => countDirectories() === 0, WAIT_MS_MAX);
 });
 
 test("a failed start says why", async () => {
@@ -107,6 +108,6 @@ test("stop rejects if the node has died", async () => {
   const failure = await startPico({ flags }).catch(String);
   const pid = Number(/process (\d+) is using/.exec(String(failure))?.[1]);
   process.kill(pid, "SIGKILL");
-  await waitUntil("the node is gone", async () => !isRunning(pid));
+  await eventually("the node is gone", async () => !isRunning(pid), WAIT_MS_MAX);
   await expect(pico.stop()).rejects.toThrow(/failed before it was stopped.*exited with SIGKILL/s);
 });

@@ -7,6 +7,7 @@ import { RequestBodies } from "../../../src/api/http/server/request-body.ts";
 import { InvariantError } from "../../../src/lib/assert.ts";
 import { silentLogger } from "../../../src/lib/telemetry/log.ts";
 import type { Route } from "../../../src/services/ownership/router.ts";
+import { eventually } from "../../support/eventually.ts";
 import { testContext } from "../../support/test-listener.ts";
 import { FakeStream } from "./fake-streams.ts";
 
@@ -139,7 +140,7 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     const { listener, fetch } = start(create, { stopping });
     const events = await fetch("/s?offset=now&seq=now&live=sse");
     const poll = fetch("/s?offset=now&seq=now&live=long-poll");
-    while (listener.pendingRequests < 2) await Bun.sleep(1);
+    await eventually(() => listener.pendingRequests >= 2);
     stopping.abort();
     const stopped = listener.stop(10_000);
     expect(await events.text()).toContain("event: control");
@@ -152,7 +153,7 @@ describe.each(LISTENERS)("the %s listener", (kind, create) => {
     const stream = new FakeStream("/s");
     const { listener, fetch } = start(create, { stream });
     const poll = fetch("/s?offset=now&seq=now&live=long-poll");
-    while (listener.pendingRequests < 1 || stream.reads < 1) await Bun.sleep(1);
+    await eventually(() => listener.pendingRequests >= 1 && stream.reads >= 1);
     stream.beforeRead = () => {
       stream.streamId = 2;
     };
@@ -187,7 +188,7 @@ test.each([
   const stream = new FakeStream("/s");
   const { fetch } = start(create, { stream });
   const poll = fetch("/s?offset=now&seq=now&live=long-poll");
-  while (stream.waitCount < 1) await Bun.sleep(1);
+  await eventually(() => stream.waitCount >= 1);
   stream.isMoved = true;
   stream.wake();
   const response = await poll;

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { stream } from "@durable-streams/client";
 import { CommittedReads } from "../../../src/services/streams/service/committed-reads.ts";
 import { EventReader } from "../../support/event-stream.ts";
+import { eventually } from "../../support/eventually.ts";
 import { listenTo, type TestListeners } from "../../support/test-listener.ts";
 import { bodiesOf, TestNode } from "../../support/test-node.ts";
 
@@ -38,7 +39,7 @@ afterEach(async () => {
 });
 
 async function untilWaiting(): Promise<void> {
-  while (node.streams.waiterCount === 0) await Bun.sleep(1);
+  await eventually(() => node.streams.waiterCount > 0);
 }
 
 describe.each([

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { APIS } from "../../../src/api/kafka/wire/apis.ts";
 import { ERROR_CODES } from "../../../src/api/kafka/wire/errors.ts";
 import { COMPRESSIONS } from "../../../src/engine/kafka-batch/compression.ts";
+import { eventually } from "../../support/eventually.ts";
 import { buildBatch, readFetchedRecords, TIMESTAMP_MS, textRecord } from "./support/batches.ts";
 import { type KafkaBroker, startKafkaBroker } from "./support/broker.ts";
 import { invalidBatches } from "./support/invalid-batches.ts";
@@ -23,7 +24,7 @@ async function connectWithTopic(name: string): Promise<RawKafkaClient> {
   const client = await RawKafkaClient.connect(broker.port);
   await client.request("CreateTopics", 7, { topics: [{ name, numPartitions: 1, replicationFactor: 1 }] });
   const latest = { replicaId: -1, topics: [{ name, partitions: [{ timestamp: -1 }] }] };
-  while ((await client.request("ListOffsets", 7, latest)).topics[0]?.partitions[0]?.errorCode !== 0) await Bun.sleep(50);
+  await eventually(async () => (await client.request("ListOffsets", 7, latest)).topics[0]?.partitions[0]?.errorCode === 0);
   return client;
 }
 

@@ -8,6 +8,7 @@ import { runProgram } from "../../../src/cli/program.ts";
 import { PicoClient } from "../../../src/client/pico-client.ts";
 import { ALL, issue, ROOT, type SecureCluster, startSecureCluster } from "../../services/auth/secure-cluster.ts";
 import { TestAuthority } from "../../support/certificates.ts";
+import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { User } from "../config/user.ts";
@@ -28,10 +29,6 @@ afterAll(async () => {
 }, CASE_MS_MAX);
 
 const slowTest = (name: string, run: () => Promise<void>) => test(name, run, CASE_MS_MAX);
-
-async function until(isMet: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isMet())) await Bun.sleep(2);
-}
 
 /** Returns a response to replace the server's. */
 type Intercept = (request: Request) => Response | undefined | Promise<Response | undefined>;
@@ -81,7 +78,7 @@ function startBench(line: string, environment: Record<string, string> = {}) {
     interrupt: () => interrupt(),
     /** Advances time in steps of 10 ms, which wakes the reader, until the condition holds or the command has ended. */
     advanceUntil: (isMet: () => boolean = () => false) =>
-      until(async () => {
+      eventually(async () => {
         await clock.advance(10);
         return isOver || isMet();
       }),
@@ -152,7 +149,7 @@ slowTest("a complete run, over TLS with a profile's token, prints only JSON", as
   await user.ok(`config set test --endpoint ${proxy.url} --tls-ca ${authority.rootPath}`);
   await user.ok("auth login", { input: ROOT });
   const bench = startBench("-d 1 -w 1 -n 2 --no-read --output json", { PICO_CONFIG: user.configPath });
-  await until(() => proxy.pathsOf("POST").length >= 3);
+  await eventually(() => proxy.pathsOf("POST").length >= 3);
   await bench.advanceUntil();
   const { exitCode, output, errors } = await bench.ended;
   const report = JSON.parse(output);
@@ -171,7 +168,7 @@ slowTest("a complete run, over TLS with a profile's token, prints only JSON", as
 slowTest("Ctrl-C prints the results so far and deletes the streams", async () => {
   await using proxy = proxyTo(node.pico);
   const bench = startBench(`--endpoint ${proxy.url} -w 1 --streams 2`);
-  await until(() => proxy.pathsOf("POST").length >= 3);
+  await eventually(() => proxy.pathsOf("POST").length >= 3);
   await bench.clock.advance(500);
   bench.interrupt();
   expect(await bench.ended).toMatchObject({ exitCode: 130, errors: expect.stringMatching(/^Write: .*, [1-9]\d* records in 0\.50s\)$/m) });
@@ -210,7 +207,7 @@ slowTest("after a redirect, appends go straight to the stream's owner", async ()
     method === "POST" ? Response.redirect(owner.url + new URL(url).pathname, 307) : undefined,
   );
   const bench = startBench(`--endpoint ${first.url} -w 1 --no-read`);
-  await until(() => owner.pathsOf("POST").length >= 3);
+  await eventually(() => owner.pathsOf("POST").length >= 3);
   bench.interrupt();
   await bench.ended;
   expect(first.pathsOf("POST")).toHaveLength(1);

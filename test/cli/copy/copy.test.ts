@@ -2,8 +2,9 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { HASH_SPACE, hashKey } from "../../../src/domain/key-hash.ts";
 import { AUTH, issue, ok, ROOT } from "../../services/auth/secure-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { type CommandEnd, proxyTo, remedyOf, Server, until } from "./servers.ts";
+import { type CommandEnd, proxyTo, remedyOf, Server } from "./servers.ts";
 
 setDefaultTimeout(180_000);
 
@@ -166,7 +167,7 @@ describe("a copy at the original's offsets", () => {
     await old.json("POST", "/_sys/copy/aged", { from: 0, next: 2, records });
     await copied("/aged");
     await here.json("PATCH", "/_streams/aged", { retentionMs: DAY_MS });
-    await until(async () => (await here.extent("/aged"))[0] === 2);
+    await eventually(async () => (await here.extent("/aged"))[0] === 2);
     await old.append("/aged", "recent");
     expect(await copied("/aged")).toContain("retention has removed the oldest records");
     expect(await here.records("/aged")).toMatchObject([{ seq: 2, body: "recent" }]);

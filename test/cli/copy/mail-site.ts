@@ -2,9 +2,10 @@
 import { expect } from "bun:test";
 import { join } from "node:path";
 import { setupIn } from "../../../src/node/ops/backup/setup.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { Server, until } from "./servers.ts";
+import { Server } from "./servers.ts";
 
 export const QUEUE = "/_sys/queues/mail";
 export const DAY_MS = 86_400_000;
@@ -47,7 +48,7 @@ export async function setUp({ flags, part } = SHAPES[0]) {
       const count = (await jobs("dead")).length;
       const reject = (await receive(10)).map(({ receipt }) => ({ receipt }));
       await server.json("POST", `${QUEUE}/settle`, { reject });
-      await until(async () => (await jobs("dead")).length === count + reject.length);
+      await eventually(async () => (await jobs("dead")).length === count + reject.length);
     },
     async backUp() {
       const archive = join(folder.path, `archive-${++backupCount}`);

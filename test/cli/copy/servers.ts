@@ -95,10 +95,6 @@ export function remedyOf({ exitCode, errors }: CommandEnd, purpose: string): str
   return block;
 }
 
-export async function until(condition: () => Promise<boolean>): Promise<void> {
-  while (!(await condition())) await Bun.sleep(20);
-}
-
 /** Gets a function that passes the request on, with its own body or another, and the body. */
 type Intercept = (pass: (body?: string) => Promise<Response>, body: string) => Promise<Response>;
 

@@ -6,8 +6,9 @@ import { setupIn } from "../../../src/node/ops/backup/setup.ts";
 import { startKafkaCluster, startKafkaNode } from "../../api/kafka/support/nodes.ts";
 import { RawProducer } from "../../api/kafka/transactions/producer.ts";
 import { readBlocks } from "../../docs/recovery/support/blocks.ts";
+import { eventually } from "../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { remedyOf, Server, until } from "./servers.ts";
+import { remedyOf, Server } from "./servers.ts";
 
 const TEST_MS_MAX = 180_000;
 const PARTITIONS = [0, 1, 2];
@@ -48,7 +49,7 @@ async function consume(kafka: Kafka, lastValues: ReadonlySet<string>): Promise<M
   await consumer.run({
     eachMessage: async ({ message: { key, value, timestamp } }) => void seen.push({ key: String(key), value: String(value), timestamp }),
   });
-  await until(async () => lastValues.isSubsetOf(new Set(seen.map(({ value }) => value))));
+  await eventually(async () => lastValues.isSubsetOf(new Set(seen.map(({ value }) => value))));
   await consumer.disconnect();
   return seen;
 }
@@ -80,7 +81,7 @@ test(
     const updates = writer.next((number) => `updated ${number % 5}`, 50);
     await producer.send({ topic: "orders", messages: updates });
     writer.acknowledged.push(...updates.slice(-5));
-    await until(async () => (await readAll()).length === writer.acknowledged.length);
+    await eventually(async () => (await readAll()).length === writer.acknowledged.length);
     for (const outcome of ["abort", "commit", "abort"] as const) {
       const transaction = await transactional.transaction();
       const messages = writer.next((number) => `key ${number}`, 9);
@@ -101,10 +102,10 @@ test(
     const load = (async () => {
       while (isLoaded) await writer.send(1).catch(() => {});
     })();
-    await until(async () => writer.acknowledged.length >= 5);
+    await eventually(async () => writer.acknowledged.length >= 5);
     await server.succeed("delete", "/orders");
     const lostCount = writer.acknowledged.length;
-    await until(async () => writer.acknowledged.length >= lostCount + 20);
+    await eventually(async () => writer.acknowledged.length >= lostCount + 20);
     isLoaded = false;
     await load;
     await Promise.all([producer.disconnect(), transactional.disconnect()]);
@@ -131,14 +132,14 @@ test(
 
     // Compaction works on the copy's gaps too.
     await server.append("/orders", "updated 0=again");
-    await until(async () => (await readAll()).filter(({ key }) => key === "updated 0").length === 1);
+    await eventually(async () => (await readAll()).filter(({ key }) => key === "updated 0").length === 1);
     expect(await readAll()).toHaveLength(committedCount + expected.length);
   },
   TEST_MS_MAX,
 );
 
 function untilTrimmed(server: Server): Promise<void> {
-  return until(async () => (await fetch(`${server.url}/mail`, { method: "HEAD" })).headers.get("pico-start-seq") !== "0");
+  return eventually(async () => (await fetch(`${server.url}/mail`, { method: "HEAD" })).headers.get("pico-start-seq") !== "0");
 }
 
 test(
@@ -233,7 +234,7 @@ test(
       errors: expect.stringContaining("hides the records of /orders from offset 1"),
     });
     await producer.end("abort");
-    await until(async () => (await server.extent("/orders"))[1] === 3);
+    await eventually(async () => (await server.extent("/orders"))[1] === 3);
     await server.succeed(...words);
     expect(await server.records("/saved")).toEqual(await server.records("/orders"));
   },

@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { StagedFiles } from "../../../src/cli/export/staged-files.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { AWKWARD_RECORDS } from "../../support/awkward-records.ts";
+import { eventually } from "../../support/eventually.ts";
 import { bodiesByKey, useFileCommands } from "../file-commands.ts";
 
 setDefaultTimeout(180_000);
@@ -54,7 +55,7 @@ test("the range flags select records of a stream, and next= continues the export
   const stream = client().stream("/range");
   await stream.create({ contentType: "text/plain" });
   const { timestampMs: firstMs } = await stream.append(keyed(0, 5));
-  while (Date.now() <= (firstMs ?? 0)) await Bun.sleep(1);
+  await eventually(() => Date.now() > (firstMs ?? 0));
   const { timestampMs } = await stream.append(keyed(5, 5));
   expect(await exported("/range --from 2 --before 4")).toMatchObject({ values: [2, 3], summary: "records=2 files=1 next=4" });
   expect(await exported("/range --last 2")).toMatchObject({ values: [8, 9], summary: "records=2 files=1 next=10" });

@@ -10,8 +10,9 @@ import {
   type StreamError,
 } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Fault, type FaultRule, PASS } from "../case-stage.ts";
-import { all, type ClientCase, expectError, take, until } from "../client-suite.ts";
+import { all, type ClientCase, expectError, take, WAIT_MS_MAX } from "../client-suite.ts";
 import { HELD_TIMEOUT_MS, HeldTimeouts } from "../held-timeouts.ts";
 import { InstantClock, instantSeams } from "../instant-clock.ts";
 
@@ -282,7 +283,7 @@ export const faultCases: readonly ClientCase[] = [
       equal([chunk.bytes.length, chunk.next, chunk.isUpToDate], [0, next, true], "durable");
       equal(timeouts, 2, "both reads timed out");
       const following = take(waiting.records({ from: 1 }), 1);
-      await Promise.race([following, until(() => timeouts >= 4)]);
+      await Promise.race([following, eventually(() => timeouts >= 4, WAIT_MS_MAX)]);
       await stream.append("b");
       equal((await following)[0]?.text(), "b", "a live read continues");
     },
@@ -448,7 +449,7 @@ export const faultCases: readonly ClientCase[] = [
         once({ kind: "stall" }, (_method, target) => target.includes("live=sse")),
       );
       const reads = collect(new PicoClient({ url: faulty.url, silenceMs: 150 }).stream(name), "sse");
-      while (!faulty.requests.some(({ target }) => target.includes("live=sse"))) await new Promise((resolve) => setTimeout(resolve, 5));
+      await eventually(() => faulty.requests.some(({ target }) => target.includes("live=sse")), WAIT_MS_MAX, 5);
       await stream.append("a", { close: true });
       equal(await reads, ["a"], "records");
     },
@@ -559,7 +560,7 @@ export const faultCases: readonly ClientCase[] = [
       const written = writeUntil(producer, isOver);
       for (let kills = 1; kills <= 3; kills++) {
         // Let each run of the server accept some records before it is killed.
-        while (producer.nextSeq < kills * 5) await new Promise((resolve) => setTimeout(resolve, 5));
+        await eventually(() => producer.nextSeq >= kills * 5, WAIT_MS_MAX, 5);
         await server.restart();
       }
       isOver.value = true;

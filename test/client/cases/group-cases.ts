@@ -1,8 +1,9 @@
 /** Consumer groups: the loop, its commits and handovers, and the handle's other methods. */
 import { type Fetch, type GroupConsumeOptions, PicoClient, type PicoGroup, type PicoGroupBatch } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
+import { eventually } from "../../support/eventually.ts";
 import { PASS } from "../case-stage.ts";
-import { all, type ClientCase, expectError, take, until } from "../client-suite.ts";
+import { all, type ClientCase, expectError, take, WAIT_MS_MAX } from "../client-suite.ts";
 
 const KEY_COUNT = 20;
 const ELASTIC = { segments: { min: 1, max: 8 } };
@@ -105,16 +106,19 @@ export const groupCases: readonly ClientCase[] = [
       const stopFirst = startMember(group, name, values, { recordsMax: 5 });
       await topic.create(ELASTIC);
       await topic.append(numbered(0, 100));
-      await until(() => values.length >= 100);
+      await eventually(() => values.length >= 100, WAIT_MS_MAX);
       await topic.split(0);
       await topic.append(numbered(100, 200));
       const stopSecond = startMember(group, name, values, { recordsMax: 5, readsMax: 1 });
-      await until(async () => (await group.describe()).members.filter(({ assignment }) => assignment.length === 1).length === 2);
+      await eventually(
+        async () => (await group.describe()).members.filter(({ assignment }) => assignment.length === 1).length === 2,
+        WAIT_MS_MAX,
+      );
       await topic.append(numbered(300, 200));
       await topic.merge(1, 2);
       await stopFirst();
       await topic.append(numbered(500, 100));
-      await until(() => values.length >= 600);
+      await eventually(() => values.length >= 600, WAIT_MS_MAX);
       await stopSecond();
       checkNumbered(values, 0, 600);
       equal((await group.describe()).members, [], "members");
@@ -132,17 +136,17 @@ export const groupCases: readonly ClientCase[] = [
       const held = await nextBatch(batches);
       const values: number[] = [];
       const stop = startMember(group, held.name, values);
-      await until(async () => {
+      await eventually(async () => {
         const { members } = await group.describe();
         return members.length === 2 && members.every(({ assignment }) => !assignment.includes(held.unit));
-      });
+      }, WAIT_MS_MAX);
       equal(values, [], "while the batch is held");
       // The member may take one more batch of the unit before it learns of the change.
       const own = [held];
       while (own.at(-1)?.unit === held.unit) own.push(await nextBatch(batches));
       await pico.stream(held.name).append("8");
       await batches.return();
-      await until(() => values.includes(8));
+      await eventually(() => values.includes(8), WAIT_MS_MAX);
       await stop();
       equal([...valuesOf(own.slice(0, -1)), ...values.slice(0, -1)], range(held.name === first ? 0 : 4, 4), "records of the revoked unit");
     },
@@ -163,9 +167,9 @@ export const groupCases: readonly ClientCase[] = [
       const group = new PicoClient({ url: server.picoUrl, seams: { fetch: counting } }).group(name);
       const values: number[] = [];
       const stop = startMember(group, name, values, { recordsMax: 1, readsMax: 1 });
-      await until(() => values.length === 31);
+      await eventually(() => values.length === 31, WAIT_MS_MAX);
       await topic.partition(5).append(numbered(31, 1));
-      await until(() => values.length === 32);
+      await eventually(() => values.length === 32, WAIT_MS_MAX);
       await stop();
       equal([values.indexOf(30), reads.openMax], [1, 1], "the turn of the short partition, and the concurrent reads");
     },
@@ -238,7 +242,7 @@ export const groupCases: readonly ClientCase[] = [
       const [topic, group] = [pico.topic(name), pico.group(name)];
       await topic.create(ELASTIC);
       const since = ((await topic.append(numbered(0, 20))).parts[0]?.timestampMs ?? 0) + 1;
-      await until(() => Date.now() > since + 1);
+      await eventually(() => Date.now() > since + 1, WAIT_MS_MAX);
       await topic.append(numbered(20, 20));
       await topic.split(0);
       await topic.append(numbered(40, 20));
@@ -285,7 +289,7 @@ export const groupCases: readonly ClientCase[] = [
         for (const { id, state } of (await topic.describe()).segments) {
           if (state === "sealed") await topic.segment(id).trim((await topic.segment(id).head()).tail);
         }
-        await until(async () => (await topic.describe()).segments.every(({ state }) => state !== "sealed"));
+        await eventually(async () => (await topic.describe()).segments.every(({ state }) => state !== "sealed"), WAIT_MS_MAX);
       };
       await topic.create(ELASTIC);
       await topic.append(numbered(0, 5));
@@ -322,7 +326,7 @@ export const groupCases: readonly ClientCase[] = [
             seen.push(seq);
             if (seq === 1 && !isRepeat) throw new Error("failed");
             if (seq === 3 && !isRepeat) break;
-            if (seq === 5) await until(async () => (await positionsOf(group))[name] === 5);
+            if (seq === 5) await eventually(async () => (await positionsOf(group))[name] === 5, WAIT_MS_MAX);
           }
         } catch (error) {
           equal(String(error), "Error: failed", "the error");
@@ -375,10 +379,10 @@ export const groupCases: readonly ClientCase[] = [
       let stop: (() => Promise<void>) | undefined;
       const waitForOther = async () => {
         stop ??= startMember(group, busy, rest);
-        await until(async () => (await group.describe()).members.length === 2);
+        await eventually(async () => (await group.describe()).members.length === 2, WAIT_MS_MAX);
       };
       await work([busy, idle], waitForOther, { live: "off" });
-      await until(() => rest.at(-1) === 499);
+      await eventually(() => rest.at(-1) === 499, WAIT_MS_MAX);
       await stop?.();
       equal([...values, ...rest], range(0, 500), "records");
     },
@@ -396,7 +400,7 @@ export const groupCases: readonly ClientCase[] = [
       await held.commit({ upTo: held.records[1] as never });
       const values: number[] = [];
       const stop = startMember(group, busy, values);
-      await until(() => held.signal.aborted && values.length === 4);
+      await eventually(() => held.signal.aborted && values.length === 4, WAIT_MS_MAX);
       await expectError(Promise.reject(held.signal.reason), "conflict");
       await expectError(held.commit(), "conflict");
       await batches.return();
@@ -414,7 +418,7 @@ export const groupCases: readonly ClientCase[] = [
       for (const { memberId } of (await pico.group(name).describe()).members) {
         await fetch(`${server.picoUrl}/_groups/${encodeURIComponent(name)}/members/${encodeURIComponent(memberId)}`, { method: "DELETE" });
       }
-      await until(() => signal.aborted);
+      await eventually(() => signal.aborted, WAIT_MS_MAX);
       equal([(await nextBatch(batches)).records.length, errors.length], [1, 1], "records and errors");
       await batches.return();
     },
@@ -430,7 +434,7 @@ export const groupCases: readonly ClientCase[] = [
       const batches = group.consume([name], { sessionTimeoutMs: 300_000, rebalanceTimeoutMs: 1000, retry: { pauseMsMax: 20 } });
       const first = await nextBatch(batches);
       link.isCut = true;
-      await until(() => first.signal.aborted);
+      await eventually(() => first.signal.aborted, WAIT_MS_MAX);
       link.isCut = false;
       equal(valuesOf([await nextBatch(batches)]), [0], "the same batch again");
       await batches.return();
@@ -495,7 +499,7 @@ export const groupCases: readonly ClientCase[] = [
       const batches = client.group(name).consume([name], { recordsMax: 1, sessionTimeoutMs: 1000, retry: { pauseMsMax: 20 } });
       const first = await nextBatch(batches);
       link.isCut = true;
-      await until(async () => (await group.describe()).members.length === 0);
+      await eventually(async () => (await group.describe()).members.length === 0, WAIT_MS_MAX);
       equal(await drain(group, name), range(0, 4), "the next holder");
       const next = nextBatch(batches);
       await pico.stream(name).append("4");
@@ -523,12 +527,12 @@ export const groupCases: readonly ClientCase[] = [
       await topic.append(numbered(0, 20));
       const values: number[] = [];
       const stop = startMember(group, name, values, { sessionTimeoutMs: 120_000 });
-      await until(() => values.length >= 20);
+      await eventually(() => values.length >= 20, WAIT_MS_MAX);
       const { members } = await group.describe();
       await server.restart();
       equal((await group.describe()).members, members, "members");
       await topic.append(numbered(20, 20));
-      await until(() => values.length >= 40);
+      await eventually(() => values.length >= 40, WAIT_MS_MAX);
       await stop();
       checkNumbered([...values, ...(await drain(group, name))], 0, 40);
     },

@@ -1,7 +1,8 @@
 /** Live reads over both protocols, by long poll and by event stream. The server ends each live response after a second. */
 import { DurableStreamsClient, type Fetch, PicoClient } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
-import { all, type ClientCase, expectError, take, until } from "../client-suite.ts";
+import { eventually } from "../../support/eventually.ts";
+import { all, type ClientCase, expectError, take, WAIT_MS_MAX } from "../client-suite.ts";
 
 const MODES = ["long-poll", "sse"] as const;
 
@@ -40,7 +41,7 @@ function cases(live: (typeof MODES)[number]): readonly ClientCase[] {
           for await (const page of stream.follow({ live, from: "tail" })) pages.push(page.records.length);
         })();
         // The third request follows the end of the second response.
-        await Promise.race([reads, until(() => liveRequests >= 3)]);
+        await Promise.race([reads, eventually(() => liveRequests >= 3, WAIT_MS_MAX)]);
         equal(pages, [0], "the tail is reported once");
         await stream.append("a", { close: true });
         await reads;

@@ -9,8 +9,9 @@ import {
   StreamError,
 } from "../../../src/client/index.ts";
 import { equal, isTrue } from "../../e2e/pico/expect.ts";
+import { eventually } from "../../support/eventually.ts";
 import { PASS, type TestServer } from "../case-stage.ts";
-import { all, type ClientCase, expectError, until } from "../client-suite.ts";
+import { all, type ClientCase, expectError, WAIT_MS_MAX } from "../client-suite.ts";
 
 /** Longer than a case may take, so that time never sends the batch. */
 const ENDLESS_LINGER_MS = 600_000;
@@ -76,13 +77,13 @@ export const producerCases: readonly ClientCase[] = [
         if (method !== "POST" || ++posts === 1) return PASS;
         if (posts === 2) return { kind: "lose-answer" };
         // The retry is held here until another writer has taken over the id.
-        await until(() => isTakenOver);
+        await eventually(() => isTakenOver, WAIT_MS_MAX);
         return PASS;
       });
       const writer = new PicoClient({ url: lossy.url }).stream(name).producer({ id: "shared", isShared: true });
       await writer.append("first");
       const lost = expectError(writer.append("second"), "fenced");
-      await Promise.race([lost, until(() => posts === 3)]);
+      await Promise.race([lost, eventually(() => posts === 3, WAIT_MS_MAX)]);
       equal((await stream.head()).tail, 2, "the batch is written");
       await stream.producer({ id: "shared", isShared: true, epoch: 5 }).append("other");
       isTakenOver = true;

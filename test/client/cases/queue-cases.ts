@@ -10,8 +10,9 @@ import {
   type SendOptions,
 } from "../../../src/client/index.ts";
 import { equal, isTrue, matches } from "../../e2e/pico/expect.ts";
+import { eventually } from "../../support/eventually.ts";
 import { PASS } from "../case-stage.ts";
-import { all, type ClientCase, expectError, until } from "../client-suite.ts";
+import { all, type ClientCase, expectError, WAIT_MS_MAX } from "../client-suite.ts";
 
 const QUIET = { onError: () => {} };
 const DRAIN = { ...QUIET, untilEmpty: true };
@@ -158,7 +159,7 @@ export const queueCases: readonly ClientCase[] = [
       const isSlow = (value: number) => value === 0 || value >= 10;
       const handle = (message: QueueMessage<number>) => isSlow(message.json()) && new Promise<void>((end) => ends.set(message.json(), end));
       const working = queue.work(handle, { concurrency: 3, signal: stopping.signal });
-      await until(() => ends.size === 3);
+      await eventually(() => ends.size === 3, WAIT_MS_MAX);
       equal(
         [[...ends.keys()].sort(), await countsOf(queue)],
         [
@@ -181,8 +182,10 @@ export const queueCases: readonly ClientCase[] = [
       const pollSlots: number[] = [];
       const client = watchedClient(server.picoUrl, (_, body) => body.includes('"receiverId"') && pollSlots.push(JSON.parse(body).max));
       const stopping = new AbortController();
-      const working = client.queue(name).work(() => until(() => pollSlots.length === 2), { concurrency: 2, signal: stopping.signal });
-      await Promise.race([working, until(() => pollSlots.length === 3)]);
+      const working = client
+        .queue(name)
+        .work(() => eventually(() => pollSlots.length === 2, WAIT_MS_MAX), { concurrency: 2, signal: stopping.signal });
+      await Promise.race([working, eventually(() => pollSlots.length === 3, WAIT_MS_MAX)]);
       stopping.abort();
       await working;
       equal(pollSlots, [2, 1, 2], "slots of the polls");
@@ -228,7 +231,7 @@ export const queueCases: readonly ClientCase[] = [
       let reason = "";
       const handle = async ({ signal }: QueueMessage) => {
         nowMs += HOUR_MS / 3;
-        await until(() => signal.aborted);
+        await eventually(() => signal.aborted, WAIT_MS_MAX);
         reason = signal.reason.message;
         stopping.abort();
       };
@@ -268,7 +271,7 @@ export const queueCases: readonly ClientCase[] = [
       const queue = new PicoClient({ url: faulty.url, retry: { pauseMsMin: 1 } }).queue(name);
       const working = queue.work((message) => handled.push(message.json()), { onError: (_, message) => reported.push(message) });
       const failed = expectError(working, "not_found");
-      await until(async () => (await countsOf(pico.queue(name))).every((count) => count === 0));
+      await eventually(async () => (await countsOf(pico.queue(name))).every((count) => count === 0), WAIT_MS_MAX);
       equal([handled, reported], [range(2), [null]], "handled and reported");
       await pico.queue(name).delete();
       await failed;

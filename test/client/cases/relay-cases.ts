@@ -1,6 +1,7 @@
 /** A relay on each runtime's own streams and timers. `test/client/relay` has its rules. */
 import { PicoClient } from "../../../src/client/index.ts";
 import { equal } from "../../e2e/pico/expect.ts";
+import { eventually } from "../../support/eventually.ts";
 import type { ClientCase } from "../client-suite.ts";
 
 /** A relay's own timeout is a few seconds, which a busy machine can exceed. */
@@ -20,7 +21,7 @@ export const relayCases: readonly ClientCase[] = [
       let isResumed = false;
       const first = await relay.start(async function* () {
         yield 1;
-        while (!isResumed) await new Promise((resolve) => setTimeout(resolve, 5));
+        await eventually(() => isResumed);
         yield 2;
         await server.kill();
         yield 3;

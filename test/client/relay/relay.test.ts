@@ -1,8 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { VALUES_AFTER_ABORT_MAX } from "../../../src/client/relay/run.ts";
+import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { Backend, errorEvent, newName, Page, Source, until } from "./stage.ts";
+import { Backend, errorEvent, newName, Page, Source } from "./stage.ts";
 
 const DONE = "[DONE]";
 const STOPPED = '{"type":"finish","finishReason":"interrupted"}';
@@ -53,7 +54,7 @@ describe("a run", () => {
     const first = new Page(await backend.start(name, source.push(1)));
     await first.shows(1);
     await first.leave();
-    await until(() => backend.liveReads === 0);
+    await eventually(() => backend.liveReads === 0);
     const second = await resumed(other, name);
     source.push(2).end();
     expect(await second.ended).toEqual(["1", "2", DONE]);
@@ -95,7 +96,7 @@ describe("a run", () => {
   test("that is silent appends alive each second, while its response sends comments", async () => {
     const { name, backend, source } = setUp();
     const page = new Page(await backend.start(name, source));
-    await until(() => backend.liveReads === 1);
+    await eventually(() => backend.liveReads === 1);
     await backend.pass(2000);
     expect(await stored(name)).toEqual(["start", "alive null", "alive null"]);
     expect(backend.liveReads).toBe(1);
@@ -237,7 +238,7 @@ describe("a later run", () => {
     backend.intercept = (_line, send, headers) => (headers.has("pico-trim-seq") ? Promise.resolve(denial) : send());
     await backend.start(name, new Source().push(2).end());
     expect(await (await resumed(other, name)).ended).toEqual(["2", DONE]);
-    await until(() => backend.errors.length > 0);
+    await eventually(() => backend.errors.length > 0);
     expect(backend.errors).toMatchObject([{ code: "permission_denied" }]);
   });
 
@@ -367,7 +368,7 @@ describe("failures", () => {
   test("a reader whose connection keeps the run from appending gives it up", async () => {
     const { name, backend, source } = setUp();
     const page = new Page(await backend.start(name, source));
-    await until(() => backend.liveReads === 1);
+    await eventually(() => backend.liveReads === 1);
     backend.intercept = (line, send) => (line.startsWith("POST") && backend.liveReads > 0 ? refuse() : send());
     source.push(1).end();
     expect(await backend.passUntil(page.ended)).toEqual(["1", DONE]);

@@ -1,5 +1,6 @@
 /** A relay on a real node, with a clock that the test moves and requests that it can break. */
 import { type ClientOptions, type Fetch, PicoClient, type RelayStartOptions } from "../../../src/client/index.ts";
+import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import type { MemoryNode } from "../../support/memory-node.ts";
 
@@ -141,7 +142,7 @@ export class Page {
   }
 
   async shows(count: number): Promise<void> {
-    await until(() => this.events.length >= count);
+    await eventually(() => this.events.length >= count);
   }
 
   leave(): Promise<void> {
@@ -161,10 +162,6 @@ export class Page {
     }
     return this.events;
   }
-}
-
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await Bun.sleep(2);
 }
 
 export function errorEvent(errorText: string): string {

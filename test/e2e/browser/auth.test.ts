@@ -5,7 +5,7 @@ import type { Page } from "playwright-core";
 import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import { appendPayload, ok, ROOT, statusOf } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 const READER: ScopeInput = { streams: [{ prefix: "/chat/" }], groups: { stream: { read: true } }, audiences: ["admin", "pico"] };
@@ -164,13 +164,13 @@ describeInBrowser("auth", () => {
         var [source, outside] = ["/chat/42", "/private"].map((name) => new EventSource("${dashboard.picoUrl}" + name + "?seq=now&live=sse&access_token=${token}"));
         source.addEventListener("data", ({ data }) => received.push(...JSON.parse(data).map(({ body }) => body)));
         source.addEventListener("error", () => errors++);`);
-      await until(page, "source.readyState === EventSource.OPEN && outside.readyState === EventSource.CLOSED");
+      await untilInPage(page, "source.readyState === EventSource.OPEN && outside.readyState === EventSource.CLOSED");
       await append("before");
-      await until(page, "received.length === 1");
+      await untilInPage(page, "received.length === 1");
       await revoke("backend");
-      await until(page, "errors > 0");
+      await untilInPage(page, "errors > 0");
       await append("after");
-      await until(page, "source.readyState === EventSource.CLOSED");
+      await untilInPage(page, "source.readyState === EventSource.CLOSED");
       expect(await page.evaluate<string[]>("received")).toEqual(["before"]);
       await eventually("the reconnect gets 401", async () => statuses.at(-1) === 401);
       await page.close();

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { TestNode } from "../cluster/test-node.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
@@ -57,7 +57,7 @@ describeInBrowser("several nodes", () => {
       await stream.getByText("1 record durable").waitFor();
       await stream.getByRole("link", { name: "Live tail" }).click();
       await stream.getByText("Live", { exact: true }).waitFor();
-      await until(stream, 'document.querySelectorAll(".record").length === 2');
+      await untilInPage(stream, 'document.querySelectorAll(".record").length === 2');
       await stream.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Streams" }).click();
       // The second record is not uploaded yet, so only the owner knows of it.
       await stream.getByRole("row", { name: "/moves" }).getByRole("cell", { name: "2", exact: true }).waitFor();

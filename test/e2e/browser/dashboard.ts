@@ -170,6 +170,6 @@ export class Dashboard implements AsyncDisposable {
 }
 
 /** Waits until an expression is true in the page. The Content-Security-Policy blocks Playwright's `waitForFunction`. */
-export async function until(page: Page, expression: string): Promise<void> {
+export async function untilInPage(page: Page, expression: string): Promise<void> {
   await eventually(expression, () => page.evaluate<boolean>(expression), WAIT_MS_MAX);
 }

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Locator } from "playwright-core";
 import { TestNode } from "../cluster/test-node.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { appendMany, createStream } from "./streams.ts";
 
@@ -111,7 +111,7 @@ describeInBrowser("consumer groups", () => {
       await page.getByText("at least 5", { exact: true }).waitFor();
       expect(await cellsOf(STREAM)).toEqual(["10", "unknown", "unknown", "unknown", memberId, "–", "Reset"]);
       await page.setViewportSize({ width: 390, height: 844 });
-      await until(page, "document.documentElement.scrollWidth === 390");
+      await untilInPage(page, "document.documentElement.scrollWidth === 390");
       await page.unrouteAll({ behavior: "wait" });
 
       await page.goto(`${dashboard.adminUrl}/#/groups/nobody`);

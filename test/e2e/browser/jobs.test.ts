@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { PicoClient } from "../../../src/client/index.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 
 const HOUR_MS = 3_600_000;
@@ -60,7 +60,7 @@ describeInBrowser("the jobs of a queue", () => {
       await page.keyboard.press("Tab");
       await page.keyboard.press("Enter");
       await page.getByRole("button", { name: "Remove the job" }).press("Enter");
-      await until(page, "document.activeElement.matches('summary') && document.activeElement.textContent.includes('third')");
+      await untilInPage(page, "document.activeElement.matches('summary') && document.activeElement.textContent.includes('third')");
       await queue.receive({ max: 10 });
       await page.getByText("No job waits for a worker.").waitFor();
       expect(await focusedText(page)).toStartWith("Ready");
@@ -282,7 +282,7 @@ describeInBrowser("the jobs of a queue", () => {
         document.querySelector("main").append(chart.node);
         chart.show([{ atMs: 0, ageMs: 0 }, { atMs: 60000, ageMs: 1200000 }], 60000, 0);
       })`);
-      await until(page, "drawnLabels.includes('16 min 40 s')");
+      await untilInPage(page, "drawnLabels.includes('16 min 40 s')");
       expect(await page.evaluate<string[]>("cutLabels")).toEqual([]);
     },
     TEST_MS_MAX,

@@ -4,7 +4,7 @@ import type { Page } from "playwright-core";
 import { mapConcurrently } from "../../../src/lib/async/map-concurrently.ts";
 import { SETTINGS } from "../../../src/wire/stream-settings.ts";
 import { eventually } from "../../support/eventually.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
 
@@ -36,7 +36,7 @@ describeInBrowser("operations", () => {
 
   async function checkPhoneWidth(page: Page): Promise<void> {
     await page.setViewportSize({ width: 360, height: 800 });
-    await until(page, "document.documentElement.scrollWidth === 360");
+    await untilInPage(page, "document.documentElement.scrollWidth === 360");
     expect(await dashboard.hasRun(page)).toBe(false);
   }
 

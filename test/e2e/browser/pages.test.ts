@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page, Route } from "playwright-core";
 import { eventually } from "../../support/eventually.ts";
-import { Dashboard, until } from "./dashboard.ts";
+import { Dashboard, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
 
@@ -165,14 +165,14 @@ describeInBrowser("pages", () => {
       await page.getByText("5 streams").waitFor();
       await page.keyboard.press("/");
       await page.keyboard.type("DERS/");
-      await until(page, 'location.hash === "#/streams?search=DERS%2F&flat=1"');
+      await untilInPage(page, 'location.hash === "#/streams?search=DERS%2F&flat=1"');
       await page.getByText("3 matching streams").waitFor();
       await page.getByRole("link", { name: "/orders/eu" }).click();
       await page.getByRole("heading", { name: "/orders/eu" }).waitFor();
       await page.locator(".record").first().waitFor();
       expect(await page.locator(".record").count()).toBe(50);
       await page.goBack();
-      await until(page, 'document.querySelectorAll(".stream-name").length === 3');
+      await untilInPage(page, 'document.querySelectorAll(".stream-name").length === 3');
       expect(await page.locator("#search").inputValue()).toBe("DERS/");
       await page.close();
     },

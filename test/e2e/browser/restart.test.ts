@@ -1,6 +1,6 @@
 /** A node dies and restarts while a page is open. The page reports it, and its live tail neither misses nor repeats a record. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { Dashboard, until } from "./dashboard.ts";
+import { Dashboard, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
@@ -34,7 +34,7 @@ describeInBrowser("a node that dies and restarts", () => {
       const live = await dashboard.open("#/streams/tail?view=live");
       const lines = () => live.locator(".record-preview").allTextContents();
       const expectLines = async (count: number) => {
-        await until(live, `document.querySelectorAll(".record").length >= ${count}`);
+        await untilInPage(live, `document.querySelectorAll(".record").length >= ${count}`);
         expect(await lines()).toEqual(Array.from({ length: count }, (_, index) => `line ${count - 1 - index}`));
       };
       await live.getByText("Live", { exact: true }).waitFor();
@@ -47,7 +47,7 @@ describeInBrowser("a node that dies and restarts", () => {
         await page.getByText("Unreachable").waitFor();
         expect(await page.locator("#status-update").textContent()).toMatch(/^Data from \d\d:\d\d:\d\d, .+ ago$/);
         expect(await page.locator("#status-error").textContent()).toMatch(/the node is not responding; retrying in \d+ s/);
-        await until(page, "Number(getComputedStyle(document.querySelector('.page')).opacity) < 1");
+        await untilInPage(page, "Number(getComputedStyle(document.querySelector('.page')).opacity) < 1");
       }
       await overview.getByText(/The node has not responded since/).waitFor();
       // The records already shown remain visible.
@@ -58,7 +58,7 @@ describeInBrowser("a node that dies and restarts", () => {
       await appendRange(20, 60);
       for (const page of [overview, live]) {
         await page.locator("#status-pill").getByText("Ready", { exact: true }).waitFor();
-        await until(page, 'document.documentElement.dataset.link === "live"');
+        await untilInPage(page, 'document.documentElement.dataset.link === "live"');
       }
       await expectLines(60);
       await dashboard.kill();
@@ -146,7 +146,7 @@ describeInBrowser("a node that dies and restarts", () => {
       await append(picoUrl, "/again", "new");
       await page.getByRole("button", { name: "Resume" }).click();
       await page.getByText("The stream was deleted and recreated").waitFor();
-      await until(page, 'document.querySelectorAll(".record").length === 4');
+      await untilInPage(page, 'document.querySelectorAll(".record").length === 4');
       expect(await page.locator(".record-preview").allTextContents()).toEqual(["new", "c", "b", "a"]);
       await page.close();
     },

@@ -6,7 +6,7 @@ import type { Page } from "playwright-core";
 import { PicoClient } from "../../../src/client/pico-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { TestNode } from "../cluster/test-node.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
 
@@ -90,7 +90,7 @@ describeInBrowser("a topic on three nodes", () => {
       await press(page, "Search");
       await page.getByText("Done: 0 matching in 0 records").waitFor();
       await page.setViewportSize({ width: 390, height: 844 });
-      await until(page, "document.documentElement.scrollWidth === 390");
+      await untilInPage(page, "document.documentElement.scrollWidth === 390");
       await photograph(page, "search-narrow");
       await press(page, "Show all");
       await page.getByText("50 records, the end").waitFor();

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { eventually } from "../../support/eventually.ts";
-import { Dashboard, until } from "./dashboard.ts";
+import { Dashboard, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, createStream } from "./streams.ts";
 
@@ -48,7 +48,7 @@ describeInBrowser("tabs", () => {
       for (const page of pages) await page.getByText(/^Live/).first().waitFor();
       for (let index = 0; index < 30; index++) await append(dashboard.picoUrl, "/shared", `record ${index}`);
       for (const page of pages) {
-        await until(page, 'document.querySelectorAll(".record").length >= 30');
+        await untilInPage(page, 'document.querySelectorAll(".record").length >= 30');
         expect(await page.locator(".record-preview").allTextContents()).toEqual(
           Array.from({ length: 30 }, (_, index) => `record ${29 - index}`),
         );
@@ -70,7 +70,7 @@ describeInBrowser("tabs", () => {
       await createStream(dashboard.picoUrl, "/hidden", { "content-type": "text/plain" });
       for (let index = 0; index < 30; index++) await append(dashboard.picoUrl, "/hidden", `record ${index}`);
       const page = await dashboard.open("#/streams/hidden?view=live");
-      await until(page, 'document.querySelectorAll(".record").length >= 20');
+      await untilInPage(page, 'document.querySelectorAll(".record").length >= 20');
       const before = await page.locator(".record").count();
       await eventually("1 event streams", async () => (await eventStreams()) === 1);
       await setHidden(page, true);
@@ -86,7 +86,7 @@ describeInBrowser("tabs", () => {
       await eventually("two polls", async () => polls.filter((url) => url.endsWith("/ready")).length > 1);
       expect(requested).toEqual([]);
       await setHidden(page, false);
-      await until(page, `document.querySelectorAll(".record").length >= ${before + 30}`);
+      await untilInPage(page, `document.querySelectorAll(".record").length >= ${before + 30}`);
       const offsets = await page.locator(".record-offset").allTextContents();
       expect(offsets).toEqual(Array.from({ length: before + 30 }, (_, index) => String(59 - index)));
     },

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { encodeStreamPath } from "../../../src/wire/stream-name.ts";
-import { Dashboard, HOSTILE, until } from "./dashboard.ts";
+import { Dashboard, HOSTILE, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream } from "./streams.ts";
 
@@ -58,7 +58,7 @@ describeInBrowser("topics", () => {
       expect((lower?.height ?? 0) + (upper?.height ?? 0)).toBeCloseTo(root?.height ?? -1, 0);
       expect((lower?.x ?? 0) + (lower?.width ?? 0)).toBeCloseTo(merged?.x ?? -1, 0);
       await page.setViewportSize({ width: 390, height: 844 });
-      await until(page, "document.documentElement.scrollWidth <= document.documentElement.clientWidth");
+      await untilInPage(page, "document.documentElement.scrollWidth <= document.documentElement.clientWidth");
 
       await boxOf(0).click();
       await page.getByRole("link", { name: "continues in segment 2" }).waitFor();

@@ -1,7 +1,7 @@
 /** The dashboard works by keyboard, on a phone, and with very many streams. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
-import { Dashboard, until } from "./dashboard.ts";
+import { Dashboard, untilInPage } from "./dashboard.ts";
 import { describeInBrowser, TEST_MS_MAX } from "./describe-in-browser.ts";
 import { append, appendMany, createStream, createStreams } from "./streams.ts";
 
@@ -41,7 +41,7 @@ describeInBrowser("usability", () => {
         if (pathname === "/admin/catalog") limits.add(searchParams.get("limit"));
       });
       const names = async () => page.locator(".stream-name").allTextContents();
-      const firstName = (name: string) => until(page, `document.querySelector(".stream-name")?.textContent === "${name}"`);
+      const firstName = (name: string) => untilInPage(page, `document.querySelector(".stream-name")?.textContent === "${name}"`);
       await firstName("/many/000000");
       const nodesOf = () => page.evaluate<number>("document.querySelectorAll('*').length");
       expect(await names()).toHaveLength(100);
@@ -89,7 +89,7 @@ describeInBrowser("usability", () => {
       expect(await focused(page)).toBe("Create stream");
       await page.keyboard.press("/");
       await page.keyboard.type("/keys");
-      await until(page, 'document.querySelectorAll(".stream-name").length === 1');
+      await untilInPage(page, 'document.querySelectorAll(".stream-name").length === 1');
       await page.keyboard.press("Tab");
       while ((await focused(page)) !== "/keys") await page.keyboard.press("Tab");
       await page.keyboard.press("Enter");
@@ -125,7 +125,7 @@ describeInBrowser("usability", () => {
       for (const hash of hashes) {
         await page.goto(`${dashboard.adminUrl}/${hash}`);
         await page.locator("h1").waitFor();
-        await until(page, 'document.documentElement.dataset.link === "live"');
+        await untilInPage(page, 'document.documentElement.dataset.link === "live"');
         if (hash === "#/streams/keys") {
           await page.locator(".record").first().waitFor();
           await page.getByRole("button", { name: "Expand all" }).click();

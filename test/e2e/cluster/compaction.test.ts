@@ -77,7 +77,7 @@ test(
       // The first counter grows just before a base's object is stored, and the second just before it is swapped in.
       const name = kill % 2 === 0 ? "pico_cleaner_read_bytes_total" : "pico_cleaner_written_bytes_total";
       const before = await metric(node, name);
-      while ((await metric(node, name)) === before) await Bun.sleep(1);
+      await eventually(async () => (await metric(node, name)) !== before, 120_000, 1);
       await node.process.kill();
       const acknowledged = await writing;
       await node.start(...FLAGS, "--pause-retention");

@@ -2,12 +2,13 @@
 
 import { join } from "node:path";
 import { COMPILER_SETTINGS, NO_CONFIG } from "../../support/clean-environment.ts";
+import { eventually } from "../../support/eventually.ts";
 import { collectStream } from "../../support/node-logs.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
 export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
 
-const WAIT_MS_MAX = 120_000;
+export const WAIT_MS_MAX = 120_000;
 
 export interface RunOptions {
   readonly environment?: Readonly<Record<string, string>>;
@@ -89,19 +90,15 @@ export async function getJson<T>(url: string, request: RequestInit = {}): Promis
   return (await response.json()) as T;
 }
 
-export async function waitUntil(description: string, condition: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`timed out waiting until ${description}`);
-    await Bun.sleep(50);
-  }
-}
-
 /** Waits until `server` reports a node as ended, or as live with a heartbeat. */
 export function waitForNode(server: Server, nodeId: number, state: "live" | "ended"): Promise<void> {
   type Nodes = { nodes: { nodeId: number; state: string; heartbeatAgeMs: number | null }[] };
-  return waitUntil(`node ${nodeId} is ${state}`, async () => {
-    const node = (await getJson<Nodes>(`${server.admin}/admin/nodes`)).nodes.find((candidate) => candidate.nodeId === nodeId);
-    return node?.state === state && (state === "ended" || node.heartbeatAgeMs !== null);
-  });
+  return eventually(
+    `node ${nodeId} is ${state}`,
+    async () => {
+      const node = (await getJson<Nodes>(`${server.admin}/admin/nodes`)).nodes.find((candidate) => candidate.nodeId === nodeId);
+      return node?.state === state && (state === "ended" || node.heartbeatAgeMs !== null);
+    },
+    WAIT_MS_MAX,
+  );
 }

@@ -1,9 +1,10 @@
 /** The data directory of each release opens with nothing missing. `record.ts` makes the recordings. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
+import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN } from "../../support/long-run.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { THIS_CHECKOUT, waitUntil } from "./checkout.ts";
+import { THIS_CHECKOUT, WAIT_MS_MAX } from "./checkout.ts";
 import { testContent, testNewWork } from "./content-tests.ts";
 import { samplesOf } from "./features/table.ts";
 import { DAY_MS, ShiftedClock } from "./fixture/clock.ts";
@@ -62,9 +63,13 @@ describe.each([...RELEASES])("the data directory of $name", (release) => {
     beforeAll(() => startNewCopy(3653 * DAY_MS));
 
     test("streams whose deadline has passed have expired, and the others are unchanged", async () => {
-      await waitUntil("the expired streams are no longer listed", async () => {
-        return !(await listStreams(node)).some((name) => EXPIRED_STREAMS.includes(name));
-      });
+      await eventually(
+        "the expired streams are no longer listed",
+        async () => {
+          return !(await listStreams(node)).some((name) => EXPIRED_STREAMS.includes(name));
+        },
+        WAIT_MS_MAX,
+      );
       for (const name of EXPIRED_STREAMS) expect([name, await statusOf("HEAD", node.pico + name)]).toEqual([name, 404]);
       const remaining = Object.entries(recording.streams).filter(([name]) => !EXPIRED_STREAMS.includes(name));
       expect(await readAllStreams(node)).toMatchObject(Object.fromEntries(remaining));

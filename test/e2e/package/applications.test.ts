@@ -4,8 +4,9 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, s
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
+import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
-import { waitUntil } from "../compatibility/checkout.ts";
+import { WAIT_MS_MAX } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
 
 setDefaultTimeout(600_000);
@@ -221,7 +222,7 @@ describe.each([...RUNNERS])("picomq/testing under $name", (runner) => {
     const { child, output, dataDirectories } = start([SCENARIO_HELPERS, ...tests].join(""));
     expect(await output).toMatch(runner.summary(runsEverything ? 4 : 2));
     expect(await child.exited).toBe(0);
-    await waitUntil("the data is removed", async () => dataDirectories().length === 0);
+    await eventually("the data is removed", async () => dataDirectories().length === 0, WAIT_MS_MAX);
   });
 
   if (!runsEverything) return;
@@ -236,13 +237,13 @@ describe.each([...RUNNERS])("picomq/testing under $name", (runner) => {
         renameSync(process.env.TMPDIR + "/url.new", process.env.TMPDIR + "/url");
         await new Promise((resolve) => setTimeout(resolve, ${TEST_MS_MAX}));
       });`);
-    await waitUntil("the node is ready", async () => existsSync(join(temporary, "url")) || child.exitCode !== null);
+    await eventually("the node is ready", async () => existsSync(join(temporary, "url")) || child.exitCode !== null, WAIT_MS_MAX);
     if (child.exitCode !== null) throw new Error(await output);
     const url = readFileSync(join(temporary, "url"), "utf8");
     expect([(await fetch(url)).status, dataDirectories().length]).toEqual([200, 1]);
 
     process.kill(-child.pid, "SIGKILL");
-    await waitUntil("the data is removed", async () => dataDirectories().length === 0);
+    await eventually("the data is removed", async () => dataDirectories().length === 0, WAIT_MS_MAX);
     await expect(fetch(url)).rejects.toThrow();
   });
 });

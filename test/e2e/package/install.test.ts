@@ -4,8 +4,9 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, st
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
+import { eventually } from "../../support/eventually.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
-import { ANY_PORTS, waitUntil } from "../compatibility/checkout.ts";
+import { ANY_PORTS, WAIT_MS_MAX } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
 
 setDefaultTimeout(600_000);
@@ -62,7 +63,7 @@ async function serve(command: readonly string[], cwd: string): Promise<Server> {
     return text;
   })();
   const addressOf = (listener: string): string | undefined => new RegExp(`^${listener} on (http://\\S+)\\s`, "m").exec(text)?.[1];
-  await waitUntil("the server is ready", async () => hasEnded || addressOf("admin") !== undefined);
+  await eventually("the server is ready", async () => hasEnded || addressOf("admin") !== undefined, WAIT_MS_MAX);
   const [url, adminUrl] = [addressOf("serving"), addressOf("admin")];
   if (url === undefined || adminUrl === undefined) throw new Error(`the server exited before it was ready: ${await stderr}`);
   const signalGroup = (signal: NodeJS.Signals): void => void process.kill(-child.pid, signal);

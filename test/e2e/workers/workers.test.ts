@@ -2,6 +2,7 @@
 import { beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { hashKey, partitionOf } from "../../../src/domain/key-hash.ts";
 import { Page } from "../../client/relay/stage.ts";
+import { eventually } from "../../support/eventually.ts";
 import type { Action } from "./worker.ts";
 import { installWorkerd, WorkerStage } from "./worker-stage.ts";
 
@@ -160,7 +161,7 @@ describe.each<Action>(["streamOwnProducer", "topicOwnProducer"])("with %s", (act
     await stage.stopNode();
     const countBefore = stage.requests.length;
     const duringOutage = callWithEach(stage, action);
-    while (stage.requests.length < countBefore + 8) await Bun.sleep(5);
+    await eventually(() => stage.requests.length >= countBefore + 8);
     await stage.startNode();
     await duringOutage;
     await callWithEach(stage, action, LATER_VALUES);

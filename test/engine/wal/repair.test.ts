@@ -5,8 +5,9 @@ import { isTombstone } from "../../../src/engine/wal/segment-format.ts";
 import type { WalReplicas } from "../../../src/engine/wal/wal-store.ts";
 import { WalWriter } from "../../../src/engine/wal/writer.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { eventually } from "../../support/eventually.ts";
 import { silentLog } from "../../support/silent-log.ts";
-import { codeOf, instantClock, MemoryWal, OWNER, seededRandom, tombstoneBytes, turn, until } from "./wal-fixtures.ts";
+import { codeOf, instantClock, MemoryWal, OWNER, seededRandom, tombstoneBytes, turn } from "./wal-fixtures.ts";
 
 class Stage {
   readonly store = new MemoryWal();
@@ -83,10 +84,10 @@ test("a segment that the old primary confirms after the new one was checked is w
   const confirmation = Promise.withResolvers<void>();
   stage.store.afterCreate = (number) => (number === 1 ? confirmation.promise : undefined);
   const first = stage.write();
-  await until(() => stage.segments.has(1));
+  await eventually(() => stage.segments.has(1));
   stage.failOver(1);
   const second = stage.write();
-  await until(() => stage.segments.has(2));
+  await eventually(() => stage.segments.has(2));
   await turn();
   confirmation.resolve();
   await Promise.all([first, second]);
@@ -108,7 +109,7 @@ test("nothing is written or acknowledged until the command log has been checked 
   stage.isLogReadable = false;
   stage.failOver(2);
   const written = stage.write();
-  await until(() => stage.retryCount > 2);
+  await eventually(() => stage.retryCount > 2);
   expect([stage.numbers, stage.writer.durableNumber]).toEqual([[1], 2]);
   stage.isLogReadable = true;
   await written;

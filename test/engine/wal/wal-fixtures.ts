@@ -52,13 +52,6 @@ export async function turn(count = 4): Promise<void> {
   for (let at = 0; at < count; at++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
-export async function until(condition: () => boolean): Promise<void> {
-  for (let at = 0; !condition(); at++) {
-    if (at > 100_000) throw new Error("the condition never came true");
-    await turn(1);
-  }
-}
-
 export function segmentBytes(number: number, body: string | Uint8Array, marks: Partial<SegmentMarks> = {}): Uint8Array {
   const out = new ByteWriter();
   reserveSegmentHeader(out);

@@ -9,19 +9,9 @@ import { COMMIT_DELAY_MS_MAX, WalWriter, type WalWriterOptions } from "../../../
 import { concatBytes, utf8Decoder, utf8Encoder } from "../../../src/lib/bytes.ts";
 import { type ClockReading, NEVER_SENT, readClocks } from "../../../src/lib/clock-reading.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
+import { eventually } from "../../support/eventually.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
-import {
-  codeOf,
-  instantClock,
-  MemoryWal,
-  OWNER,
-  SUCCESSOR,
-  seededRandom,
-  segmentBytes,
-  tombstoneBytes,
-  turn,
-  until,
-} from "./wal-fixtures.ts";
+import { codeOf, instantClock, MemoryWal, OWNER, SUCCESSOR, seededRandom, segmentBytes, tombstoneBytes, turn } from "./wal-fixtures.ts";
 
 interface Harness {
   readonly store: MemoryWal;
@@ -624,7 +614,7 @@ test("appends made while a segment is acknowledged go into the next", async () =
   });
   writer = made;
   append(writer, "first");
-  await until(() => texts.length === 4);
+  await eventually(() => texts.length === 4);
   expect(texts).toEqual(["first", "again 2", "again 1", "again 0"]);
   expect([...store.of(OWNER).keys()]).toEqual([1, 2, 3, 4]);
 });

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { ScopeInput } from "../../../src/domain/auth/scope.ts";
 import type { TokenLimits } from "../../../src/domain/auth/token-limits.ts";
 import { PICO_JSON_BATCH_TYPE } from "../../../src/wire/header-names.ts";
+import { eventually } from "../../support/eventually.ts";
 import type { MemoryNode } from "../../support/memory-node.ts";
 import {
   ALL,
@@ -39,7 +40,7 @@ const post = (body: Call["body"] & {}, headers: Record<string, string> = {}): Ca
 
 /** Resolves once the request is no longer rejected. */
 async function untilAdmitted(token: string, url: string): Promise<void> {
-  while ((await statusOf(token, url)) === 429) await Bun.sleep(5);
+  await eventually(async () => (await statusOf(token, url)) !== 429);
 }
 
 describe("limits", () => {
@@ -219,7 +220,7 @@ describe("subjects", () => {
     const receive = async () => (await ok(ROOT, `${queue}/receive`, post({ waitMs: 10_000 }))).messages[0];
     const message = await receive();
     await ok(ROOT, `${queue}/settle`, post({ reject: [{ receipt: message.receipt }] }));
-    while ((await ok(ROOT, `${queue}/dead`)).messages.length === 0) await Bun.sleep(5);
+    await eventually(async () => (await ok(ROOT, `${queue}/dead`)).messages.length > 0);
     expect(await headersOf("/jobs/dead")).toMatchObject([STAMPED]);
     await ok(ROOT, `${queue}/redrive`, post({}));
     expect((await receive()).headers).toContainEqual({ name: "pico-subject", value: "usér 1" });

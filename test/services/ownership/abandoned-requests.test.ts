@@ -16,6 +16,7 @@ import { queueStreamName } from "../../../src/services/queues/queue-service.ts";
 import { stepStreamPrefix } from "../../../src/services/queues/steps/step-format.ts";
 import { formatRef, JOB_HEADERS, refPrefixOf } from "../../../src/wire/jobs.ts";
 import { RawSqsClient } from "../../api/sqs/support/raw-client.ts";
+import { eventually } from "../../support/eventually.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { testContext } from "../../support/test-listener.ts";
 import { record } from "../../support/test-node.ts";
@@ -193,10 +194,6 @@ function delayLoads({ streams }: NodeCore): () => void {
   return resume;
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await Bun.sleep(1);
-}
-
 /** Sends each row's request to a queue of its own whose coordinator has died. Returns the requests that have changed their queues. */
 async function requestsThatRun(rows: readonly Row[], wait: Wait, via: "successor" | "bystander", leaves: boolean): Promise<string[]> {
   await using cluster = new PayloadCluster();
@@ -217,11 +214,11 @@ async function requestsThatRun(rows: readonly Row[], wait: Wait, via: "successor
   await using listeners = new Listeners(cluster, nodes[via].core);
   const leaving = new AbortController();
   const responses = Promise.allSettled(cases.map(({ row, scene }) => listeners.send(row, scene, leaving.signal)));
-  await until(() => listeners.signals.size === rows.length);
+  await eventually(() => listeners.signals.size === rows.length);
   await clock.advance(200);
   if (leaves) {
     leaving.abort();
-    await until(() => [...listeners.signals].every((signal) => signal.aborted));
+    await eventually(() => [...listeners.signals].every((signal) => signal.aborted));
   }
   for (const resume of resumes) resume();
   await clock.advance(FAILOVER_MS);
@@ -272,10 +269,10 @@ test.each([
   const post = (path: string, body: object): Promise<Response> =>
     fetch(`${survivor.url}/_sys/queues/jobs${path}`, { method: "POST", body: JSON.stringify(body), signal: leaving.signal });
   const responses = Promise.allSettled([post("/purge", {}), post("/messages", { body: "late" })]);
-  await until(() => survivor.core.holds.count === 2);
+  await eventually(() => survivor.core.holds.count === 2);
   leaving.abort();
   await responses;
-  await until(() => survivor.core.holds.count === 0);
+  await eventually(() => survivor.core.holds.count === 0);
 
   await cluster.clock.advance(FAILOVER_MS);
   expect(await cluster.during(new QueueRequests(cluster, survivor).receive())).toMatchObject([{ body: "kept" }]);
@@ -327,14 +324,14 @@ test("a held append does not run if its client leaves while it is routed again",
   await using listeners = new Listeners(cluster, survivor.core);
   const leaving = new AbortController();
   const response = Promise.allSettled([fetch(`${listeners.adminUrl}/pico/a`, { method: "POST", body: "late", signal: leaving.signal })]);
-  await until(() => survivor.core.holds.count === 1);
+  await eventually(() => survivor.core.holds.count === 1);
   const routed = Promise.withResolvers<Route>();
   using route = spyOn(survivor.core.router, "route").mockImplementation(() => routed.promise);
   await cluster.clock.advance(FAILOVER_MS);
   expect(route).toHaveBeenCalledWith("/a", "pico");
   leaving.abort();
   await response;
-  await until(() => [...listeners.signals].every((signal) => signal.aborted));
+  await eventually(() => [...listeners.signals].every((signal) => signal.aborted));
   routed.resolve({ kind: "here" });
   await cluster.clock.advance(1000);
   expect(await cluster.during(survivor.records("/a"))).toEqual([]);

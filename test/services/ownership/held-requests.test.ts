@@ -2,12 +2,13 @@
 import { expect, test } from "bun:test";
 import { OWNER_SILENCE_MS } from "../../../src/domain/limits.ts";
 import { HOLD_CHECK_MS } from "../../../src/services/ownership/request-holds.ts";
+import { eventually } from "../../support/eventually.ts";
 import { PayloadCluster, type PayloadNode } from "../payloads/payload-cluster.ts";
 import { bodiesOf, QueueRequests, receiptsOf } from "../queues/queue-requests.ts";
 import { ownerOf, startTransfer } from "./node-group.ts";
 
 async function untilHeld(node: PayloadNode, count: number): Promise<void> {
-  while (node.core.holds.count !== count) await Bun.sleep(1);
+  await eventually(() => node.core.holds.count === count);
 }
 
 function post(node: PayloadNode, path: string, body: string, signal: AbortSignal | null = null): Promise<Response> {

@@ -1,6 +1,7 @@
 /** A read that waits for a short job gets its events from the report itself. That must be exactly what a later read finds in the stream. */
 import { expect, spyOn, test } from "bun:test";
 import { OutputWaiters } from "../../../src/services/queues/jobs/output-waiters.ts";
+import { eventually } from "../../support/eventually.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
 
@@ -29,7 +30,7 @@ test.each(CASES)("a job reports %s, and a read with %p waits for it", async (_na
   for (const body of reports.slice(0, -1)) await report(body);
   using addWaiter = spyOn(OutputWaiters.prototype, "add");
   const waiting = read(20_000);
-  while (addWaiter.mock.calls.length === 0) await Bun.sleep(1);
+  await eventually(() => addWaiter.mock.calls.length > 0);
   await report(reports.at(-1));
   const stored = await read(0);
   expect((await queue.call("GET", `/messages/${ref}/output`)).end).toEqual({ type: "result", value: reports.at(-1).result });

@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
-import { ManualClock, quiet } from "../../../support/manual-clock.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
 import { listenTo, type TestListeners } from "../../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";
 
@@ -23,15 +24,11 @@ async function follow(kind: "pico" | "durableStreams") {
   return { clock, stream, response, chunks, ended };
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await quiet();
-}
-
 describe.each(["pico", "durableStreams"] as const)("an event stream of %s", (kind) => {
   test("sends its headers and a first event immediately, even on an idle stream", async () => {
     const { response, chunks } = await follow(kind);
     expect(response.status).toBe(200);
-    await until(() => chunks.length > 0);
+    await eventually(() => chunks.length > 0);
     expect(chunks.join("")).toContain("event: control");
   });
 
@@ -46,12 +43,12 @@ describe.each(["pico", "durableStreams"] as const)("an event stream of %s", (kin
 
   test("sends a comment after every 15 s of silence, and ends at its time limit", async () => {
     const { clock, stream, chunks, ended } = await follow(kind);
-    await until(() => chunks.length === 1 && stream.parks === 1);
+    await eventually(() => chunks.length === 1 && stream.parks === 1);
     for (let comments = 1; comments <= 3; comments++) {
       await clock.advance(SSE_HEARTBEAT_MS - 1);
       expect(chunks.length).toBe(comments);
       await clock.advance(1);
-      await until(() => chunks.length === comments + 1);
+      await eventually(() => chunks.length === comments + 1);
       expect(chunks.at(-1)).toBe(":\n\n");
     }
     await clock.advance(10_000);

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { connect } from "node:net";
 import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { listenTo } from "../../../support/test-listener.ts";
 import { FakeStream } from "../fake-streams.ts";
 
@@ -51,7 +52,7 @@ test("the idle timeout applies again to a keep-alive connection after its live r
   const listeners = listenTo(stream, { idleSeconds: 1 });
   const urls = [`${listeners.pico}/s?seq=now`, `${listeners.durableStreams}/s?offset=now`];
   const connections = urls.flatMap((url) => [keepAliveConnection(`${url}&live=long-poll`), keepAliveConnection(`${url}&live=sse`)]);
-  while (stream.reads < connections.length) await Bun.sleep(5);
+  await eventually(() => stream.reads >= connections.length);
   stream.isClosed = true;
   stream.push("at last");
   // If the listener's idle timeout is not restored, the test times out here.

@@ -7,6 +7,7 @@ import { RequestBodies } from "../../../../src/api/http/server/request-body.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { KIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { listenTo, type TestListeners } from "../../../support/test-listener.ts";
 import { TestNode } from "../../../support/test-node.ts";
 
@@ -59,10 +60,6 @@ function statusOf(socket: Socket): Promise<number> {
   return new Promise((resolve) => socket.once("data", (head) => resolve(Number(head.toString("latin1").split(" ")[1]))));
 }
 
-async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await Bun.sleep(1);
-}
-
 const append = (bytes: number) => fetch(`${listeners.pico}/s`, { method: "POST", body: "x".repeat(bytes) });
 
 test("the memory governor is told of a rejected body, and not of a stored one, which the WAL reports", async () => {
@@ -75,7 +72,7 @@ test("the memory governor is told of a rejected body, and not of a stored one, w
 
 test("a body that exceeds the budget gets 503 with Retry-After, and earlier bodies still succeed", async () => {
   const waiting = [begin(90 * KIB), begin(90 * KIB)];
-  await until(() => bodies.bytesInFlight >= 180 * KIB);
+  await eventually(() => bodies.bytesInFlight >= 180 * KIB);
   const rejected = await append(BODY_BYTES);
   expect([rejected.status, rejected.headers.get("retry-after")]).toEqual([503, "1"]);
   expect(((await rejected.json()) as { error: string }).error).toBe("unavailable");
@@ -107,18 +104,18 @@ test("large bodies that are declared but not sent use no budget", async () => {
 test("small bodies that are declared but not sent use only a share of the budget, and release it", async () => {
   for (let round = 0; round < 2; round++) {
     const declared = Array.from({ length: 30 }, () => begin(0, `content-length: ${10 * KIB}`));
-    await until(() => bodies.bytesInFlight === 60 * KIB);
+    await eventually(() => bodies.bytesInFlight === 60 * KIB);
     for (const bytes of [1, 10 * KIB, BODY_BYTES]) expect((await append(bytes)).status).toBe(200);
     for (const socket of declared) socket.destroy();
-    await until(() => bodies.bytesInFlight === 0);
+    await eventually(() => bodies.bytesInFlight === 0);
   }
 });
 
 test("an aborted upload releases its budget", async () => {
   const cut = [begin(90 * KIB), begin(90 * KIB)];
-  await until(() => bodies.bytesInFlight >= 180 * KIB);
+  await eventually(() => bodies.bytesInFlight >= 180 * KIB);
   for (const socket of cut) socket.destroy();
-  await until(() => bodies.bytesInFlight === 0);
+  await eventually(() => bodies.bytesInFlight === 0);
   expect((await append(BODY_BYTES)).status).toBe(200);
 });
 
@@ -126,7 +123,7 @@ test("a chunked body is charged as it arrives", async () => {
   const size = 90 * KIB;
   const socket = begin(0, "transfer-encoding: chunked");
   socket.write(`${size.toString(16)}\r\n${"x".repeat(size)}\r\n`);
-  await until(() => bodies.bytesInFlight >= size);
+  await eventually(() => bodies.bytesInFlight >= size);
   const response = statusOf(socket);
   socket.write("0\r\n\r\n");
   expect(await response).toBe(200);
@@ -142,7 +139,7 @@ test("a body in one-byte chunks does not retain an array per chunk", async () =>
   const count = 50_000;
   const socket = begin(0, "transfer-encoding: chunked");
   socket.write("1\r\nx\r\n".repeat(count));
-  await until(() => bodies.bytesInFlight >= count);
+  await eventually(() => bodies.bytesInFlight >= count);
   expect(arrayCount() - before).toBeLessThan(1000);
   const response = statusOf(socket);
   socket.write("0\r\n\r\n");
@@ -173,11 +170,11 @@ test.each([
     statuses.push((await fetch(`${listeners.pico}/s`, init)).status);
   };
   const left = send(leaving.signal).catch(() => undefined);
-  await until(() => bodies.bytesInFlight === size);
+  await eventually(() => bodies.bytesInFlight === size);
   const sent: Promise<void>[] = [];
   for (let count = 1; count < heldMax; count++) {
     sent.push(send());
-    await until(() => bodies.bytesInFlight === (count + 1) * size);
+    await eventually(() => bodies.bytesInFlight === (count + 1) * size);
   }
   await Bun.sleep(20);
   // The node still holds the body after its client disconnects.
@@ -190,7 +187,7 @@ test.each([
   else resolve();
   await Promise.all(sent);
   expect(new Set(statuses.slice(5))).toEqual(new Set([end === "fails" ? 500 : 200]));
-  await until(() => bodies.bytesInFlight === 0);
+  await eventually(() => bodies.bytesInFlight === 0);
   store.held = null;
   expect((await append(BODY_BYTES)).status).toBe(200);
   expect(bodies.bytesInFlight).toBe(0);

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { hashKey, partitionOf } from "../../../../src/domain/key-hash.ts";
 import { EventReader } from "../../../support/event-stream.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { inLongRun } from "../../../support/long-run.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { startSplitCluster } from "../../../support/split-cluster.ts";
@@ -10,10 +11,6 @@ import { bodiesByKey, type Endpoints, errorOf, everyKeyHas, KEYS, producer, Topi
 setDefaultTimeout(120_000);
 
 const headersOf = (response: Response, ...names: string[]) => [response.status, ...names.map((name) => response.headers.get(name))];
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  while (!(await condition())) await Bun.sleep(100);
-}
 
 describe.each(["one node", "proxy", ...inLongRun("redirect" as const)] as const)("%s", (setup) => {
   let endpoints: Endpoints;
@@ -29,7 +26,7 @@ describe.each(["one node", "proxy", ...inLongRun("redirect" as const)] as const)
     const cluster = await startSplitCluster(setup, ["--log-level", "error"]);
     [endpoints, stop] = [{ pico: cluster.other.picoUrl, durableStreams: cluster.other.durableStreamsUrl }, () => cluster.stop()];
     // The second node places segments on the first once it has seen its heartbeat.
-    await until(async () => {
+    await eventually(async () => {
       const probe = await topic().create({ "pico-segments": "1" });
       return (await (await probe.system()).text()).includes('"owner":1');
     });
@@ -306,8 +303,8 @@ describe.each(["one node", "proxy", ...inLongRun("redirect" as const)] as const)
       const behind = (await fetch(`${t.url}?count=5`)).headers.get("pico-position");
       const current = await t.read();
       await t.patch({ retentionMs: 0 });
-      await until(async () => (await t.segments()).every(({ state, startSeq }) => state === "active" && startSeq > 0));
-      await until(async () => (await t.read()).records.length === 0);
+      await eventually(async () => (await t.segments()).every(({ state, startSeq }) => state === "active" && startSeq > 0));
+      await eventually(async () => (await t.read()).records.length === 0);
       await t.patch({ retentionMs: null });
       await t.batch("5");
       const gone = await fetch(`${t.url}?position=${behind}`);
@@ -328,11 +325,11 @@ describe.each(["one node", "proxy", ...inLongRun("redirect" as const)] as const)
         await t.reshape({ split: 0 });
         await t.reshape({ merge: [1, 2] });
         await t.batch("b".repeat(40));
-        await until(async () => ((await t.segments())[0]?.startSeq ?? 0) > 0);
+        await eventually(async () => ((await t.segments())[0]?.startSeq ?? 0) > 0);
         const bytes = (await t.read()).records.reduce((sum, { key = "", body }) => sum + key.length + body.length, 0);
         expect([bytes >= 1000, bytes < 1100]).toEqual([true, true]);
         await t.batch("c".repeat(60));
-        await until(async () => (await t.segments()).length === 1);
+        await eventually(async () => (await t.segments()).length === 1);
       });
     }
   });

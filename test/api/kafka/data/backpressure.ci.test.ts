@@ -4,6 +4,7 @@ import { Backpressure } from "../../../../src/api/kafka/data/backpressure.ts";
 import { Partitions } from "../../../../src/api/kafka/partitions.ts";
 import { Backlog } from "../../../../src/engine/log-cache/backlog.ts";
 import { WalWriter } from "../../../../src/engine/wal/writer.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
@@ -63,7 +64,7 @@ test("requests with acks=0 wait beyond their timeout, and after their producer h
     await Bun.sleep(50);
   });
   const reader = await node.connect();
-  while ((await listOffset(reader, "quiet", -1))[0] !== 3) await Bun.sleep(10);
+  await eventually(async () => (await listOffset(reader, "quiet", -1))[0] === 3);
   expect((await fetchFrom(reader, { topic: "quiet", offset: 0 })).values).toEqual([..."abc"]);
 });
 
@@ -99,7 +100,7 @@ test("a batch does not overtake those that arrived before their node became the 
   expect(await send(client, "s", "bc")).toEqual([NOT_LEADER, NOT_LEADER]);
   const body = JSON.stringify({ stream: "/s", toNode: 2 });
   await fetch(`${cluster.first.http.admin}/admin/transfer`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
-  while ((await listOffset(client, "s", -1)) === NOT_LEADER) await Bun.sleep(10);
+  await eventually(async () => (await listOffset(client, "s", -1)) !== NOT_LEADER);
   await expect(send(client, "s", "c")).rejects.toThrow("closed");
   expect(await send(await cluster.second.connect(), "s", "bc")).toEqual([1, 2]);
 });

@@ -6,6 +6,7 @@ import type { NewRecord } from "../../../../src/engine/records/record.ts";
 import { utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { settingsIn } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { buildBatch, textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
@@ -330,7 +331,7 @@ describe("an idempotent producer", () => {
     const body = JSON.stringify({ stream: "/s", toNode: 2 });
     await fetch(`${cluster.first.http.admin}/admin/transfer`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
     expect(await waiting).toMatchObject([{ error: NOT_LEADER }]);
-    while ((await listOffset(target, "s", -1)) === NOT_LEADER) await Bun.sleep(10);
+    await eventually(async () => (await listOffset(target, "s", -1)) !== NOT_LEADER);
     expect([await produce(target, "s", ["a"], from(0)), await produce(target, "s", ["c"], from(2))]).toEqual([0, 2]);
 
     // A new producer's first batch goes to the old leader, and its second to the new one.

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { createStream, deleteRecords, fetchAll, fetchFrom, listOffset, produce } from "../data/requests.ts";
 import { textRecord } from "../support/batches.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
@@ -21,7 +22,7 @@ afterAll(() => node[Symbol.asyncDispose]());
 
 async function untilWaiting(name: string): Promise<void> {
   const url = `${node.http.admin}/admin/streams/${name}`;
-  while (!(await (await fetch(url)).text()).includes('"liveReads":1')) await Bun.sleep(5);
+  await eventually(async () => (await (await fetch(url)).text()).includes('"liveReads":1'));
 }
 
 describe("offsets", () => {

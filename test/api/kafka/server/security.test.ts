@@ -7,6 +7,7 @@ import type { ScopeInput } from "../../../../src/domain/auth/scope.ts";
 import { concatBytes, utf8Encoder } from "../../../../src/lib/bytes.ts";
 import { ALL, AUTH, issue, ok, ROOT, revoke } from "../../../services/auth/secure-cluster.ts";
 import { servedFingerprint, TestAuthority } from "../../../support/certificates.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { noted } from "../../../support/noted-log.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { RawKafkaClient } from "../support/raw-client.ts";
@@ -162,7 +163,7 @@ test("a renewed certificate serves new connections while old ones stay, and a pl
   copyFileSync(second.certPath, first.certPath);
   copyFileSync(second.keyPath, first.keyPath);
   // A connection that arrives during the switch is refused.
-  while ((await servedFingerprint(`tls://${secure.bootstrap}`, authority.root).catch(() => before)) === before) await Bun.sleep(100);
+  await eventually(async () => (await servedFingerprint(`tls://${secure.bootstrap}`, authority.root).catch(() => before)) !== before);
   expect(await namesOf(client)).toEqual([]);
   await expect(namesOf(await secure.connect())).rejects.toThrow();
   expect(own.lines.map(({ text }) => text)).toContainEqual(expect.stringContaining("TLS handshake on the Kafka listener failed"));

@@ -5,6 +5,7 @@ import { connect } from "node:net";
 import type { Handlers } from "../../../../src/api/kafka/handler.ts";
 import { bindSystemPort } from "../../../../src/api/kafka/server/socket.ts";
 import { MIB } from "../../../../src/lib/units.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { RawKafkaClient } from "../support/raw-client.ts";
 import { createListener, frameOf } from "./fake-listener.ts";
 
@@ -13,10 +14,6 @@ async function start(handlers: Handlers) {
   const socket = connect({ host: "127.0.0.1", port: listener.listen("127.0.0.1", 0) }).on("error", () => {});
   await once(socket, "connect");
   return { socket, stats, bodies, [Symbol.asyncDispose]: () => listener.stop(0).then(() => void socket.destroy()) };
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await Bun.sleep(2);
 }
 
 const produce = (bytes: number) =>
@@ -33,10 +30,10 @@ test("requests that a client sent before closing all run, even if reading was pa
   });
   for (let sent = 0; sent < 24; sent++) server.socket.write(produce(MIB / 16));
   server.socket.end();
-  await until(() => server.stats.receivedBytes > MIB);
+  await eventually(() => server.stats.receivedBytes > MIB);
   await Bun.sleep(50);
   gate.resolve(null);
-  await until(() => server.stats.connectionCount === 0);
+  await eventually(() => server.stats.connectionCount === 0);
   expect([count, server.bodies.bytesInFlight]).toEqual([24, 0]);
 }, 180_000);
 
@@ -52,7 +49,7 @@ test("a client that does not read holds back its own requests, and later gets ev
   const client = new RawKafkaClient(server.socket);
   server.socket.pause();
   const responses = Array.from({ length: 48 }, () => client.request("Fetch", 12, {}));
-  await until(() => count > 0);
+  await eventually(() => count > 0);
   await Bun.sleep(50);
   expect(count).toBeLessThan(48);
   server.socket.resume();
@@ -63,8 +60,8 @@ test("a reset releases a connection whose reading is paused", async () => {
   await using server = await start({ Fetch: (_, { signal }) => once(signal, "abort").then(() => ({ responses: [] })) });
   server.socket.write(frameOf("Fetch", 12, 1, {}));
   server.socket.write(produce(3 * MIB));
-  await until(() => server.stats.receivedBytes >= MIB);
+  await eventually(() => server.stats.receivedBytes >= MIB);
   server.socket.resetAndDestroy();
-  await until(() => server.stats.connectionCount === 0);
+  await eventually(() => server.stats.connectionCount === 0);
   expect(server.bodies.bytesInFlight).toBe(0);
 }, 180_000);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import type { Logger } from "../../../../src/lib/telemetry/log.ts";
 import type { Settings } from "../../../../src/node/config/settings.ts";
 import { settingsIn } from "../../../services/auth/secure-cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 import { RawKafkaClient } from "./raw-client.ts";
 
@@ -53,5 +54,5 @@ export async function startKafkaCluster(settings: Partial<Settings> = {}, log?: 
 
 export async function awaitBrokers(node: KafkaNode, count: number): Promise<void> {
   using client = await node.connect();
-  while ((await client.request("Metadata", 12, { topics: [] })).brokers.length !== count) await Bun.sleep(20);
+  await eventually(async () => (await client.request("Metadata", 12, { topics: [] })).brokers.length === count);
 }

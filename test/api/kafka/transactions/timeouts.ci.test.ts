@@ -1,5 +1,6 @@
 /** After a timeout, librdkafka gets errors from which it recovers. Whatever else ends its transaction still fences it. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../../support/eventually.ts";
 import { type KafkaNode, startKafkaNode } from "../support/nodes.ts";
 import { errorNameOf, fetchOffset, GROUP, RawProducer, readSettled, TOPIC } from "./producer.ts";
 
@@ -19,7 +20,7 @@ async function start(node: KafkaNode, timeoutMs: number, clientSoftwareName = "c
 
 async function untilAborted({ coordinator }: RawProducer): Promise<void> {
   const describe = async () => (await coordinator.request("DescribeTransactions", 0, { transactionalIds: ["t"] })).transactionStates[0];
-  while ((await describe())?.transactionState !== "CompleteAbort") await Bun.sleep(20);
+  await eventually(async () => (await describe())?.transactionState === "CompleteAbort");
 }
 
 test("every request of a timed-out transaction is refused, and its producer goes on with the next epoch", async () => {

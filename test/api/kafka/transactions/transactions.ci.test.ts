@@ -3,6 +3,7 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../../src/domain/limits.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { StateLog } from "../../../../src/services/coordination/state-log.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { type KafkaNode, startKafkaCluster, startKafkaNode } from "../support/nodes.ts";
 import type { RawKafkaClient } from "../support/raw-client.ts";
 import { errorNameOf, fetchOffset, GROUP, RawProducer, readSettled, settledOffset, TOPIC } from "./producer.ts";
@@ -116,7 +117,7 @@ describe.each([1, 2] as const)("version %i", (protocol) => {
     const { client, producer } = await begin(node, protocol, 1);
     await producer.send("slow");
     const describeState = async () => (await client.request("DescribeTransactions", 0, { transactionalIds: ["t"] })).transactionStates[0];
-    while ((await describeState())?.transactionState !== "CompleteAbort") await Bun.sleep(20);
+    await eventually(async () => (await describeState())?.transactionState === "CompleteAbort");
     expect(await producer.end("commit")).toBe("PRODUCER_FENCED");
     expect(await producer.copy().end("abort")).toBe(protocol === 2 ? "NONE" : "PRODUCER_FENCED");
     expect(await producer.init()).toBe("NONE");

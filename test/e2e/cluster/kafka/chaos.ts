@@ -113,15 +113,21 @@ async function untilProgress(scenario: Scenario): Promise<void> {
   const { clients, history } = scenario;
   const sinceMs = Date.now();
   const tails = history.partitions.map(({ tail }) => tail);
-  await until(scenario, "every client progresses", () => clients.names.every((name) => (history.progressMs.get(name) ?? 0) > sinceMs));
-  await until(scenario, "every partition progresses", () => history.partitions.every(({ committed }, at) => committed > (tails[at] ?? 0)));
+  await untilRecovered(scenario, "every client progresses", () =>
+    clients.names.every((name) => (history.progressMs.get(name) ?? 0) > sinceMs),
+  );
+  await untilRecovered(scenario, "every partition progresses", () =>
+    history.partitions.every(({ committed }, at) => committed > (tails[at] ?? 0)),
+  );
 }
 
 function untilCaughtUp(scenario: Scenario): Promise<void> {
-  return until(scenario, "the group catches up", () => scenario.history.partitions.every(({ committed, tail }) => committed >= tail));
+  return untilRecovered(scenario, "the group catches up", () =>
+    scenario.history.partitions.every(({ committed, tail }) => committed >= tail),
+  );
 }
 
-function until({ history, faults }: Scenario, what: string, condition: () => boolean): Promise<void> {
+function untilRecovered({ history, faults }: Scenario, what: string, condition: () => boolean): Promise<void> {
   const holds = async () => {
     if (history.problems.length > 0) throw new Error("the run ended early, because a client failed");
     await faults.restartFenced();

@@ -66,7 +66,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   const sender = start("chaos_sender.py", QUEUE, String(seed), String(jobCount / seconds), ...urls);
 
   /** A client repeats its requests at one node, which a slow machine may have fenced meanwhile. */
-  const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> => {
+  const untilRecovered = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> => {
     const poll = async (): Promise<boolean> => {
       if (sender.hasExited && sender.child.exitCode !== 0) throw new Error(`the sender exited with ${await sender.ended}`);
       await faults.restartFenced();
@@ -76,7 +76,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   };
   const whileRecovering = async <Result>(what: string, work: Promise<Result>): Promise<Result> => {
     const settled = Promise.allSettled([work]).then(() => true);
-    await until(what, () => Promise.race([settled, Bun.sleep(200).then(() => false)]));
+    await untilRecovered(what, () => Promise.race([settled, Bun.sleep(200).then(() => false)]));
     return work;
   };
   const describe = () => whileRecovering("the queue is described", queue.describe());
@@ -88,7 +88,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   };
   const stopProblems: string[] = [];
   const stopWorker = async (at: number): Promise<void> => {
-    await until("a worker has started", async () => handlesSigterm((await runningWorker(at)).child.pid));
+    await untilRecovered("a worker has started", async () => handlesSigterm((await runningWorker(at)).child.pid));
     const worker = await runningWorker(at);
     worker.child.kill("SIGTERM");
     const status = await whileRecovering(`the worker "${WORKER_KINDS[at]}" stops`, worker.ended);
@@ -107,10 +107,10 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const earlierCount = orderedCount;
     orderedCount = Math.round(total);
     const newCount = orderedCount - earlierCount;
-    await until("the workers catch up", () => sent.size === earlierCount && finished.size >= earlierCount - newCount / 2);
+    await untilRecovered("the workers catch up", () => sent.size === earlierCount && finished.size >= earlierCount - newCount / 2);
     await sender.writeLine(String(newCount));
     const dueCount = earlierCount + random.below(newCount / 4);
-    await until("the first new jobs are sent", () => sent.size > dueCount);
+    await untilRecovered("the first new jobs are sent", () => sent.size > dueCount);
   };
   const roundCount = Math.max(WORKER_KINDS.length, Math.round(jobCount / JOBS_PER_ROUND));
   const runRound = async (round: number): Promise<void> => {
@@ -133,7 +133,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     for (let round = 0; round < roundCount; round++) await runRound(round);
     await sender.child.stdin.end();
     const status = await whileRecovering("the sender has its results", sender.ended);
-    await until("the queue is empty", async () => {
+    await untilRecovered("the queue is empty", async () => {
       await Bun.sleep(200);
       const { ready, leased, delayed } = await describe();
       return ready + leased + delayed === 0;

@@ -1,6 +1,7 @@
 /** Readers whose positions the server keeps: consumer groups and subscriptions. */
 import { expect } from "bun:test";
-import { fetchWithRetry, waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { fetchWithRetry, WAIT_MS_MAX } from "../checkout.ts";
 import { appendBatch, bearer, call, create, type FixtureNode, getWithout } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
 
@@ -68,12 +69,16 @@ export interface Claim {
 
 async function claimWake({ ds }: FixtureNode, name: string): Promise<Claim> {
   let text = "";
-  await waitUntil(`${name} has a wake`, async () => {
-    const response = await fetchWithRetry(`${ds}/__ds/subscriptions/${name}/claim`, { method: "POST", body: '{"worker":"worker"}' });
-    text = await response.text();
-    if (!response.ok && !text.includes("NO_PENDING_WORK")) throw new Error(`claiming ${name} returned ${response.status}: ${text}`);
-    return response.ok;
-  });
+  await eventually(
+    `${name} has a wake`,
+    async () => {
+      const response = await fetchWithRetry(`${ds}/__ds/subscriptions/${name}/claim`, { method: "POST", body: '{"worker":"worker"}' });
+      text = await response.text();
+      if (!response.ok && !text.includes("NO_PENDING_WORK")) throw new Error(`claiming ${name} returned ${response.status}: ${text}`);
+      return response.ok;
+    },
+    WAIT_MS_MAX,
+  );
   return JSON.parse(text);
 }
 

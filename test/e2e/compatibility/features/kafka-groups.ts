@@ -2,7 +2,8 @@
 import { expect } from "bun:test";
 import { ConsumerClient, settle } from "../../../api/kafka/groups/consumer-client.ts";
 import { GroupClient } from "../../../api/kafka/groups/group-client.ts";
-import { waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { WAIT_MS_MAX } from "../checkout.ts";
 import { appendBatch, create } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
 import { FILLER_COMMITS, LONG_METADATA } from "./groups.ts";
@@ -23,7 +24,11 @@ export async function snapshotGroup(member: GroupClient): Promise<void> {
 }
 
 function waitForBothPartitions(member: ConsumerClient): Promise<void> {
-  return waitUntil("the member has both partitions", async () => (await member.report()) === "NONE" && member.partitions.length === 2);
+  return eventually(
+    "the member has both partitions",
+    async () => (await member.report()) === "NONE" && member.partitions.length === 2,
+    WAIT_MS_MAX,
+  );
 }
 
 export const kafkaGroups: Feature<Member> = {
@@ -162,10 +167,14 @@ export const sharedPatterns: Feature<Member[]> = {
     for (const member of members) {
       expect(await member.enter({ subscribedTopicNames: [], subscribedTopicRegex: `${name}.*` })).toBe("NONE");
     }
-    await waitUntil("each member has a partition", async () => {
-      await settle(...members);
-      return members.every(({ partitions }) => partitions.length === 1);
-    });
+    await eventually(
+      "each member has a partition",
+      async () => {
+        await settle(...members);
+        return members.every(({ partitions }) => partitions.length === 1);
+      },
+      WAIT_MS_MAX,
+    );
     await settle(...members);
     return members.map(memberOf);
   },

@@ -5,7 +5,8 @@ import { errorName, GroupClient } from "../../../api/kafka/groups/group-client.t
 import { buildBatch, readFetchedRecords, textRecord } from "../../../api/kafka/support/batches.ts";
 import type { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
 import { RawProducer, readSettled } from "../../../api/kafka/transactions/producer.ts";
-import { waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { WAIT_MS_MAX } from "../checkout.ts";
 import { RECORDING_START_MS } from "../fixture/clock.ts";
 import { call, create } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
@@ -135,7 +136,7 @@ export const transactions: Feature<{ producerId: string; producerEpoch: number }
     expect(await producer.end("commit")).toBe("NONE");
     for (const partition of [0, 1]) expect(await readSettled(client, partition, name)).toEqual(["committed", "open"]);
     const group = new GroupClient(client, name, name);
-    await waitUntil("the transaction's offset is committed", async () => (await group.offsets([0])) === `${name}/0=3:open`);
+    await eventually("the transaction's offset is committed", async () => (await group.offsets([0])) === `${name}/0=3:open`, WAIT_MS_MAX);
   },
 
   async afterYears(node, name) {

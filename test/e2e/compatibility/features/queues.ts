@@ -1,6 +1,7 @@
 /** A queue with a message in every state, and the requests that the other features of queues share. */
 import { expect } from "bun:test";
-import { waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { WAIT_MS_MAX } from "../checkout.ts";
 import { DAY_MS, HOUR_MS } from "../fixture/clock.ts";
 import { call, type FixtureNode, getWithout, type RequestHeaders } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
@@ -37,10 +38,14 @@ export async function receiveOne(url: string): Promise<Message> {
 
 export async function receiveAtLeast(url: string, count: number): Promise<Message[]> {
   const messages: Message[] = [];
-  await waitUntil(`${url} has delivered ${count} messages`, async () => {
-    messages.push(...(await receive(url, 1000)));
-    return messages.length >= count;
-  });
+  await eventually(
+    `${url} has delivered ${count} messages`,
+    async () => {
+      messages.push(...(await receive(url, 1000)));
+      return messages.length >= count;
+    },
+    WAIT_MS_MAX,
+  );
   return messages;
 }
 
@@ -58,9 +63,10 @@ export function describeQueue(url: string): Promise<unknown> {
 }
 
 export function waitForDeadLetters(url: string, count: number): Promise<void> {
-  return waitUntil(
+  return eventually(
     "the dead letters are stored",
     async () => (await call<{ messages: [] }>("GET", `${url}/dead`)).messages.length === count,
+    WAIT_MS_MAX,
   );
 }
 

@@ -1,6 +1,7 @@
 /** Elastic, partitioned and compacted topics, and positions in them. */
 import { expect } from "bun:test";
-import { fetchWithRetry, waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { fetchWithRetry, WAIT_MS_MAX } from "../checkout.ts";
 import { DAY_MS } from "../fixture/clock.ts";
 import { appendBatch, call, create, getWithout, readBodies } from "../fixture/node.ts";
 import type { Feature } from "./feature.ts";
@@ -100,7 +101,7 @@ export const compaction: Feature = {
 
   async condense({ pico }, name) {
     await call("PATCH", `${pico}/_streams/${name}`, { compactMinLagMs: 0, compactMaxLagMs: 100 });
-    await waitUntil(`${name} is compacted`, async () => (await readBodies(`${pico}/${name}`)).length === 3);
+    await eventually(`${name} is compacted`, async () => (await readBodies(`${pico}/${name}`)).length === 3, WAIT_MS_MAX);
     await call("PATCH", `${pico}/_streams/${name}`, { compactMinLagMs: DAY_MS, compactMaxLagMs: 3 * DAY_MS });
   },
 
@@ -117,7 +118,7 @@ export const compaction: Feature = {
   async afterYears({ pico }, name) {
     await appendBatch(`${pico}/${name}`, [{ key: "a", body: "newest a" }]);
     await call("PATCH", `${pico}/_streams/${name}`, { compactMinLagMs: 0, compactMaxLagMs: 100 });
-    await waitUntil(`${name} is compacted`, async () => !(await readBodies(`${pico}/${name}`)).includes("new a"));
+    await eventually(`${name} is compacted`, async () => !(await readBodies(`${pico}/${name}`)).includes("new a"), WAIT_MS_MAX);
     expect((await readBodies(`${pico}/${name}`)).filter((body) => body !== null)).toEqual(["new b", "newest a"]);
   },
 };

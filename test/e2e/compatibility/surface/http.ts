@@ -1,5 +1,7 @@
 /** Statuses, headers, JSON fields and error codes, from real requests to the three listeners. */
-import { getJson, type Server, waitUntil } from "../checkout.ts";
+
+import { eventually } from "../../../support/eventually.ts";
+import { getJson, type Server, WAIT_MS_MAX } from "../checkout.ts";
 import { producerHeaders } from "../fixture/write-streams.ts";
 import { jsonFacts, type Surface } from "./facts.ts";
 
@@ -145,7 +147,7 @@ async function probeAdmin(probe: Probe, { admin }: Server): Promise<void> {
   await probe("unknown field", "POST /admin/gc", JSON_TYPE, '{"holdSeconds":1,"other":1}');
   await probe("body that is not JSON", "POST /admin/gc", TEXT, '{"release":true}');
   await probe("start a scrub", "POST /admin/scrub", JSON_TYPE, '{"verify":true,"deleteOrphans":false,"minAgeSeconds":86400}');
-  await waitUntil("the scrub ends", async () => !(await getJson<{ running: boolean }>(`${admin}/admin/scrub`)).running);
+  await eventually("the scrub ends", async () => !(await getJson<{ running: boolean }>(`${admin}/admin/scrub`)).running, WAIT_MS_MAX);
   await probe("scrub result", "GET /admin/scrub");
   await probe("cluster", "GET /admin/cluster");
   await probe("nodes", "GET /admin/nodes");
@@ -159,7 +161,11 @@ async function probeAdmin(probe: Probe, { admin }: Server): Promise<void> {
   await probe("missing stream", "GET /admin/streams/missing");
   await probe("read through /pico", "GET /pico/p?seq=1");
   await probe("list through /pico", "GET /pico");
-  await waitUntil("there is a sample", async () => (await getJson<{ samples: unknown[] }>(`${admin}/admin/activity`)).samples.length > 0);
+  await eventually(
+    "there is a sample",
+    async () => (await getJson<{ samples: unknown[] }>(`${admin}/admin/activity`)).samples.length > 0,
+    WAIT_MS_MAX,
+  );
   await probe("activity", "GET /admin/activity?since=0");
 }
 
@@ -193,11 +199,15 @@ export async function clusterHttpSurface(owner: Server, other: Server): Promise<
   await fetch(`${owner.pico}/moved`, { method: "PUT", body: "x" });
   await admin("transfer", "POST /admin/transfer", JSON_TYPE, '{"stream":"/moved","toNode":2}');
   for (const server of [owner, other]) {
-    await waitUntil("the stream has moved", async () => {
-      const response = await fetch(`${server.admin}/admin/streams/moved`);
-      const stream = (await response.json()) as { nodeId?: number | null; pendingTransfer?: unknown };
-      return stream.nodeId === 2 && stream.pendingTransfer === null;
-    });
+    await eventually(
+      "the stream has moved",
+      async () => {
+        const response = await fetch(`${server.admin}/admin/streams/moved`);
+        const stream = (await response.json()) as { nodeId?: number | null; pendingTransfer?: unknown };
+        return stream.nodeId === 2 && stream.pendingTransfer === null;
+      },
+      WAIT_MS_MAX,
+    );
   }
   await prober(surface, "pico", owner.pico)("redirect", "GET /moved");
   await prober(surface, "ds", owner.ds)("redirect", "GET /moved");

@@ -1,7 +1,8 @@
 /** Everything that needs a running server. Node 1 is configured by flags and node 2 by environment variables, so both are exercised. */
 import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
-import { getJson, type Server, startServer, waitForNode, waitUntil } from "../checkout.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { getJson, type Server, startServer, WAIT_MS_MAX, waitForNode } from "../checkout.ts";
 import { clusterCommandSurface, commandSurface, restoreSurface } from "./commands.ts";
 import type { Surface } from "./facts.ts";
 import { clusterHttpSurface, httpSurface, REQUEST_BYTES_MAX } from "./http.ts";
@@ -71,10 +72,14 @@ async function startWithVariables(checkout: string, dataDirectory: string): Prom
 export async function serverSurfaces(checkout: string, scratch: string): Promise<ServerSurfaces> {
   const dataDirectory = join(scratch, "data");
   await using first = await startWithFlags(checkout, dataDirectory);
-  await waitUntil("node 1 holds the lease and has mirrored the log", async () => {
-    const cluster = await getJson<{ leaseHolder: boolean; mirror: { coveredIndex: number } | null }>(`${first.admin}/admin/cluster`);
-    return cluster.leaseHolder && (cluster.mirror?.coveredIndex ?? 0) > 0;
-  });
+  await eventually(
+    "node 1 holds the lease and has mirrored the log",
+    async () => {
+      const cluster = await getJson<{ leaseHolder: boolean; mirror: { coveredIndex: number } | null }>(`${first.admin}/admin/cluster`);
+      return cluster.leaseHolder && (cluster.mirror?.coveredIndex ?? 0) > 0;
+    },
+    WAIT_MS_MAX,
+  );
   await waitForNode(first, 1, "live");
   const http = await httpSurface(first);
   const output = await commandSurface(checkout, first, dataDirectory, scratch);

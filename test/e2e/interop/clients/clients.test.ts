@@ -105,14 +105,14 @@ class TestStream {
     const reader = this.start("follow", { url, live });
     const nextRequest = () => {
       const before = requestCount;
-      return waitFor(reader, `another ${live} request`, () => requestCount > before);
+      return waitForReader(reader, `another ${live} request`, () => requestCount > before);
     };
     await nextRequest();
     return { reader, nextRequest };
   }
 }
 
-function waitFor(reader: DriverRun, what: string, condition: () => boolean): Promise<void> {
+function waitForReader(reader: DriverRun, what: string, condition: () => boolean): Promise<void> {
   return eventually(what, async () => {
     reader.check();
     return condition();
@@ -227,12 +227,12 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
       }
     };
     await Promise.all([write(), nextRequest().finally(() => (hasAskedAgain = true))]);
-    await waitFor(reader, "the values so far", () => reader.values.length >= sent.length);
+    await waitForReader(reader, "the values so far", () => reader.values.length >= sent.length);
     // A long poll may be repeated once for the last value; the second request follows an idle response.
     await nextRequest();
     if (live === "long-poll") await nextRequest();
     await stream.post('"last"');
-    await waitFor(reader, "the last value", () => reader.values.includes("last"));
+    await waitForReader(reader, "the last value", () => reader.values.includes("last"));
     expectSameValues(reader.values, [...sent, "last"]);
   });
 
@@ -241,7 +241,7 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
     const { reader } = await stream.follow("sse");
     const parts = ["Hello", " world", "\n", "\n  indented\n\nevent: control\ndata: {}\n\n", "x".repeat(200_000), "END"];
     for (const part of parts) await stream.post(part);
-    await waitFor(reader, "the end of the text", () => reader.text.endsWith("END"));
+    await waitForReader(reader, "the end of the text", () => reader.text.endsWith("END"));
     expectSameValues(reader.text.split("\n"), parts.join("").split("\n"));
   });
 
@@ -257,10 +257,10 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
       const stream = await create(TEXT);
       const { reader, nextRequest } = await stream.follow("sse");
       await stream.post(before);
-      await waitFor(reader, "the first append", () => reader.text !== "");
+      await waitForReader(reader, "the first append", () => reader.text !== "");
       if (reconnects) await nextRequest();
       await stream.post(after);
-      await waitFor(reader, "the end of the text", () => reader.text.endsWith("END"));
+      await waitForReader(reader, "the end of the text", () => reader.text.endsWith("END"));
       expect(reader.text).toBe(text);
     });
 
@@ -269,7 +269,7 @@ describe.each(CLIENTS)("the $name client", ({ install, isComplete }) => {
       await stream.post(before);
       const { reader } = await stream.follow("sse");
       await stream.post(after);
-      await waitFor(reader, "the end of the text", () => reader.text.endsWith("END"));
+      await waitForReader(reader, "the end of the text", () => reader.text.endsWith("END"));
       // A client that catches up with a plain read gets the carriage return too.
       expect(reader.text.replace("\r\n", "\n")).toBe(text);
     });

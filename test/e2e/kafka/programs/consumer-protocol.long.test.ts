@@ -29,12 +29,14 @@ for (const [name, start] of Object.entries(SERVERS)) {
     const address = `127.0.0.1:${server.port}`;
     const history = new History(PARTITIONS);
     await using clients = new Clients([address], history, "classic");
-    const until = async (what: string, holds: () => boolean) => {
+    const untilWithoutProblems = async (what: string, holds: () => boolean) => {
       await eventually(what, async () => holds() || history.problems.length > 0, 180_000);
       expect(history.problems).toEqual([]);
     };
     const untilAllProgress = (sinceMs = Date.now()) =>
-      until("every client progresses", () => clients.names.every((client) => (history.progressMs.get(client) ?? 0) > sinceMs));
+      untilWithoutProblems("every client progresses", () =>
+        clients.names.every((client) => (history.progressMs.get(client) ?? 0) > sinceMs),
+      );
     const rollTo = async (protocol: Clients["protocol"]) => {
       clients.protocol = protocol;
       await clients.addConsumer();
@@ -57,7 +59,7 @@ for (const [name, start] of Object.entries(SERVERS)) {
     }
     await rollTo("classic");
     await clients.stopProducers();
-    await until("the group catches up", () => history.partitions.every(({ committed, tail }) => committed >= tail));
+    await untilWithoutProblems("the group catches up", () => history.partitions.every(({ committed, tail }) => committed >= tail));
     await clients.stopConsumers();
     for (const partition of history.partitions) {
       const log = partition.acknowledged.toSorted((left, right) => left.offset - right.offset);

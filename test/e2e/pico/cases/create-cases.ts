@@ -1,4 +1,6 @@
 /** Stream creation, settings and expiry. */
+
+import { eventually } from "../../../support/eventually.ts";
 import { equal, isTrue, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
@@ -143,7 +145,7 @@ export const createCases: CaseList = [
     async run({ pico, newName }) {
       const name = newName();
       await pico.put(name, { ...TEXT, "pico-ttl": "1" }, "old");
-      await waitFor(async () => (await pico.head(name)).status === 404);
+      await eventually(async () => (await pico.head(name)).status === 404);
       status(await pico.get(name), 404, "GET");
       status(await pico.post(name, "x"), 404, "POST");
       status(await pico.delete(name), 404, "DELETE");
@@ -169,7 +171,7 @@ export const createCases: CaseList = [
         await pico.head(headed);
         await Bun.sleep(200);
       }
-      await waitFor(async () => (await pico.head(headed)).status === 404);
+      await eventually(async () => (await pico.head(headed)).status === 404);
     },
   },
   {
@@ -193,12 +195,3 @@ export const createCases: CaseList = [
     },
   },
 ];
-
-/** Polls until the condition holds, and throws after 30 s. */
-async function waitFor(condition: () => Promise<boolean>): Promise<void> {
-  const startedMs = Date.now();
-  while (!(await condition())) {
-    if (Date.now() - startedMs > 30_000) throw new Error("condition not met within 30 s");
-    await Bun.sleep(50);
-  }
-}

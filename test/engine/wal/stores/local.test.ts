@@ -6,8 +6,9 @@ import { ALL_NUMBERS } from "../../../../src/engine/wal/wal-store.ts";
 import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory.ts";
 import { PicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
-import { codeOf, OWNER, seededRandom, segmentBytes, tombstoneBytes, turn, until } from "../wal-fixtures.ts";
+import { codeOf, OWNER, seededRandom, segmentBytes, tombstoneBytes, turn } from "../wal-fixtures.ts";
 import { MemoryDirectory } from "./memory-directory.ts";
 import { describeWalStore } from "./wal-store-contract.ts";
 
@@ -348,7 +349,7 @@ test("after a spare did not fit on the disk, no file is created until one is nee
   directory.capacityBytes = Number.POSITIVE_INFINITY;
   for (const number of range(13, 15)) expect(await put(wal, number)).toBe("created");
   // A spare for the other lane follows.
-  await until(() => creates() === 3);
+  await eventually(() => creates() === 3);
 });
 
 test("a spare that did not fit is prepared once a trim frees space", async () => {
@@ -494,7 +495,7 @@ test("a partial file that cannot be deleted is deleted before the next file is c
   directory.onRemove = () => {};
   directory.capacityBytes = Number.POSITIVE_INFINITY;
   expect(await put(wal, number)).toBe("created");
-  await until(() => [...directory.files.values()].every(({ cached }) => cached.length > 0));
+  await eventually(() => [...directory.files.values()].every(({ cached }) => cached.length > 0));
 });
 
 test("begin can be retried after a full disk, and existing segments are readable meanwhile", async () => {

@@ -10,6 +10,7 @@ import { systemRandom } from "../../../../src/lib/random.ts";
 import { MIB } from "../../../../src/lib/units.ts";
 import { blocksTouched, clearDatabase, testPostgresConfig } from "../../../io/sql/postgres/test-database.ts";
 import { startThrottledProxy } from "../../../io/sql/postgres/wire.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { HastyClock } from "../../../support/hasty-clock.ts";
 import { describeOnPostgres, setStandbys } from "../../../support/postgres.ts";
 import { codeOf, OWNER, segmentBytes, tombstoneBytes } from "../wal-fixtures.ts";
@@ -260,8 +261,9 @@ describeOnPostgres("WAL in Postgres", (server) => {
     const wal = await open();
     const admin = server().client();
     const cancelOne = async () => {
-      while ((await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`).length === 0)
-        await Bun.sleep(10);
+      await eventually(
+        async () => (await admin`SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`).length > 0,
+      );
     };
     const number = 1;
     const offer = async () => {

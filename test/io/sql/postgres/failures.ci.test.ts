@@ -24,6 +24,7 @@ import { awaitHeartbeatStall } from "../../../../src/metadata/membership/predece
 import { MetadataLog } from "../../../../src/metadata/metadata-log.ts";
 import { createCommand } from "../../../metadata/log-fixture.ts";
 import { nodeName, registerCommand, StateFixture } from "../../../metadata/state-fixture.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";
 import { describeOnPostgres, setStandbys } from "../../../support/postgres.ts";
 import { startResponseDropper } from "./answer-cutter.ts";
@@ -309,7 +310,7 @@ describeOnPostgres("Postgres failures", (server) => {
           const code = await codeOf(created);
           expect(["resolved", "unavailable"]).toContain(code);
           if (code === "unavailable") expect((await writer.propose(createCommand(at + 1)).outcome).applied).toBe(true);
-          while (follower.view.streamCount < at + 1) await Bun.sleep(20);
+          await eventually(() => follower.view.streamCount >= at + 1);
         }
         expect(fatal).toEqual([]);
       } finally {
@@ -369,7 +370,7 @@ describeOnPostgres("Postgres failures", (server) => {
         await log.register(registerCommand(nodeName(2, 10)), null);
         log.start({ load: () => ({ isServing: true, takesStreams: true, openStreams: 0, backlogBytes: 0, durableNumber: 0 }) });
         await writer.register(registerCommand(nodeName(1, 10)), null);
-        while (log.view.node(1) === null) await Bun.sleep(20);
+        await eventually(() => log.view.node(1) !== null);
         await writer.stop();
         // Wait for the replacement connection.
         await waitForPid(async () => {
@@ -528,7 +529,7 @@ describeOnPostgres("Postgres failures", (server) => {
       const setReadOnly = async (value: "on" | "off") => {
         await admin.unsafe(`ALTER SYSTEM SET default_transaction_read_only = ${value}`);
         await admin`SELECT pg_reload_conf()`;
-        while ((await admin`SHOW default_transaction_read_only`)[0]?.default_transaction_read_only !== value) await Bun.sleep(10);
+        await eventually(async () => (await admin`SHOW default_transaction_read_only`)[0]?.default_transaction_read_only === value);
       };
       try {
         await storeAt(testPostgresConfig(next)).open(IDENTITY);
@@ -552,7 +553,7 @@ describeOnPostgres("Postgres failures", (server) => {
         expect(await reading).toBe("database_failed");
         expect((await store.readLog(0, 1)).head).toBe(0);
         await clock.advance(POSTGRES_LISTEN_CHECK_MS);
-        while ((await backendsOf("left")).length > 0) await Bun.sleep(10);
+        await eventually(async () => (await backendsOf("left")).length === 0);
       } finally {
         await setReadOnly("off");
         await Promise.all(stores.splice(0).map((store) => store.close()));
@@ -616,7 +617,7 @@ describeOnPostgres("Postgres failures", (server) => {
       });
       heartbeatLoop.start();
       try {
-        while ((await watcher.readHeartbeats()).length === 0) await Bun.sleep(10);
+        await eventually(async () => (await watcher.readHeartbeats()).length > 0);
         proxy.silence();
         const fixture = new StateFixture();
         fixture.register(registration);

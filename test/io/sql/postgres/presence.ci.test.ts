@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { PostgresStore } from "../../../../src/io/sql/postgres/postgres-store.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { CONTRACT_IDENTITY } from "../sql-store-contract.ts";
 import { clearDatabase, testPostgresConfig } from "./test-database.ts";
@@ -33,7 +34,7 @@ describeOnPostgres("presence", (server) => {
       }
       // A check leaves no lock behind, which would make the next one report the key as held.
       expect([await isHeld(), await isHeld()]).toEqual([false, false]);
-      while ((await watched.nowMs().catch(() => null)) === null) await Bun.sleep(10);
+      await eventually(async () => (await watched.nowMs().catch(() => null)) !== null);
       expect(await isHeld()).toBe(true);
     } finally {
       await Promise.all([watched.close(), observer.close(), admin.end()]);

@@ -5,6 +5,7 @@ import type { PostgresConfig } from "../../../../src/io/sql/postgres/config.ts";
 import { PostgresSession } from "../../../../src/io/sql/postgres/session.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { postgresConfigFromUrl } from "../../../../src/node/config/postgres-uri.ts";
+import { eventually } from "../../../support/eventually.ts";
 
 /** Returns the config that the CLI would parse from the server's URL. */
 export function testPostgresConfig(server: PostgresServer, changes: Partial<PostgresConfig> = {}): PostgresConfig {
@@ -45,7 +46,7 @@ export async function queryOnce(config: PostgresConfig, text = "SELECT true AS i
  * statistics on exit, so this waits for them to end.
  */
 export async function blocksTouched(admin: Sql): Promise<number> {
-  while ((await admin`SELECT 1 FROM pg_stat_activity WHERE application_name = 'pico'`).length > 0) await Bun.sleep(10);
+  await eventually(async () => (await admin`SELECT 1 FROM pg_stat_activity WHERE application_name = 'pico'`).length === 0);
   // This session stays open, so flush its statistics explicitly.
   await admin`SELECT pg_stat_force_next_flush()`;
   const [sum] = await admin<{ blocks: string }[]>`

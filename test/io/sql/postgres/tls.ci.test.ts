@@ -7,6 +7,7 @@ import type { PostgresConfig, PostgresTls } from "../../../../src/io/sql/postgre
 import { PostgresSession } from "../../../../src/io/sql/postgres/session.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { configFromUrl, queryOnce, testPostgresConfig } from "./test-database.ts";
@@ -67,7 +68,7 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
     await admin`SELECT pg_reload_conf()`;
     await admin.end();
     rootCertificatePath = certificate;
-    while ((await connect(server(), { mode: "prefer" })) !== true) await Bun.sleep(20);
+    await eventually(async () => (await connect(server(), { mode: "prefer" })) === true);
   }, 180_000);
 
   const named = () => ({ hosts: [{ host: "localhost", port: server().port }] });
@@ -135,7 +136,7 @@ describeWithTls("Postgres with TLS", (server: () => PostgresServer) => {
     const limitTo = async (version: string) => {
       await queryOnce(testPostgresConfig(server()), `ALTER SYSTEM SET ssl_max_protocol_version = '${version}'`);
       await queryOnce(testPostgresConfig(server()), "SELECT pg_reload_conf()");
-      while (((await query("localhost", "sslmode=require")) as { version?: string }).version !== version) await Bun.sleep(20);
+      await eventually(async () => ((await query("localhost", "sslmode=require")) as { version?: string }).version === version);
     };
     await limitTo("TLSv1.2");
     expect(await query("localhost", "ssl_min_protocol_version=TLSv1.3")).toMatchObject({ code: "database_failed" });

@@ -5,6 +5,7 @@ import { FileObjectStore } from "../../../../src/io/storage/file/file-object-sto
 import { type Clock, systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder, type TemporaryFolder } from "../../../support/temporary-folder.ts";
 import { describeObjectStore } from "../object-store-contract.ts";
 import { watchEntries } from "./watched-entries.ts";
@@ -214,7 +215,7 @@ describe("file object store", () => {
     const { objects } = await store.list("data/", { after: null, limit: 10 });
     expect(objects.map((object) => object.key)).toEqual(["data/4/a"]);
     const left = () => fs.readdir(join(folder.path, "data"));
-    while ((await left()).length > 3) await Bun.sleep(1);
+    await eventually(async () => (await left()).length <= 3);
     expect((await left()).sort()).toEqual(["2", "4", "link"]);
     expect(await fs.readdir(join(folder.path, "elsewhere"))).toEqual([]);
   });
@@ -374,7 +375,7 @@ describe("file object store", () => {
       opened.mockRestore();
       hang.resolve();
     }
-    while ((await codeOf(slow.create("a", bytesOf("x")))) !== "resolved") await Bun.sleep(1);
+    await eventually(async () => (await codeOf(slow.create("a", bytesOf("x")))) === "resolved");
     expect(await store.read("a")).toEqual(bytesOf("x"));
     await slow.close();
   });

@@ -10,6 +10,7 @@ import { systemClock } from "../../../../src/lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../../src/lib/errors.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
 import type { Logger } from "../../../../src/lib/telemetry/log.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { FAKE_BUCKET, type FakeAnswer, type FakeRequest, FakeS3, type Habits, refusal } from "../../../support/fake-s3.ts";
 import { HastyClock } from "../../../support/hasty-clock.ts";
 import { IS_LONG_RUN } from "../../../support/long-run.ts";
@@ -585,7 +586,7 @@ test("close aborts calls in flight", async () => {
   const { fake, store } = await setUp();
   fake.plan(all, { kind: "silence" }, 1000);
   const reading = errorOf(store.read("a/b"));
-  while (fake.requests.length === 0) await Bun.sleep(1);
+  await eventually(() => fake.requests.length > 0);
   await store.close();
   expect((await reading).code).toBe("storage_failed");
 });

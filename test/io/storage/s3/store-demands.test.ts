@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { S3ObjectStore } from "../../../../src/io/storage/s3/s3-object-store.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { FAKE_BUCKET, type FakeAnswer, type FakeRequest, FakeS3, type Habits, refusal } from "../../../support/fake-s3.ts";
 import { HastyClock } from "../../../support/hasty-clock.ts";
 import { useTestCredentials } from "../../../support/minio.ts";
@@ -130,7 +131,7 @@ test("if a later batch fails, the keys of earlier ones count as deleted", async 
   fake.plan(batches, { kind: "change", change: (answer) => answer });
   fake.plan(batches, { kind: "answer", answer: refusal(500, "InternalError") }, 1000);
   const outcomes = store.delete(KEYS);
-  while (fake.requests.length === 0) await Bun.sleep(1);
+  await eventually(() => fake.requests.length > 0);
   await clock.advance(6_000);
   expect((await outcomes).map(({ deleted }) => deleted)).toEqual(KEYS.map((_, at) => at < 250));
 }, 180_000);

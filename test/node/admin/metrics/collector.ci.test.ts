@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { Value } from "@sinclair/typebox/value";
 import { type Activity, ActivityResponse } from "../../../../src/node/admin/schemas/activity.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { MemoryNode } from "../../../support/memory-node.ts";
 
 const TEXT = { "content-type": "text/plain" };
@@ -120,12 +121,12 @@ test("live reads are counted while they are open, on both protocols", async () =
   const leave = new AbortController();
   const events = await fetch(`${stream}?live=sse&seq=now`, { signal: leave.signal });
   const poll = fetch(`${node.durableStreams}/live?offset=now&live=long-poll`);
-  while ((await activity(node)).readers.parked < 2) await Bun.sleep(5);
+  await eventually(async () => (await activity(node)).readers.parked >= 2);
   expect((await activity(node)).readers).toEqual({ longPoll: 1, sse: 1, parked: 2 });
   await fetch(stream, { method: "POST", headers: TEXT, body: "x" });
   expect((await poll).status).toBe(200);
   leave.abort();
   await events.text().catch(() => "cut");
-  while ((await activity(node)).readers.sse > 0) await Bun.sleep(5);
+  await eventually(async () => (await activity(node)).readers.sse === 0);
   expect((await activity(node)).readers).toEqual({ longPoll: 0, sse: 0, parked: 0 });
 });

@@ -8,6 +8,7 @@ import { FsWalDirectory } from "../../../../src/io/storage/file/fs-wal-directory
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { systemRandom as random } from "../../../../src/lib/random.ts";
 import { runCommand, type ServingNode, serveNode } from "../../../support/command.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 
 const TIMEOUT_MS = 60_000;
@@ -61,10 +62,6 @@ function startWriter(node: ServingNode, name: string) {
   };
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await Bun.sleep(5);
-}
-
 test(
   "a backup under load contains every record acknowledged before it, in order, and both nodes keep working",
   async () => {
@@ -75,14 +72,14 @@ test(
     for (const name of names) await put(node, name);
     const writers = names.map((name) => startWriter(node, name));
     const objects = join(temporary.path, "data/objects/picomq/data");
-    await until(() => writers.every(({ acked }) => acked > 100) && fs.existsSync(objects));
+    await eventually(() => writers.every(({ acked }) => acked > 100) && fs.existsSync(objects));
 
     const before = writers.map(({ acked }) => acked);
     const result = await runCommand(["backup", "--to", copy, "--data-dir", join(temporary.path, "data")]);
     expect(result).toMatchObject({ exitCode: 0, errors: "" });
     expect(result.output).toContain(`backed up to ${copy}\nmetadata: 4 streams,`);
     const after = writers.map(({ acked }) => acked);
-    await until(() => writers.every(({ acked }, i) => acked > (after[i] ?? 0)));
+    await eventually(() => writers.every(({ acked }, i) => acked > (after[i] ?? 0)));
     for (const writer of writers) await writer.end();
 
     const restored = await serveNode(copy);

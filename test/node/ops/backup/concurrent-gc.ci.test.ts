@@ -6,6 +6,7 @@ import { systemClock } from "../../../../src/lib/clock.ts";
 import type { CopyProgress } from "../../../../src/node/ops/backup/setup.ts";
 import { WalSource } from "../../../../src/node/ops/backup/wal-source.ts";
 import { runCommand, serveNode } from "../../../support/command.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { appendCommands, backUp } from "./races.ts";
 
@@ -117,7 +118,7 @@ test(
       fs.existsSync(join(data, "objects/picomq/data"))
         ? fs.readdirSync(join(data, "objects"), { recursive: true, encoding: "utf8" }).filter((path) => /\/data\/.*\/\d+$/.test(path))
         : [];
-    while (objects().length === 0) await Bun.sleep(5);
+    await eventually(() => objects().length > 0);
     // Repeat until the object's commit is in the log.
     while (!(await runCommand(["backup", "--to", join(temporary.path, "first"), "--data-dir", data])).output.includes("1 data object (")) {
       fs.rmSync(join(temporary.path, "first"), { recursive: true });

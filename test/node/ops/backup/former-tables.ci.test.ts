@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { cpSync } from "node:fs";
+import { eventually } from "../../../support/eventually.ts";
 import { makeSite, onlyFile, pico } from "./site.ts";
 
 test("a backup and a move name the table of a deleted stream, which they leave out", async () => {
@@ -12,7 +13,7 @@ test("a backup and a move name the table of a deleted stream, which they leave o
     expect(await site.backUp("--keep", "2")).not.toContain("not copied");
     await fetch(`${node.url}/gone`, { method: "DELETE" });
     // The table is still backed up until its final export has ended.
-    while (!(await site.backUp()).includes("not copied")) await Bun.sleep(100);
+    await eventually(async () => (await site.backUp()).includes("not copied"));
   });
   const note = /^0 .*not copied: 1 table .*_iceberg\/gone\//s;
   expect(await site.backUp()).toMatch(note);

@@ -6,6 +6,7 @@ import { ReadOnlySqliteSource } from "../../../../src/io/sql/sqlite/read-only-so
 import { decodeLoad } from "../../../../src/metadata/membership/heartbeat-payload.ts";
 import { setupIn } from "../../../../src/node/ops/backup/setup.ts";
 import { serveNode } from "../../../support/command.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { FAKE_BUCKET, FakeS3, refusal } from "../../../support/fake-s3.ts";
 import { useTestCredentials } from "../../../support/minio.ts";
 import { FileNode, filesIn, makeFilledSite, makeSite } from "./site.ts";
@@ -32,7 +33,7 @@ async function expectRefusals(site: Site, loss: RegExp): Promise<void> {
 async function awaitReportedSegment(site: Site, number: number): Promise<void> {
   const database = new ReadOnlySqliteSource(join(site.data, "meta.db"));
   const isReported = async () => (await database.readHeartbeats()).some(({ load }) => (decodeLoad(load).durableNumber ?? 0) >= number);
-  while (!(await isReported())) await Bun.sleep(20);
+  await eventually(isReported);
 }
 
 /** Returns a function that puts the database back as it is now. No node may be running. */

@@ -2,7 +2,8 @@ import { describe, expect, test } from "bun:test";
 import { SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
 import { SESSION_IDLE_MS } from "../../../../src/services/streams/sessions/session-table.ts";
 import { codeOf } from "../../../support/code-of.ts";
-import { ManualClock, quiet, settled } from "../../../support/manual-clock.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { ManualClock, settled } from "../../../support/manual-clock.ts";
 import { listenTo } from "../../../support/test-listener.ts";
 import { TestNode } from "../../../support/test-node.ts";
 
@@ -16,11 +17,6 @@ async function startNode() {
   await settled(node.append("/unused", "first"));
   await settled(node.engine.uploadNow());
   return { node, clock };
-}
-
-/** Yields to the event loop, so that network input is handled, until the condition holds. */
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await quiet();
 }
 
 describe("live reads on an idle stream", () => {
@@ -57,15 +53,15 @@ describe("live reads on an idle stream", () => {
     const readers = events.map(async (response, at) => {
       for await (const chunk of response.body ?? []) texts[at] += Buffer.from(chunk).toString();
     });
-    await until(() => node.streams.waiterCount === 4);
+    await eventually(() => node.streams.waiterCount === 4);
     for (let waitedMs = 0; waitedMs < SESSION_IDLE_MS * 3.3; waitedMs += SSE_HEARTBEAT_MS) {
       await clock.advance(SSE_HEARTBEAT_MS);
-      await until(() => node.streams.waiterCount === 4);
+      await eventually(() => node.streams.waiterCount === 4);
     }
     expect(node.streams.sessionCount).toBe(1);
     await node.append("/a", "at last");
     for (const poll of polls) expect(await (await poll).text()).toContain("at last");
-    await until(() => texts.every((text) => text.includes("at last")));
+    await eventually(() => texts.every((text) => text.includes("at last")));
     await listeners.stop();
     await Promise.all(readers);
   });

@@ -5,6 +5,7 @@ import { S3ObjectStore } from "../../../../../src/io/storage/s3/s3-object-store.
 import { loadCredentials } from "../../../../../src/io/storage/s3/transport/credential-chain.ts";
 import { systemRandom } from "../../../../../src/lib/random.ts";
 import { checkBucket } from "../../../../../src/node/backends/bucket-check.ts";
+import { eventually } from "../../../../support/eventually.ts";
 import { CREDENTIAL_SOURCES, type CredentialSource, FakeCredentials } from "../../../../support/fake-credentials.ts";
 import { FAKE_BUCKET, FakeS3, refusal } from "../../../../support/fake-s3.ts";
 import { setAwsEnvironment } from "../../../../support/minio.ts";
@@ -50,10 +51,6 @@ async function setUp(source: CredentialSource | "none") {
   return { service, fake, clock, lines, open, start, signer };
 }
 
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await Bun.sleep(2);
-}
-
 function messageOfFailure(call: Promise<unknown>): Promise<string> {
   return call.then(
     () => "succeeded",
@@ -69,7 +66,7 @@ describe.each([...CREDENTIAL_SOURCES])("credentials from %s", (source) => {
       service.faults.push("silence");
       const store = await open();
       const calls = Promise.all([store.create("a/b", BYTES), store.list("z/", { after: null, limit: 1 })]);
-      await until(() => service.requests === 1);
+      await eventually(() => service.requests === 1);
       // The instance provider has its own timeout.
       if (source !== "instance") await clock.advance(5_000);
       expect(await calls).toEqual(["created", { objects: [], next: null }]);
@@ -107,11 +104,11 @@ test(
     service.faults.push("silence", { status: 500 }, { status: 403, code: "AccessDenied" });
     await clock.advance(56 * MINUTE_MS);
     await store.size("a/b");
-    await until(() => service.requests === 2);
+    await eventually(() => service.requests === 2);
     await store.size("a/b");
     expect(signer()).toBe("KEY1");
     await clock.advance(5_000);
-    await until(async () => (await store.size("a/b")) === null && signer() !== "KEY1");
+    await eventually(async () => (await store.size("a/b")) === null && signer() !== "KEY1");
     expect(signer()).toBe("KEY5");
   },
   TEST_MS,
@@ -190,7 +187,7 @@ test(
     const { service, clock, start } = await setUp("process");
     service.faults.push(...Array.from({ length: 1000 }, () => ({ status: 500 })));
     const failure = messageOfFailure(start());
-    await until(() => service.requests >= 2);
+    await eventually(() => service.requests >= 2);
     clock.stall(15_000);
     expect(await failure).toContain("its credential_process failed");
   },
@@ -214,7 +211,7 @@ test(
     });
     const store = await open("pico--use1-az4--x-s3", true);
     const created = store.create("a/b", BYTES);
-    await until(() => fake.count(isSession) === 1);
+    await eventually(() => fake.count(isSession) === 1);
     await clock.advance(5_000);
     expect(await created).toBe("created");
     await store.list("a/", { after: null, limit: 1 });
