@@ -14,7 +14,8 @@ export async function checkCounts(api, queue) {
 
 export async function checkList(api, queue, state) {
   const listed = (await api.list(state)).map(({ ref }) => queue.jobs.find((job) => job.ref === ref)?.name ?? ref);
-  const isRemembered = (job) => outcomeOf(queue, job) !== null && job.end !== "purged";
+  const isForgotten = (job) => !listed.includes(job.name) && queue.mayHaveForgotten(job);
+  const isRemembered = (job) => outcomeOf(queue, job) !== null && job.end !== "purged" && !isForgotten(job);
   const jobs = state === "done" ? queue.jobs.filter(isRemembered) : queue.inState(state);
   expectEqual(`the list of ${state}`, queue.name, listed.sort(), jobs.map(({ name }) => name).sort());
 }
@@ -23,10 +24,11 @@ export async function checkLookup(api, queue, job) {
   const found = await api.call("GET", `/messages/${job.ref}`);
   const subject = `${job.name} in "${queue.name}"`;
   const state = queue.stateOf(job);
-  expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcomeOf(queue, job)]);
+  const outcome = !found.outcome && queue.mayHaveForgotten(job) ? null : outcomeOf(queue, job);
+  expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcome]);
   if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
   checkWait(queue, job, found);
-  const mayBeForgotten = outcomeOf(queue, job) === null && queue.steps.ownerOf(job) === null;
+  const mayBeForgotten = outcome === null && queue.steps.ownerOf(job) === null;
   if (job.duplicateOf !== undefined && !mayBeForgotten)
     expectEqual("a duplicate's original", subject, found.duplicateOf, job.duplicateOf.ref);
 }
@@ -67,7 +69,8 @@ export async function checkPage(api, queue, job) {
     if (last?.type !== "dead") expectEqual(law, subject, last?.type, "removed");
   } else {
     expectEqual(law, subject, [last?.type, isClosed], [expected, true]);
-    if (last.type === "removed" && outcomeOf(queue, followed) !== null) expectEqual(law, subject, last.outcome, outcomeOf(queue, followed));
+    const hasOutcome = outcomeOf(queue, followed) !== null && !queue.mayHaveForgotten(followed);
+    if (last.type === "removed" && hasOutcome) expectEqual(law, subject, last.outcome, outcomeOf(queue, followed));
   }
 }
 

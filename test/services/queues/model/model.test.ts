@@ -6,6 +6,7 @@ import { HOUR_MS, LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 const OWN = { source: "own" };
 const RECEIVE = { do: "receive" };
 const CRASH = { do: "crash" };
+const LOSES_RESPONSE = { via: "client", losesResponse: true };
 const OTHER_STREAM = { do: "set", settings: { deadLetters: "/other-dead" } };
 
 const send = (name, options = {}) => ({ do: "send", name, ...options });
@@ -191,6 +192,11 @@ const SEQUENCES = {
       ...finishInLetterQueue("a"),
       { do: "weekend" },
     ],
+  ],
+  "a send that loses its response is stored once, although the node crashes": [OWN, [send("a", LOSES_RESPONSE), CRASH, { do: "resend" }]],
+  "a queue trims what a consumer group has read": [
+    { source: "topic", group: true },
+    [{ do: "joinGroup" }, send("a"), RECEIVE, ...on("a", "ack", "commit")],
   ],
   "a redrive takes its place in the order of a key, and keeps it through a restart": [
     { source: "own", ordered: true },

@@ -87,9 +87,9 @@ export class ModelNode {
       this.#failure ??= error;
     };
     void core.failed.then(fail);
-    const { topics, payloads, queues, files, router, holds, committed } = core;
+    const { topics, payloads, queues, groups, files, router, holds, committed } = core;
     const base = testContext(core.streams, this.#stopping.signal, { clock, router, committed });
-    const context = { ...base, random, topics, payloads, queues, files, holds, onInvariantBroken: fail };
+    const context = { ...base, random, topics, payloads, queues, groups, files, holds, onInvariantBroken: fail };
     this.#listeners = { pico: createPicoListener(context), sqs: buildSqsListener(core, context, REQUEST_BYTES_DEFAULT, new SqsStats()) };
     await this.finish(core.start(NO_ADDRESSES));
   }
@@ -135,6 +135,14 @@ export class ModelNode {
     const response = await this.#listeners[listener].serve(request);
     const content = await response.text();
     return { status: response.status, headers: response.headers, body: /^[[{]/.test(content) ? JSON.parse(content) : content };
+  }
+
+  /** Takes the place of `fetch` in a client. */
+  async fetch(url, { method, body, headers }) {
+    const request = new Request(url, { method, body, headers });
+    request.headers.set("host", "127.0.0.1");
+    if (body !== undefined) request.headers.set("content-length", String(body.length));
+    return await this.#listeners.pico.serve(request);
   }
 
   /** Lets the node finish all that does not wait for time. */

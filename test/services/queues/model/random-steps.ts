@@ -31,6 +31,12 @@ const WEIGHTS = {
   recreate: 1,
   schedule: 0.5,
   idle: 3,
+  pause: 1,
+  resend: 3,
+  joinGroup: 8,
+  commit: 8,
+  leaveGroup: 2,
+  deleteGroup: 1,
   wait: 4,
   weekend: 1,
   stop: 1,
@@ -52,7 +58,9 @@ const BAD_HEADERS = [
 
 const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "checkLease", "report", "result", "exchange"];
 const OF_JOBS = ["signal", "follow", "cancel", "runNow", "trim", "lookUp", "await"];
+const OF_GROUP = ["joinGroup", "commit", "leaveGroup", "deleteGroup"];
 const MAY_CRASH = [
+  "commit",
   "send",
   "receive",
   ...OF_DELIVERIES,
@@ -70,6 +78,7 @@ const MAY_CRASH = [
 export class RandomSteps {
   #sent = 0;
   #waits = 0;
+  #planned = [];
 
   constructor(
     private readonly random,
@@ -78,12 +87,41 @@ export class RandomSteps {
 
   next() {
     for (;;) {
-      const step = this.#tryStep();
+      const step = this.#planned.shift() ?? this.#tryStep();
       if (step === null) continue;
+      if (this.#planned.length === 0) this.#planned = this.#sequelsOf(step).filter(() => !this.#oneIn(4));
       if (MAY_CRASH.includes(step.do) && this.#oneIn(12)) step.crashAt = 1 + this.random.below(6);
       // Through JSON, the step loses the members that are undefined.
       return JSON.parse(JSON.stringify(step));
     }
+  }
+
+  /** Some rules show only after several steps that concern one job, which chance seldom lines up. Returns such steps to follow this one. */
+  #sequelsOf(step) {
+    const { random } = this;
+    const queue = this.session.world.queues.get("jobs");
+    if (step.queue !== undefined) return [];
+    const restart = { do: random.pick(["crash", "stop", "describe"]) };
+    const receive = { do: "receive" };
+    if (step.losesResponse && this.#oneIn(2)) return [receive, { do: "ack", job: step.name }, { do: "idle" }, restart];
+    const running = queue.inState("leased").find(({ key }) => key !== null);
+    if (queue.settings.ordered && running !== undefined && this.#oneIn(5)) {
+      const { name: job, key } = running;
+      const cancel = { do: "cancel", job, endsLeaseSoon: this.#sometimes(3, true) };
+      const settle = { do: random.pick(["ack", "retry", "reject", "release", "snooze", "extend", "checkLease"]), job, forMs: LONG_MS };
+      const next = { do: "send", name: this.#nextName(), key };
+      return [next, cancel, restart, this.#oneIn(3) ? { do: "pause" } : settle, receive, { do: "pause" }, { ...receive }];
+    }
+    const dead = queue.inState("dead").find(({ id }) => id !== null);
+    if (queue.movesLetters && dead !== undefined && this.#oneIn(6)) {
+      return [{ do: "redrive" }, restart, { do: random.pick(["trim", "trim", "cancel"]), job: `${dead.name}#2` }];
+    }
+    return [];
+  }
+
+  #nextName() {
+    this.#sent += 1;
+    return `j${this.#sent}`;
   }
 
   #oneIn(count) {
@@ -102,7 +140,7 @@ export class RandomSteps {
       return left < 0;
     });
     const { queues } = this.session.world;
-    const isOfMain = ["send", "schedule"].includes(kind) || !this.#oneIn(3);
+    const isOfMain = ["send", "schedule", ...OF_GROUP].includes(kind) || !this.#oneIn(3);
     const queue = isOfMain ? queues.get("jobs") : random.pick([...queues.values()]);
     const members = this.#membersOf(kind, queue);
     return members === null ? null : { do: kind, queue: queue.name === "jobs" ? undefined : queue.name, ...members };
@@ -111,6 +149,7 @@ export class RandomSteps {
   #membersOf(kind, queue) {
     const { random } = this;
     const via = queue.settings.ordered ? undefined : this.#sometimes(8, "sqs");
+    if (OF_GROUP.includes(kind) && !this.session.setUp.group) return null;
     if (kind === "exchange") return this.#exchange(queue);
     if (OF_DELIVERIES.includes(kind)) return this.#settlement(kind, queue);
     if (OF_JOBS.includes(kind)) {
@@ -121,6 +160,10 @@ export class RandomSteps {
     switch (kind) {
       case "send":
         return this.#send(via);
+      case "resend":
+        return this.session.senders.waiting.length > 0 ? {} : null;
+      case "commit":
+        return queue.jobs.length > 0 ? { job: random.pick(queue.jobs).name } : null;
       case "receive":
         return { max: this.#sometimes(2, 1, 2), leaseMs: this.#sometimes(4, LONG_MS, VERY_LONG_MS), via };
       case "purge":
@@ -141,26 +184,31 @@ export class RandomSteps {
         this.#waits += 1;
         return this.#waits > WAITS_MAX ? null : {};
       case "weekend":
-        return { isStopped: this.#sometimes(2, true), isReadEarly: this.#sometimes(3, true) };
+        return {
+          isStopped: this.#sometimes(2, true),
+          isReadEarly: this.#sometimes(3, true),
+          isHoliday: queue.world.group === null ? undefined : this.#sometimes(2, true),
+        };
       default:
         return {};
     }
   }
 
   #send(via) {
-    this.#sent += 1;
-    const name = `j${this.#sent}`;
+    const name = this.#nextName();
     if (via !== undefined) return { name, via };
     const id = this.#sometimes(2, "x", "y");
     const unique = this.#sometimes(6, "u");
     // In a topic, jobs that share an id or a name need the same key.
     const needsKey = this.session.setUp.source === "topic" && (id ?? unique) !== undefined;
-    const header = this.#sometimes(12, ...BAD_HEADERS);
+    const usesClient = this.session.setUp.losesResponses && !this.#oneIn(4);
+    const header = usesClient ? undefined : this.#sometimes(12, ...BAD_HEADERS);
     return {
       name,
+      ...(usesClient && { via: "client", losesResponse: this.#sometimes(2, true) }),
       key: needsKey ? "a" : this.#sometimes(2, "a", "d"),
       id,
-      ageMs: id === undefined ? undefined : this.#sometimes(2, -2 * HOUR_MS, 0, HOUR_MS, 2 * HOUR_MS, 5 * HOUR_MS),
+      ageMs: id === undefined || usesClient ? undefined : this.#sometimes(2, -2 * HOUR_MS, 0, HOUR_MS, 2 * HOUR_MS, 5 * HOUR_MS),
       unique,
       header,
       delayMs: header === undefined ? this.#sometimes(5, SHORT_MS, LONG_MS, VERY_LONG_MS) : undefined,

@@ -25,6 +25,9 @@ export const ENDS = {
   vanished: { outcome: null, freesId: false, resultWins: false },
 };
 
+/** The ends that count towards `historyMax`. */
+const REMEMBERED_ENDS = ["succeeded", "duplicate", "cancelled", "lost"];
+
 export class QueueModel {
   /** In the order in which they entered the queue, which is the order of each key. A redrive moves a job to the end. */
   jobs = [];
@@ -111,6 +114,14 @@ export class QueueModel {
   stateOf(job) {
     if (job.state === "waiting") return job.dueAtMs > this.world.nowMs ? "delayed" : "ready";
     return job.state === "dead" && !this.#isListed(job) ? "done" : job.state;
+  }
+
+  /** Whether later ends may have pushed this job's out of the history. The queue may notice a duplicate or a lost record at any later time. */
+  mayHaveForgotten(job) {
+    if (job.end === null || job.end === "purged") return false;
+    const mayBeLater = (other) => other.endedAtMs >= job.endedAtMs || other.end === "duplicate" || other.record.isRemoved;
+    const others = this.jobs.filter((other) => other !== job && REMEMBERED_ENDS.includes(other.end));
+    return others.filter(mayBeLater).length >= this.settings.historyMax;
   }
 
   isSnoozed(job) {
@@ -231,6 +242,7 @@ export class QueueModel {
     const jobs = this.unfinished;
     for (const job of jobs) this.#end(job, "purged");
     this.ids.clear();
+    for (const record of this.world.streams.get(this.settings.source).records) record.purgedBy.push(this.name);
     return jobs.filter(({ end }) => end === "purged").length;
   }
 
@@ -320,7 +332,7 @@ export class QueueModel {
 
   #end(job, kind) {
     const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;
-    Object.assign(job, { state: "done", isFinished: true, end, delivery: null, unique: null });
+    Object.assign(job, { state: "done", isFinished: true, end, endedAtMs: this.world.nowMs, delivery: null, unique: null });
     if (end in this.totals) this.totals[end] += 1;
     if (!ENDS[end].freesId) return;
     // A moved job has an id of its own. Only its record, which a lost job no longer has, leads to the id that it was first sent with.

@@ -2,18 +2,23 @@
 import { QueueApi } from "./api.ts";
 import { checkEverything } from "./checks.ts";
 import { expectEqual } from "./difference.ts";
+import { checkSourceIsTrimmed } from "./group-steps.ts";
 import { checkStoredSteps } from "./job-steps.ts";
 import { Crashed, ModelNode } from "./node.ts";
+import { Senders } from "./senders.ts";
 import { arrange, HOUR_MS } from "./set-ups.ts";
 import { STEPS } from "./steps.ts";
 import { World } from "./world.ts";
 
 /** The model must have seen a job's letter before these. */
 const STEPS_OF_LETTERS = ["cancel", "runNow", "redrive", "purgeDead", "set"];
+/** No send waits through these to be repeated, because they take hours or replace the source. */
+const STEPS_AFTER_RESEND = ["wait", "weekend", "recreate"];
 
 export class Session {
   readonly node = new ModelNode();
   readonly world = new World(this.node);
+  readonly senders = new Senders(this.node, this.world);
   #crashAt;
 
   constructor(readonly setUp) {}
@@ -31,6 +36,7 @@ export class Session {
 
   async run(step) {
     const { node, world } = this;
+    if (this.senders.isResendDue || STEPS_AFTER_RESEND.includes(step.do)) await this.senders.resend();
     const queue = world.queues.get(step.queue ?? "jobs");
     const job = queue?.jobs.find(({ name }) => name === step.job);
     if (queue === undefined || (step.job !== undefined && job === undefined)) return;
@@ -78,6 +84,7 @@ export class Session {
 
   /** Checks everything. Then it finishes all jobs, to see that each is delivered, and that nothing else is. */
   async finish() {
+    await this.senders.resend();
     const queues = [...this.world.queues.values()];
     await this.#readInvalidJobs();
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
@@ -97,6 +104,8 @@ export class Session {
       await this.run({ do: "receive", queue: queue.name });
       await this.run({ do: "describe", queue: queue.name });
     }
+    if (this.setUp.historyMax !== undefined) await this.run({ do: "check" });
+    if (this.setUp.group) await checkSourceIsTrimmed(this);
     await checkStoredSteps(this);
   }
 

@@ -21,6 +21,9 @@ const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_M
  * - `letters`: how "letters" reads the dead letters. It "trims" or "keeps" them, or a RedrivePolicy names it ("policy"). With "late", it
  *   trims them too, but is only created by a step, with `start: "now"`.
  * - `forgets`: "jobs" remembers no outcomes, as if many other jobs ended after each.
+ * - `historyMax`: it remembers only this many.
+ * - `group`: "jobs" trims its source, whoever has created that, and random steps include those of a consumer group on it.
+ * - `losesResponses`: most random sends use the real client, and many of those lose their responses.
  */
 export function randomSetUp(random) {
   const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
@@ -29,6 +32,9 @@ export function randomSetUp(random) {
   if (random.below(5) === 0) setUp.retention = true;
   if (random.below(2) === 0) setUp.letters = random.pick(["trims", "trims", "keeps", "policy", "late"]);
   if (random.below(6) === 0) setUp.forgets = true;
+  else if (random.below(4) === 0) setUp.historyMax = 2;
+  if (random.below(4) === 0) setUp.group = true;
+  if (random.below(4) === 0) setUp.losesResponses = true;
   // SQS asks that both queues be of one kind.
   if (setUp.letters === "policy") delete setUp.ordered;
   return setUp;
@@ -65,7 +71,7 @@ export async function createQueue(session, name) {
 }
 
 function settingsOf(setUp, name) {
-  if (name === "jobs") return { ordered: setUp.ordered === true, ...(setUp.forgets && { historyMax: 0 }) };
+  if (name === "jobs") return { ordered: setUp.ordered === true, historyMax: setUp.forgets ? 0 : setUp.historyMax, trim: setUp.group };
   if (name === "twin") return { source: "/jobs", deadLetters: setUp.twin === "shared letters" ? "/jobs/dead" : "/twin-dead" };
   if (setUp.letters === "policy") return {};
   return { source: "/jobs/dead", trim: setUp.letters !== "keeps", start: setUp.letters === "late" ? "now" : "oldest" };

@@ -7,22 +7,28 @@
 import { succeeded } from "./api.ts";
 import { checkCounts, checkEverything, checkList, checkLookup, checkPage, checkWaiter } from "./checks.ts";
 import { expectEqual, fail } from "./difference.ts";
+import { GROUP_STEPS } from "./group-steps.ts";
 import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
 import { createQueue, HOUR_MS } from "./set-ups.ts";
 
 /** A queue does its upkeep, such as trimming, every 10 s. */
 const UPKEEP_MS = 11_000;
+/** One pause is shorter than a minute, and two are longer. */
+const PAUSE_MS = 40_000;
+const LEASE_LEFT_MS = PAUSE_MS / 2;
 /** No lease ends in the first 3 s after a queue is loaded. */
 const LEASE_GRACE_MS = 4000;
 /** After this many hours, every lease, delay and retention has run out. */
 const HOURS_UNTIL_QUIET = 5;
 /** Longer than the day for which a job's output stays after its last use. */
 const WEEKEND_MS = 48 * HOUR_MS;
+/** Longer than the week for which a queue waits for a consumer group. */
+const HOLIDAY_MS = 4 * WEEKEND_MS;
 /** A stream without an owner expires in two rounds of the node's background work. */
 const EXPIRY_ROUND_MS = 1100;
 
 export const STEPS = {
-  async send(session, { api, queue }, { name, via, header, ageMs, ...options }) {
+  async send(session, { api, queue }, { name, via, header, ageMs, losesResponse, ...options }) {
     const { node, world } = session;
     const headers = header === undefined ? [] : [{ name: header[0], value: header[1] }];
     const { key, delayMs, unique, attemptsMax, output } = options;
@@ -34,13 +40,17 @@ export const STEPS = {
     const post = () => api.call("POST", "/messages", { body: name, headers, key, delayMs, id, unique, attemptsMax, output });
     world.expectRecord(queue.settings.source, name);
     const request = via === "sqs" ? () => api.sqs("SendMessage", { MessageBody: name }) : post;
-    await session.send(request, async () => {
+    const repeatUnlessStored = async () => {
       await world.observe();
       if (world.expected.length > 0) await request();
-    });
+    };
+    if (via === "client") await session.senders.send(name, { key, delayMs, id, unique, attemptsMax, output }, losesResponse);
+    else await session.send(request, repeatUnlessStored);
     // A job that is sent less than a second before the first delivery of its name may run too.
     if (unique !== undefined) await node.jump(1100);
   },
+
+  resend: ({ senders }) => senders.resend(),
 
   async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
     const { deliverable } = queue;
@@ -89,6 +99,7 @@ export const STEPS = {
   report: reporting({ progress: [50] }),
   result: reporting({ result: "done" }),
 
+  ...GROUP_STEPS,
   ...JOB_STEPS,
   checkStoredSteps,
 
@@ -103,7 +114,12 @@ export const STEPS = {
     followed.isFollowedAgain = true;
   },
 
-  async cancel(session, { api, queue, job }) {
+  /** With `endsLeaseSoon`, a running job has only a little of its lease left. */
+  async cancel(session, { api, queue, job }, { endsLeaseSoon }) {
+    if (endsLeaseSoon && job.state === "leased" && job.delivery.receipt !== undefined) {
+      await api.call("POST", "/settle", { extend: [{ receipt: job.delivery.receipt, leaseMs: LEASE_LEFT_MS }] });
+      queue.settle(job, job.delivery, "extend", LEASE_LEFT_MS);
+    }
     const response = await session.send(() => api.call("DELETE", `/messages/${job.ref}`));
     const state = job.hasResult ? "done" : queue.stateOf(job);
     if (response !== null) expectEqual("the response to a cancel", job.name, response.previousState, state);
@@ -180,6 +196,8 @@ export const STEPS = {
     // Only the dead-letter queue knows which letters SQS has moved, until it trims them.
     if (session.hasMovedThroughSqs && queue.name === "letters") return;
     await session.readWhatDependsOnReading();
+    // The group's positions would not apply to a new source.
+    if (queue.name !== "letters") await GROUP_STEPS.deleteGroup(session);
     await api.call("DELETE", `?keepSource=${keepSource}`);
     world.queues.delete(queue.name);
     queue.isDeleted = true;
@@ -197,6 +215,7 @@ export const STEPS = {
   },
 
   idle: (session) => session.node.jump(UPKEEP_MS),
+  pause: (session) => session.node.jump(PAUSE_MS),
 
   /** Goes to the next full hour, in two halves so that leases end before retention trims. */
   async wait(session) {
@@ -214,14 +233,15 @@ export const STEPS = {
 
   /**
    * Two days pass without a request, and with `isStopped` also without a node. Only the output of jobs that have ended expires. With
-   * `isReadEarly`, the pages of the other jobs come back before the node's background work has seen their streams.
+   * `isReadEarly`, the pages of the other jobs come back before the node's background work has seen their streams. With `isHoliday`,
+   * eight days pass.
    */
-  async weekend(session, _subjects, { isStopped, isReadEarly }) {
+  async weekend(session, _subjects, { isStopped, isReadEarly, isHoliday }) {
     const { node, world } = session;
     for (let hour = 0; hour < HOURS_UNTIL_QUIET; hour++) await STEPS.wait(session);
     await session.readWhatDependsOnReading();
     if (isStopped) await node.stop();
-    await node.jump(WEEKEND_MS);
+    await node.jump(isHoliday ? HOLIDAY_MS : WEEKEND_MS);
     if (isStopped) await node.start();
     for (const queue of isReadEarly ? world.queues.values() : []) {
       for (const job of queue.unfinished) if (job.followedAt !== undefined) await checkPage(session.api(queue.name), queue, job);

@@ -10,6 +10,8 @@ export class World {
   streams = new Map();
   /** Records that a send or a move should have appended, and that have not been seen yet. */
   expected = [];
+  /** The `GroupModel` of the consumer group on the source of "jobs", while there is one. */
+  group = null;
   #observedVersion = null;
 
   constructor(readonly node) {}
@@ -82,7 +84,7 @@ export class World {
 
   #addRecord(stream, segment, { seq, timestamp, key, body, headers = [] }) {
     const byName = Object.fromEntries(headers.map(({ name, value }) => [name, value]));
-    const record = { stream, segment, offset: seq, timestamp, key, body, headers: byName, isRemoved: false };
+    const record = { stream, segment, offset: seq, timestamp, key, body, headers: byName, isRemoved: false, purgedBy: [] };
     stream.records.push(record);
     const index = this.expected.findIndex((expected) => expected.stream === stream.name && expected.body === body);
     if (index >= 0) this.expected.splice(index, 1);
