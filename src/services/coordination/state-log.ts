@@ -20,6 +20,12 @@ export interface StateLogDeps {
   readonly log: Pick<Logger, "debug">;
 }
 
+/** Converts between a record and the object that is stored as JSON, for a format in which the two differ. */
+export interface RecordCodec<Change> {
+  encode(record: Change): object;
+  decode(stored: object): Change;
+}
+
 export class StateLog<Change extends object> {
   /** A snapshot is due once the records after the last one exceed both this size and twice that snapshot's. */
   snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
@@ -37,7 +43,7 @@ export class StateLog<Change extends object> {
   private constructor(
     private readonly deps: StateLogDeps,
     readonly name: string,
-    private readonly versionOf: (record: Change) => number,
+    private readonly encode: (record: Change) => Uint8Array,
     readonly streamId: number,
     tail: number,
     private bytesSinceSnapshot: number,
@@ -55,7 +61,9 @@ export class StateLog<Change extends object> {
     version: number,
     apply: (record: Change) => void,
     versionOf: (record: Change) => number = () => version,
+    codec: RecordCodec<Change> = { encode: (record) => record, decode: (stored) => stored as Change },
   ): Promise<StateLog<Change>> {
+    const encode = (record: Change): Uint8Array => encodeStateRecord(versionOf(record), codec.encode(record));
     const read = async (from: number | "start"): Promise<ReadPage> => {
       try {
         return await deps.streams.read({ name, from, recordsMax: 0, bytesMax: PAGE_BYTES_MAX });
@@ -71,12 +79,12 @@ export class StateLog<Change extends object> {
       if (page.info.streamId !== streamId) throw changed(name);
       for (const { batch, from, to } of page.slices) {
         for (const { offset, body, timestampMs } of batch.records(from).take(to - from)) {
-          apply(decodeStateRecord<Change>(version, body, `record ${offset} of ${name}`));
+          apply(codec.decode(decodeStateRecord(version, body, `record ${offset} of ${name}`)));
           lastWrittenAtMs = timestampMs;
         }
       }
       sizeBytes += page.sizeBytes;
-      if (page.isUpToDate) return new StateLog(deps, name, versionOf, streamId, page.next, sizeBytes, lastWrittenAtMs);
+      if (page.isUpToDate) return new StateLog(deps, name, encode, streamId, page.next, sizeBytes, lastWrittenAtMs);
     }
   }
 
@@ -95,7 +103,7 @@ export class StateLog<Change extends object> {
 
   /** Returns the record's size. */
   write(record: Change): number {
-    const body = encodeStateRecord(this.versionOf(record), record);
+    const body = this.encode(record);
     const appended = this.#append(body, this.#tail);
     this.#tail += 1;
     this.bytesSinceSnapshot += body.length;

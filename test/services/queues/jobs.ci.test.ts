@@ -3,6 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { PermanentError, PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { Details } from "../../../src/services/queues/state/details.ts";
 import { Entry } from "../../../src/services/queues/state/entries.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
 import type { ListedState } from "../../../src/wire/jobs.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, issue, ROOT } from "../auth/secure-cluster.ts";
@@ -225,7 +226,7 @@ test("equal errors are stored once, and distinct ones are bounded", () => {
   for (const entry of entries) details.noteError(entry, "x".repeat(1000));
   expect(details.takeChanged()).toHaveLength(1);
   for (const entry of entries) details.noteError(entry, String(entry.offset).padEnd(1000));
-  expect(JSON.stringify(details.takeChanged()).length).toBeLessThan(2_500_000);
+  expect(JSON.stringify(QUEUE_RECORD.encode({ details: details.takeChanged() })).length).toBeLessThan(2_500_000);
 });
 
 describe("output", () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { DUPLICATE_LINKS_MAX, DuplicateLinks } from "../../../src/services/queues/state/duplicate-links.ts";
 import { ORIGINALS_MAX } from "../../../src/services/queues/state/originals.ts";
-import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 
@@ -45,7 +45,9 @@ test("the stored link of a duplicate is pinned, shares no output, and leaves the
   state.canStoreVersion2 = true;
   state.duplicateLinks.add(at(1), at(0));
   const { originals } = state.takeChange();
-  expect(originals).toEqual([["--2-1-1001", 2, 0, 1000]]);
+  const stored = { originals: [["--2-1-1001", 2, 0, 1000]] };
+  expect(QUEUE_RECORD.encode({ originals })).toEqual(stored);
+  expect(QUEUE_RECORD.decode(stored)).toEqual({ originals });
 
   const loaded = new QueueState(lookupsOfSegment());
   loaded.apply({ config: { settings: {} }, totals: { dead: 1, lost: 0, lastBatch: 1 }, originals });

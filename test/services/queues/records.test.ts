@@ -4,7 +4,7 @@ import { encodeStateRecord } from "../../../src/services/coordination/state-log.
 import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
 import { Entry } from "../../../src/services/queues/state/entries.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
-import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { lookupsOfSegment } from "./stream-lookups.ts";
 
@@ -12,9 +12,12 @@ const STREAM = 7;
 const SEGMENT = 2;
 const NAME = Uint8Array.of(1);
 
+const { encode, decode } = QUEUE_RECORD;
+
+/** Takes records in their stored form. */
 function load(records) {
   const state = new QueueState(lookupsOfSegment(SEGMENT));
-  for (const record of records) state.apply(JSON.parse(JSON.stringify(record)));
+  for (const record of records) state.apply(decode(JSON.parse(JSON.stringify(record))));
   state.finishLoad(0);
   state.canStoreVersion2 = true;
   state.canStoreVersion3 = true;
@@ -45,7 +48,7 @@ const ORIGINAL = { segmentId: SEGMENT, offset: 10, timestampMs: 800 };
 
 test("version 3 is written as its golden text", () => {
   const state = load([configOf(1000), SCHEDULE]);
-  const tick = { hasOutput: true, schedule: "nightly", sentTo: [1, 40] };
+  const tick = { hasOutput: true, schedule: "nightly", sentTo: { segmentId: 1, offset: 40 } };
   for (const entry of [lease(state, 3, 800), lease(state, 4, 800), lease(state, 5, 700, tick)]) endEntry(state, entry, "succeeded", 2000);
   lease(state, 10, 800);
   lease(state, 11, 800);
@@ -57,12 +60,12 @@ test("version 3 is written as its golden text", () => {
   state.history.add({ origin, outcome: "duplicate", endedAtMs: 2000, attempts: 0, duplicateOf: ORIGINAL, owesEvent: false });
   endUnread(state, { streamId: STREAM, from: 20, to: 24 }, "purged", 1900, 600);
   const record = state.takeChange(2001);
-  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), record)).toString()).toBe(GOLDEN);
+  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString()).toBe(GOLDEN);
 });
 
 test("the golden text of version 3 is read, and a snapshot keeps all of it", () => {
   const loaded = load([configOf(1000), SCHEDULE, JSON.parse(GOLDEN)]);
-  for (const state of [loaded, load(loaded.snapshot(() => 2001))]) {
+  for (const state of [loaded, load(loaded.snapshot(() => 2001).map(encode))]) {
     const find = (segmentId, offset, timestampMs) => state.history.find({ segmentId, offset, timestampMs });
     expect(find(2, 4, 800)).toMatchObject({ outcome: "succeeded", endedAtMs: 2000, attempts: 1 });
     expect(find(2, 13, 801)).toMatchObject({ outcome: "duplicate", duplicateOf: ORIGINAL });
@@ -81,16 +84,46 @@ test("an id with a creation time is written as the golden text of version 4, and
   const state = load([configOf(1000)]);
   state.ids.admit(NAME, times, 1000, ORIGINAL);
   const record = state.takeChange(2001);
-  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), record)).toString()).toBe(golden);
-  const { ids } = load(load([configOf(1000), JSON.parse(golden)]).snapshot(() => 2001));
+  expect(Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString()).toBe(golden);
+  const { ids } = load(
+    load([configOf(1000), JSON.parse(golden)])
+      .snapshot(() => 2001)
+      .map(encode),
+  );
   expect([ids.timesOf("S/USLzRFVMU73i67"), ids.jobOf(NAME)]).toEqual([times, ORIGINAL]);
+});
+
+test.each([
+  ['{"config":{"earlierDelays":[[7,3,50]],"createdAtMs":1}}', { config: { earlierDelays: [{ streamId: 7, end: 3, delayMs: 50 }] } }],
+  [
+    '{"totals":{"rate":[[1,2,3]],"appended":[8,4]}}',
+    { totals: { rate: [{ firstMs: 1, lastMs: 2, count: 3 }], appended: { streamId: 8, count: 4 } } },
+  ],
+  ['{"schedules":[{"put":{"headers":[["a",null]]}}]}', { schedules: [{ put: { headers: [{ name: "a", value: null }] } }] }],
+  ['{"schedules":[{"batch":{"ticks":[["a",5]]}}]}', { schedules: [{ batch: { ticks: [{ name: "a", atMs: 5 }] } }] }],
+  ['{"cursors":[[7,3,null],[8,1,2]]}', { cursors: [{ kind: "source" }, { kind: "letters", position: 1, end: 2 }] }],
+  [
+    '{"entries":[[7,3,1,2,1,5,44,10,9,6,"bad"]]}',
+    { entries: [{ batchNumber: 44, dueAtMs: 0, keyHash: 6, error: "bad", isSuspect: false }] },
+  ],
+  ['{"entries":[[7,3,1,0,1,5,44,10,9,-6,"the lease expired"]]}', { entries: [{ slotKey: 6, isSuspect: true, isSnoozed: false }] }],
+  ['{"entries":[[7,3,1,0,0,5,44,10,44,0,null,8,{"sentTo":[1,2]}]]}', { entries: [{ isSnoozed: true, traits: { sentTo: { offset: 2 } } }] }],
+  ['{"blocks":[[7,32,5,44]]}', { blocks: [{ streamId: 7, base: 32, mask: 5, dueAtMs: 44 }] }],
+  ['{"ids":[["a",5],["b",0]],"uniques":[["c"]]}', { ids: [{ offset: null }, { isFreed: true }], uniques: [{ holder: null }] }],
+  ['{"marks":[[7,3,"skip"]]}', { marks: [{ streamId: 7, offset: 3, mark: "skip" }] }],
+  ['{"details":[["bad",2,[[7,3]]]]}', { details: [{ error: "bad", attemptsMax: 2, entries: [{ streamId: 7, offset: 3 }] }] }],
+  ['{"originals":[["a",0,1,2],["-0-3-4",0,1,2]]}', { originals: [{ kind: "id" }, { kind: "sharedOutput" }] }],
+])("%s is decoded into named fields, and encoded as the same text", (text, named) => {
+  const record = decode(JSON.parse(text));
+  expect(record).toMatchObject(named);
+  expect(JSON.stringify(encode(record))).toBe(text);
 });
 
 test("each new member alone makes a record version 3", () => {
   const { version: _version, settled, ...members } = JSON.parse(GOLDEN);
   const records = [configOf(5), ...Object.entries(members).map(([name, value]) => ({ [name]: value }))];
-  expect(records.map(versionOfRecord)).toEqual(records.map(() => 3));
-  expect([configOf(1000), { settled }].map(versionOfRecord)).toEqual([1, 1]);
+  expect(records.map(decode).map(versionOfRecord)).toEqual(records.map(() => 3));
+  expect([configOf(1000), { settled }].map(decode).map(versionOfRecord)).toEqual([1, 1]);
 });
 
 test("ends keep their order and come once if changes interrupt a snapshot, or a crash cuts it short", () => {
@@ -100,12 +133,12 @@ test("ends keep their order and come once if changes interrupt a snapshot, or a 
   const end = (count) => {
     // Each has its own time, and so its own row.
     for (let index = 0; index < count; index++) endEntry(state, lease(state, nextOffset++, nextOffset), "succeeded", 2000);
-    log.push(state.takeChange(2000));
+    log.push(encode(state.takeChange(2000)));
   };
   end(30_000);
   const snapshotStart = log.length;
   for (const part of state.snapshot(() => 2000)) {
-    log.push(part);
+    log.push(encode(part));
     end(10);
     expect(offsetsOf(load(log))).toEqual(offsetsOf(state));
   }
@@ -118,7 +151,7 @@ test("only the latest ranges of purges are kept", () => {
   const log = [configOf(1000)];
   for (let offset = 0; offset <= PURGED_RANGES_MAX; offset++) {
     endUnread(state, { streamId: STREAM, from: offset, to: offset + 1 }, "purged", 2000, 0);
-    log.push(state.takeChange(2000));
+    log.push(encode(state.takeChange(2000)));
   }
   for (const { history } of [state, load(log)]) {
     const outcomes = [0, 1].map((offset) => history.find({ segmentId: SEGMENT, offset, timestampMs: 1 })?.outcome);

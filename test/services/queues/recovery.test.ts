@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, entryOf, NodeGroup } from "../ownership/node-group.ts";
@@ -109,10 +110,10 @@ test("the stored form of version 1 is read, and written again the same", () => {
   const snapshot = [head, { entries }, { blocks: [[7, 32, -2147483647, 50_000]] }, { ids: [["digest", 900]] }];
   const state = new QueueState(lookupsOfSegment());
   const settledLater = [{ entries: [[7, 3, 1, 0, 0, 0, 0, 0, 900, 0, null]] }, { settled: [[7, 3, 1]] }];
-  for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(record);
+  for (const record of JSON.parse(JSON.stringify([...snapshot, ...settledLater]))) state.apply(QUEUE_RECORD.decode(record));
   state.finishLoad(2000);
   expect(state.count(2000)).toEqual({ ready: 0, leased: 2, delayed: 3, oldestAgeMs: 1100 });
-  expect<unknown>([...state.snapshot()]).toEqual(snapshot);
+  expect<unknown>(Array.from(state.snapshot(), QUEUE_RECORD.encode)).toEqual(snapshot);
 });
 
 test("after a restore, the cancel of a lost job does not skip the job that reuses its offset", async () => {

@@ -68,9 +68,9 @@ test("a description names the delayed job that keeps finished ones stored", asyn
 });
 
 test.each([
-  ["ordered", 1],
-  ["keyConcurrencyMax", -1],
-])("with %s, the busiest key is named at the limit of entries", async (_, sign) => {
+  ["ordered", "keyHash"],
+  ["keyConcurrencyMax", "slotKey"],
+])("with %s, the busiest key is named at the limit of entries", async (_, field) => {
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster);
   const { core } = queue.node;
@@ -78,7 +78,9 @@ test.each([
   await queue.sendAll(keys.map((key) => ({ key, body: "job" })));
   const context = { state: new QueueState(lookupsOfSegment()), records: new Records(core.cluster) };
   const streamId = core.metadata.view.streamByName("/jobs")?.streamId ?? 0;
-  for (const [offset, key] of keys.entries()) context.state.entries.add(new Entry(streamId, offset, 0, sign * key.length), "waiting", 0);
+  for (const [offset, key] of keys.entries()) {
+    context.state.entries.add(Object.assign(new Entry(streamId, offset, 0, 0), { [field]: key.length }), "waiting", 0);
+  }
   expect(await findBusiestKey(context, 6)).toBeNull();
   expect(await findBusiestKey(context, 5)).toEqual({ key: "busy", count: 3 });
 });

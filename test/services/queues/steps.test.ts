@@ -1,7 +1,7 @@
 /** What the model of queues leaves out about steps: their stored form, limits, upgrades, several nodes and deep backlogs. */
 import { describe, expect, spyOn, test } from "bun:test";
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
-import { versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { fromStepRecord, isSameValue, stepStreamName, toStepRecord } from "../../../src/services/queues/steps/step-format.ts";
 import { QUEUE_LOOKAHEAD } from "../../../src/wire/queue-settings.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
@@ -46,7 +46,7 @@ describe("the stored form", () => {
   });
 
   test.each(["firstOrigin", "wait", "isWoken"])("of an entry with the trait %s needs version 4", (trait) => {
-    expect(versionOfRecord({ entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { [trait]: true }]] })).toBe(4);
+    expect(versionOfRecord(QUEUE_RECORD.decode({ entries: [[1, 0, 1, 0, 0, 1, 0, 0, 0, 0, null, 5, { [trait]: true }]] }))).toBe(4);
   });
 });
 

@@ -43,7 +43,7 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
-import type { QueueRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import { StepCleaner } from "../steps/step-cleaner.ts";
 import { StepOwners } from "../steps/step-owners.ts";

@@ -23,7 +23,7 @@ import type { Intake } from "../messages/intake.ts";
 import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
 import { formatReceipt, receiptsOf } from "../receipt.ts";
 import type { Entry } from "../state/entries.ts";
-import type { QueueRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
 import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";

@@ -45,8 +45,9 @@ export async function findBusiestKey(
   let count = 1;
   const counts = new Map<number, number>();
   for (const entry of state.entries.all()) {
-    const seen = entry.storedKey === 0 ? 0 : (counts.get(entry.storedKey) ?? 0) + 1;
-    counts.set(entry.storedKey, seen);
+    const key = entry.keyHash || entry.slotKey;
+    const seen = key === 0 ? 0 : (counts.get(key) ?? 0) + 1;
+    counts.set(key, seen);
     if (seen > count) [busiest, count] = [entry, seen];
   }
   // An entry has only the hash of its key.

@@ -8,7 +8,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { QueueContext } from "../messages/context.ts";
 import { keyHashOf } from "../state/key-slots.ts";
-import type { RateBucket } from "../state/record-format.ts";
+import type { RateBucket } from "../state/record.ts";
 
 const BUCKETS_PER_PERIOD = 25;
 /** A bucket counts for its own width beyond the period, up to this long, because deliveries take varying times to reach their handlers. */
@@ -35,17 +35,18 @@ export class Limiter {
     const { rateMax = null, ratePeriodMs } = state.config.settings;
     if (rateMax === null || count === 0) return;
     const rate = this.#window();
-    const [firstMs = 0, , earlierCount = 0] = rate.at(-1) ?? [];
-    const isLastBucketOpen = nowMs < firstMs + ratePeriodMs / BUCKETS_PER_PERIOD;
-    if (isLastBucketOpen) rate[rate.length - 1] = [firstMs, nowMs, earlierCount + count];
-    else rate.push([nowMs, nowMs, count]);
+    const last = rate.at(-1);
+    if (last !== undefined && nowMs < last.firstMs + ratePeriodMs / BUCKETS_PER_PERIOD) {
+      last.lastMs = nowMs;
+      last.count += count;
+    } else rate.push({ firstMs: nowMs, lastMs: nowMs, count });
     state.setTotals({ rate });
   }
 
   /** Leases count from the end of their write, or else a slow write and a fast one would bring two periods' messages close together. */
   noteStored(leasedAtMs: number): void {
-    const bucket = this.context.state.totals.rate?.findLast(([firstMs]) => firstMs <= leasedAtMs);
-    if (bucket !== undefined) bucket[1] = this.context.nowMs();
+    const bucket = this.context.state.totals.rate?.findLast(({ firstMs }) => firstMs <= leasedAtMs);
+    if (bucket !== undefined) bucket.lastMs = this.context.nowMs();
   }
 
   /** Reads the keys of the messages that the queue has already taken. Call it before the queue gets a limit for each key. */
@@ -70,7 +71,7 @@ export class Limiter {
     const { config, entries } = this.context.state;
     const { paused, concurrencyMax, rateMax = null } = config.settings;
     const bySlots = (concurrencyMax ?? Number.POSITIVE_INFINITY) - entries.counts.leased;
-    const byRate = rateMax === null ? bySlots : this.#window().reduce((left, [, , count]) => left - count, rateMax);
+    const byRate = rateMax === null ? bySlots : this.#window().reduce((left, { count }) => left - count, rateMax);
     return paused ? 0 : Math.max(0, Math.min(bySlots, byRate) - entries.counts.reserved);
   }
 
@@ -79,7 +80,7 @@ export class Limiter {
     return this.context.state.totals.rate?.filter((bucket) => this.#endOf(bucket) > nowMs) ?? [];
   }
 
-  #endOf([, lastMs]: RateBucket): number {
+  #endOf({ lastMs }: RateBucket): number {
     const { ratePeriodMs } = this.context.state.config.settings;
     return lastMs + ratePeriodMs + Math.min(ratePeriodMs / BUCKETS_PER_PERIOD, MARGIN_MS_MAX);
   }

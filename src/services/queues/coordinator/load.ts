@@ -6,12 +6,13 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { breakSince, isKnownJump } from "../../coordination/history-break.ts";
-import { StateLog } from "../../coordination/state-log.ts";
+import type { StateLog } from "../../coordination/state-log.ts";
 import { queueOfStream } from "../queue-service.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord, versionOfRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
 import { QueueState } from "../state/state.ts";
 import { wakeAll } from "../steps/waits.ts";
+import { openQueueLog } from "./queue-log.ts";
 import { QueueTime } from "./queue-time.ts";
 import { RecordVersions } from "./record-versions.ts";
 import { type RestoreRepairDeps, repairAfterRestore } from "./restore-repair.ts";
@@ -41,7 +42,7 @@ export interface LoadedQueue {
 export async function loadQueue(deps: LoadDeps, streamName: string): Promise<LoadedQueue> {
   const { metadata, clock } = deps;
   const state = new QueueState(streamLookupsOf(metadata.view, streamName), deps.budgets);
-  const log = await StateLog.open<QueueRecord>(deps, streamName, QUEUE_RECORD_VERSION, (record) => state.apply(record), versionOfRecord);
+  const log = await openQueueLog(deps, streamName, (record) => state.apply(record));
   if (!state.hasConfig) throw settingsLost(streamName);
   log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
   const versions = new RecordVersions(metadata, clock, state);

@@ -6,7 +6,6 @@
  */
 import type { Clock } from "../../../lib/clock.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import type { RateBucket } from "../state/record-format.ts";
 import type { QueueState } from "../state/state.ts";
 
 /** A smaller difference is left alone. The estimate of the database's clock moves by that much in normal operation. */
@@ -47,7 +46,7 @@ export class QueueTime {
   #applyStep(stepMs: number): void {
     const { state } = this;
     state.entries.shiftTimers(stepMs);
-    const rate = state.totals.rate?.map(([firstMs, lastMs, count]): RateBucket => [firstMs + stepMs, lastMs + stepMs, count]);
+    const rate = state.totals.rate?.map(({ firstMs, lastMs, count }) => ({ firstMs: firstMs + stepMs, lastMs: lastMs + stepMs, count }));
     if (rate !== undefined) state.setTotals({ rate });
     // Records from after the step would look as if they had been sent before these deliveries.
     if (stepMs < 0) state.uniques.forget(({ leasedAtMs }) => leasedAtMs !== 0);

@@ -6,15 +6,16 @@
  */
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
-import { StateLog, type StateLogDeps } from "../../coordination/state-log.ts";
+import type { StateLog, StateLogDeps } from "../../coordination/state-log.ts";
 import { originOfEntry, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
 import { findLostLetters } from "../letters/lost-letters.ts";
 import { messageIdOf } from "../message-format.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
 import { digestOf } from "../state/message-ids.ts";
-import { QUEUE_RECORD_VERSION, type QueueRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
+import { openQueueLog } from "./queue-log.ts";
 
 export type RestoreRepairDeps = RestoreCheckDeps & StateLogDeps;
 
@@ -32,11 +33,11 @@ export async function repairAfterRestore(
   const positions = new Map(
     Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
   );
-  for (const [streamId, offset] of state.marks.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
+  for (const { streamId, offset } of state.marks.all()) positions.set(streamId, Math.max(positions.get(streamId) ?? 0, offset + 1));
   const rewinds: Rewinds = new Map(await findRewinds(deps, log, [...positions]));
   const readRecords = async (): Promise<QueueRecord[]> => {
     const records: QueueRecord[] = [];
-    await StateLog.open<QueueRecord>(deps, log.name, QUEUE_RECORD_VERSION, (record) => records.push(record));
+    await openQueueLog(deps, log.name, (record) => records.push(record));
     return records;
   };
   const missing = await findLostLetters(deps, { log, state, ledger, readRecords });
@@ -80,14 +81,14 @@ async function findLostIds(cluster: ClusterStreams, records: readonly QueueRecor
   const positions = new Map<number, number>();
   const surviving = new Map<number, { readonly from: number; readonly to: number }>();
   for (const { cursors = [], ids = [] } of records) {
-    if (ids.length > 0 && cursors.some(([streamId, position]) => position > (rewinds.get(streamId) ?? position))) {
-      for (const [digest] of ids) lostIds.add(digest);
-      for (const [streamId, position] of cursors) {
+    if (ids.length > 0 && cursors.some(({ streamId, position }) => position > (rewinds.get(streamId) ?? position))) {
+      for (const { digest } of ids) lostIds.add(digest);
+      for (const { streamId, position } of cursors) {
         const from = surviving.get(streamId)?.from ?? positions.get(streamId) ?? 0;
         surviving.set(streamId, { from, to: Math.min(position, rewinds.get(streamId) ?? position) });
       }
     }
-    for (const [streamId, position] of cursors) positions.set(streamId, position);
+    for (const { streamId, position } of cursors) positions.set(streamId, position);
   }
   for (const [streamId, { from, to }] of surviving) {
     // An earlier restore may have moved the cursor back since.

@@ -29,7 +29,7 @@ import { textHeader, tickIdOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
 import { latestTick, tickAfter, ticksPerSecond } from "../schedule-timing.ts";
-import type { ScheduleCost, StoredSchedule, TickBatch } from "../state/record-format.ts";
+import type { ScheduleCost, StoredSchedule, TickBatch } from "../state/record.ts";
 import type { RecordVersions } from "./record-versions.ts";
 import { checkRoom, findRaised, type Rates, type ScheduleLimits, sumRates } from "./schedule-limits.ts";
 
@@ -228,7 +228,7 @@ export class Scheduler {
   /** Leaves out the ticks of schedules that have been deleted. */
   async #append({ epoch, ticks, partitionCount }: TickBatch): Promise<void> {
     const { state, cluster, queueId } = this.context;
-    const sent = ticks.flatMap(([name, atMs]) => {
+    const sent = ticks.flatMap(({ name, atMs }) => {
       const schedule = state.schedules.byName.get(name);
       return schedule === undefined ? [] : [{ record: this.#tickRecord(schedule, atMs), cost: schedule.cost }];
     });
@@ -246,7 +246,7 @@ export class Scheduler {
     const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
       const lastAtMs = latestTick(timing, nextAtMs, nowMs);
       schedules.change({ advance: { name, lastAtMs, nextAtMs: tickAfter(timing, lastAtMs) } });
-      return [name, lastAtMs] as const;
+      return { name, atMs: lastAtMs };
     });
     // The time is part of the number, so that it is not used again after a restore.
     const epoch = Math.max(schedules.batch.epoch + 1, nowMs);
@@ -267,7 +267,7 @@ const toText = (bytes: Uint8Array | null): string | null => bytes?.toBase64() ??
 const toBytes = (text: string | null): Uint8Array | null => (text === null ? null : Uint8Array.fromBase64(text));
 
 function toDefinition({ name, timing, record }: ScheduleInput): Definition {
-  const headers = record.headers.map((header) => [header.name, toText(header.value)] as const);
+  const headers = record.headers.map((header) => ({ name: header.name, value: toText(header.value) }));
   return { name, timing, sizeBytes: sizeOf(record), key: toText(record.key), headers, body: toText(record.body) };
 }
 
@@ -276,7 +276,7 @@ function isSameDefinition(left: Definition, right: Definition): boolean {
 }
 
 function toRecord({ key, headers, body }: Definition): NewRecord {
-  return { key: toBytes(key), headers: headers.map(([name, value]) => ({ name, value: toBytes(value) })), body: toBytes(body) };
+  return { key: toBytes(key), headers: headers.map(({ name, value }) => ({ name, value: toBytes(value) })), body: toBytes(body) };
 }
 
 function toSchedule(schedule: StoredSchedule): Schedule {

@@ -92,10 +92,7 @@ export function isComplete(origin: PartialOrigin | null): origin is JobOrigin {
 }
 
 function partialOriginOf(state: QueueState, { streamId, offset, sentAtMs, traits }: Entry): PartialOrigin | null {
-  if (traits?.sentTo !== undefined) {
-    const [segmentId, sentOffset] = traits.sentTo;
-    return { segmentId, offset: sentOffset, timestampMs: sentAtMs };
-  }
+  if (traits?.sentTo !== undefined) return { ...traits.sentTo, timestampMs: sentAtMs };
   if (sentAtMs === 0 && !state.isSource(streamId)) return null;
   return { segmentId: state.segmentIdOf(streamId), offset, timestampMs: sentAtMs === 0 ? null : sentAtMs };
 }

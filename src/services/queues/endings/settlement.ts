@@ -80,6 +80,7 @@ export function applySettlement(
       // The worker has chosen this wait, so it does not count towards the age of the backlog.
       if (waitMs > 0) entry.sinceMs = nowMs + waitMs;
       releaseLease(state, entry, nowMs, waitMs);
+      entry.isSnoozed = entry.state === "delayed";
     });
   }
   const isExtendable = (entry: Entry, leaseId: number) =>

@@ -11,7 +11,7 @@ import { type Located, messageOfEntry, parsePageCursor, type QueueContext } from
 import { delaysOf } from "../messages/delays.ts";
 import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { type Entry, isSnoozed, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
+import { type Entry, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 
@@ -33,7 +33,7 @@ export function summaryOf({ state, queueId }: QueueContext, entry: Entry): JobSu
   const isTimed = shown === "leased" || shown === "delayed";
   const summary = { state: shown, attempts, error, receipt, ...(isTimed && { dueAtMs: entry.dueAtMs }) };
   const wait = entry.traits?.wait;
-  return isSnoozed(entry) ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
+  return entry.isSnoozed ? { ...summary, isSnoozed: true, ...(wait !== undefined && { wait }) } : summary;
 }
 
 /** Describes the job in a record of the source or of the dead letters. Returns null if the queue has finished with that record. */

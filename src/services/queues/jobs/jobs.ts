@@ -20,8 +20,8 @@ import { type Located, noteOrigin, type QueueContext } from "../messages/context
 import type { Intake } from "../messages/intake.ts";
 import { hasUnknownResult, learnResults } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
-import { type Entry, isSnoozed } from "../state/entries.ts";
-import type { Mark } from "../state/record-format.ts";
+import type { Entry } from "../state/entries.ts";
+import type { Mark } from "../state/record.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 import { retryTagOf } from "./retry-tag.ts";
 
@@ -130,7 +130,7 @@ export class Jobs {
       if (action === "cancel") {
         await this.intake.duplicates.dropOf(origin, found.job.record);
         await learnResults(this.context, entry === undefined ? [] : [entry]);
-      } else if (entry !== undefined && isSnoozed(entry)) await endWaits(entry);
+      } else if (entry?.isSnoozed === true) await endWaits(entry);
       const job = jobAt(this.context, found);
       if (job?.state !== found.job.state || hasOtherTag(job)) continue;
       if (job.state === "dead") {
@@ -173,7 +173,7 @@ export class Jobs {
   #mark(streamId: number, offset: number, mark: Mark): void {
     const { marks } = this.context.state;
     marks.requireRoom(streamId);
-    marks.put([streamId, offset, mark]);
+    marks.put({ streamId, offset, mark });
   }
 
   /** Tells what has become of a dead letter, which a dead-letter queue may have leased or finished. Any other job counts as `listed`. */
@@ -226,7 +226,7 @@ export class Jobs {
     for (const [streamId, { kind }] of state.cursors) {
       if (kind === "source") continue;
       for (const entry of state.entries.of(streamId)) {
-        const [segmentId, offset] = entry.traits?.sentTo ?? [];
+        const { segmentId, offset } = entry.traits?.sentTo ?? {};
         const isIt = entry.sentAtMs === origin.timestampMs && segmentId === origin.segmentId && offset === origin.offset;
         if (isIt && state.isRemoved(entry)) return { streamId, offset: entry.offset, record: null };
       }

@@ -20,7 +20,7 @@ import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
 import type { Entry } from "../state/entries.ts";
 import { fromEntryRow } from "../state/entry-rows.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
-import type { QueueRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { deadLetterProducerId } from "./appender.ts";
 
@@ -48,7 +48,7 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   const { view, registration } = deps.metadata;
   const kind = breakSince(view, registration, log.lastWrittenAtMs);
   if (state.totals.dead === 0 || kind === "none") return [];
-  const [lastStreamId = 0] = state.totals.appended ?? [];
+  const lastStreamId = state.totals.appended?.streamId ?? 0;
   const isDeleted = isKnownLetterStream(view, log.streamId, lastStreamId) && liveEntry(view, lastStreamId) === null;
   if (isDeleted) return [];
   const streams = streamsOf(view, state.config.settings.deadLetters);
@@ -127,14 +127,12 @@ function deathsIn(records: readonly QueueRecord[]): Entry[] {
     if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
     stream = config?.settings.deadLetters ?? stream;
     // A new mark means that only one letter was taken.
-    if (totals !== undefined && totals.dead < deadCount && marks.every(([, , mark]) => mark === null)) deaths.clear();
+    if (totals !== undefined && totals.dead < deadCount && marks.every(({ mark }) => mark === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
     for (const row of entries) {
-      const [streamId, first, count] = row;
-      for (let offset = first; offset < first + count; offset++) {
-        const { entry, kind } = fromEntryRow(row, offset);
-        if (kind !== "dead" || entry.batchNumber === 0) break;
-        deaths.set(`${streamId}-${offset}`, entry);
+      if (row.kind !== "dead" || row.batchNumber === 0) continue;
+      for (let offset = row.offset; offset < row.offset + row.count; offset++) {
+        deaths.set(`${row.streamId}-${offset}`, fromEntryRow(row, offset).entry);
       }
     }
   }

@@ -54,7 +54,7 @@ export class SenderMark {
 
   #unnotedStreamId(): number | null {
     const { state, view, ledger, queueId } = this.context;
-    const [streamId] = state.totals.appended ?? [];
+    const streamId = state.totals.appended?.streamId;
     return streamId === undefined || ledger.count === 0 || isKnownLetterStream(view, queueId, streamId) ? null : streamId;
   }
 

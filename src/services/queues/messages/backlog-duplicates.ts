@@ -162,7 +162,7 @@ export class BacklogDuplicates {
       const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
       if (holder === undefined) continue;
       if ((state.marks.of(streamId)?.size ?? 0) >= DUPLICATES_MAX) return;
-      state.marks.put([streamId, origin.offset, "skip"]);
+      state.marks.put({ streamId, offset: origin.offset, mark: "skip" });
       if (hasOutput && holder.hasOutput) state.originals.share(origin, holder.origin);
       const ids = { digest: null, firstOrigin: null };
       endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids, duplicateOf: holder.origin }], "duplicate", nowMs());

@@ -12,7 +12,7 @@ import { firstOriginOf, fromDeadLetter, hasMoveHeaders, scheduleOf, wantsOutput 
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
 import type { Entry, Position } from "../state/entries.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
-import type { JobTraits } from "../state/record-format.ts";
+import type { JobTraits } from "../state/record.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
 
@@ -109,7 +109,7 @@ function noteSend({ state, queueId }: QueueContext, entry: Entry, stored: Stored
   entry.traits = {
     ...(hasOutput && { hasOutput }),
     ...(schedule !== null && { schedule }),
-    ...(letter !== null && { sentTo: [letter.segmentId ?? 0, record.offset] }),
+    ...(letter !== null && { sentTo: { segmentId: letter.segmentId ?? 0, offset: record.offset } }),
   };
 }
 

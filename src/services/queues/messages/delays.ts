@@ -3,7 +3,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { dueTimeOf } from "../message-format.ts";
 import type { Entry } from "../state/entries.ts";
-import type { EarlierDelay } from "../state/record-format.ts";
+import type { EarlierDelay } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import type { QueueContext } from "./context.ts";
 
@@ -14,16 +14,16 @@ const PAGE_BYTES = 4 * MIB;
 
 /** Returns a function that gives the queue's delay for the message at an offset of the stream. */
 export function delaysOf({ config }: QueueState, streamId: number): (offset: number) => number {
-  const earlier = config.earlierDelays?.filter(([id]) => id === streamId) ?? [];
-  return (offset) => earlier.find(([, end]) => offset < end)?.[2] ?? config.settings.delayMs;
+  const earlier = config.earlierDelays?.filter((delay) => delay.streamId === streamId) ?? [];
+  return (offset) => earlier.find(({ end }) => offset < end)?.delayMs ?? config.settings.delayMs;
 }
 
 /** Fixes the current delay for the messages below `tails`. Call it just before the setting changes. */
 export function keepDelay(state: QueueState, tails: ReadonlyMap<number, number>): void {
   const { earlierDelays = [], ...config } = state.config;
   const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
-  const added = Array.from(tails, ([streamId, tail]): EarlierDelay => [streamId, tail, config.settings.delayMs]);
-  const needed = [...earlierDelays, ...added].filter(([streamId, end]) => end > (floors.get(streamId) ?? end));
+  const added = Array.from(tails, ([streamId, tail]): EarlierDelay => ({ streamId, end: tail, delayMs: config.settings.delayMs }));
+  const needed = [...earlierDelays, ...added].filter(({ streamId, end }) => end > (floors.get(streamId) ?? end));
   state.configure(needed.length === 0 ? config : { ...config, earlierDelays: needed.slice(-EARLIER_DELAYS_MAX) });
 }
 

@@ -44,7 +44,8 @@ import {
   type Settlement,
 } from "../queue-service.ts";
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
-import { type QueueRecord, versionOfRecord } from "../state/record-format.ts";
+import type { QueueRecord } from "../state/record.ts";
+import { QUEUE_RECORD, versionOfRecord } from "../state/record-format.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 import { QueueJobs } from "./job-service.ts";
 import { deleteOutputs, endOutputs } from "./output-cleanup.ts";
@@ -132,9 +133,9 @@ export class Queues implements QueueService {
     const nowMs = Math.floor(metadata.databaseNowMs());
     const first: QueueRecord = {
       config: { settings, hasCreatedSource, createdAtMs: nowMs, updatedAtMs: nowMs },
-      cursors: positions.map(([streamId, position]) => [streamId, position, null]),
+      cursors: positions.map(([streamId, position]) => ({ streamId, kind: "source", position })),
     };
-    const records = [{ key: null, headers: [], body: encodeStateRecord(versionOfRecord(first), first) }];
+    const records = [{ key: null, headers: [], body: encodeStateRecord(versionOfRecord(first), QUEUE_RECORD.encode(first)) }];
     requireClient(this.clientGone);
     try {
       return (await streams.create({ ...STATE_STREAM, name, contentType: queueStreamType(source), records })).isNew;

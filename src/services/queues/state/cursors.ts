@@ -1,5 +1,4 @@
-/** How far a queue has taken each stream that it reads, and how that is stored. Pure. */
-import type { StoredCursor } from "./record-format.ts";
+/** How far a queue has taken each stream that it reads. Pure. */
 
 export interface SourceCursor {
   readonly kind: "source";
@@ -24,12 +23,4 @@ export function isRedriving(cursor: Cursor | undefined): cursor is LetterCursor 
 /** Returns the offset up to which the queue takes the stream. */
 export function endOf(cursor: Cursor): number {
   return cursor.kind === "letters" ? cursor.end : Number.POSITIVE_INFINITY;
-}
-
-export function toStoredCursor(streamId: number, cursor: Cursor): StoredCursor {
-  return [streamId, cursor.position, cursor.kind === "letters" ? cursor.end : null];
-}
-
-export function fromStoredCursor([, position, end]: StoredCursor): Cursor {
-  return end === null ? { kind: "source", position } : { kind: "letters", position, end };
 }

@@ -4,7 +4,7 @@
  */
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import type { StoredBlock } from "./record-format.ts";
+import type { BlockRow } from "./record.ts";
 
 const BLOCK_OFFSETS = 32;
 const EMPTY_BLOCK = { mask: 0, firstBit: 0, dueAtMs: Number.POSITIVE_INFINITY, othersDueAtMs: Number.POSITIVE_INFINITY };
@@ -56,8 +56,8 @@ export class DelayedBlocks {
     for (const blocks of this.#byStream.values()) yield* blocks.values();
   }
 
-  takeChanged(): StoredBlock[] {
-    const changed = Array.from(this.#changed, storedBlock);
+  takeChanged(): BlockRow[] {
+    const changed = [...this.#changed];
     this.#changed.clear();
     return changed;
   }
@@ -66,12 +66,12 @@ export class DelayedBlocks {
     const base = offset - (offset % BLOCK_OFFSETS);
     const known = this.#byStream.get(streamId)?.get(base);
     const { mask, firstBit, dueAtMs: firstDueAtMs, othersDueAtMs } = known ?? EMPTY_BLOCK;
-    const block = this.put([streamId, base, mask | (1 << (offset - base)), Math.min(firstDueAtMs, dueAtMs)]);
+    const block = this.put({ streamId, base, mask: mask | (1 << (offset - base)), dueAtMs: Math.min(firstDueAtMs, dueAtMs) });
     block.firstBit = dueAtMs < firstDueAtMs ? offset - base : firstBit;
     block.othersDueAtMs = Math.min(othersDueAtMs, Math.max(firstDueAtMs, dueAtMs));
   }
 
-  put([streamId, base, mask, dueAtMs]: StoredBlock): Block {
+  put({ streamId, base, mask, dueAtMs }: BlockRow): Block {
     const blocks = this.#byStream.get(streamId) ?? new Map<number, Block>();
     const block = blocks.get(base) ?? { streamId, base, mask, dueAtMs, firstBit: 0, othersDueAtMs: dueAtMs, heapIndex: -1 };
     this.#byDueTime.remove(block);
@@ -95,7 +95,7 @@ export class DelayedBlocks {
     const block = this.find(streamId, offset);
     if (block === undefined) return;
     const mask = block.mask & ~(1 << (offset - block.base));
-    if (mask === 0) this.put([streamId, block.base, 0, block.dueAtMs]);
+    if (mask === 0) this.put({ streamId, base: block.base, mask, dueAtMs: block.dueAtMs });
     block.mask = mask;
     this.#changed.add(block);
   }
@@ -105,16 +105,17 @@ export class DelayedBlocks {
     const removed = offsetsOf(block).filter((offset) => !isKept(offset));
     const mask = removed.reduce((bits, offset) => bits & ~(1 << (offset - block.base)), block.mask);
     // An empty block has been removed, and another may have taken its place.
-    if (block.mask !== 0) this.put([block.streamId, block.base, mask, dueAtMs]);
+    if (block.mask !== 0) this.put({ streamId: block.streamId, base: block.base, mask, dueAtMs });
   }
 
   /** Keeps only these offsets, none of which is due before its given time. */
   reschedule(block: Block, dueTimes: ReadonlyMap<number, number>): void {
-    const [first, second] = [...dueTimes].sort(([, left], [, right]) => left - right);
-    this.retain(block, (offset) => dueTimes.has(offset), first?.[1] ?? 0);
+    const messages = Array.from(dueTimes, ([offset, dueAtMs]) => ({ offset, dueAtMs }));
+    const [first, second] = messages.sort((left, right) => left.dueAtMs - right.dueAtMs);
+    this.retain(block, (offset) => dueTimes.has(offset), first?.dueAtMs ?? 0);
     if (first === undefined || second === undefined) return;
-    block.firstBit = first[0] - block.base;
-    block.othersDueAtMs = second[1];
+    block.firstBit = first.offset - block.base;
+    block.othersDueAtMs = second.dueAtMs;
   }
 
   /** Returns a block that is due. It is not returned again until it is changed. */
@@ -124,10 +125,6 @@ export class DelayedBlocks {
     this.#byDueTime.remove(block);
     return block;
   }
-}
-
-export function storedBlock({ streamId, base, mask, dueAtMs }: Block): StoredBlock {
-  return [streamId, base, mask, dueAtMs];
 }
 
 export function offsetsOf({ base, mask }: Block): number[] {

@@ -3,7 +3,7 @@
  * equal details share them, in memory and in a record. Pure.
  */
 import type { Entry } from "./entries.ts";
-import type { StoredDetails } from "./record-format.ts";
+import type { DetailsRow } from "./record.ts";
 
 /** Once the distinct errors have this many characters, new ones are shortened. At twice as many, they are not kept. */
 const CHARACTERS_MAX = 1_000_000;
@@ -57,15 +57,17 @@ export class Details {
     if (--shared.users === 0 && this.#byKey.delete(shared.key)) this.#characters -= shared.key.length;
   }
 
-  takeChanged(): StoredDetails[] {
+  takeChanged(): DetailsRow[] {
     const rows = this.hasChanges ? this.rowsOf(this.#changed) : [];
     if (rows.length > 0) this.#changed.clear();
     return rows;
   }
 
-  rowsOf(entries: Iterable<Entry>): StoredDetails[] {
-    return [...Map.groupBy(entries, (entry) => this.#byEntry.get(entry))].flatMap(([shared, group]): StoredDetails[] =>
-      shared === undefined ? [] : [[shared.error, shared.attemptsMax, group.map(({ streamId, offset }) => [streamId, offset])]],
-    );
+  rowsOf(entries: Iterable<Entry>): DetailsRow[] {
+    const rows: DetailsRow[] = [];
+    for (const [shared, group] of Map.groupBy(entries, (entry) => this.#byEntry.get(entry))) {
+      if (shared !== undefined) rows.push({ error: shared.error, attemptsMax: shared.attemptsMax, entries: group });
+    }
+    return rows;
   }
 }

@@ -1,12 +1,9 @@
 /**
  * Leads from a job that was dropped as a duplicate to its original, for as long as that may run. The history cannot do this, because it
  * forgets a duplicate after a number of other ends, while the original may wait for a month. Pure.
- *
- * A link is stored among the `originals` of a record, under a key that begins with two hyphens. Earlier releases keep such a row, and
- * never look it up.
  */
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
-import type { StoredOriginal } from "./record-format.ts";
+import type { OriginalOfDuplicate } from "./record.ts";
 
 /** Beyond this, a tenth is forgotten: first the links to jobs that have left the source, and then the oldest. */
 export const DUPLICATE_LINKS_MAX = 50_000;
@@ -15,14 +12,10 @@ const LINKS_AFTER_EVICTION = 0.9 * DUPLICATE_LINKS_MAX;
 /** A job that has left the source is `unknown` if it may be a dead letter, or may have been redriven. */
 export type Whereabouts = "source" | "unknown" | "ended";
 
-export function isDuplicateLink([key]: StoredOriginal): boolean {
-  return key.startsWith("--");
-}
-
 export class DuplicateLinks {
   /** Oldest first. */
   readonly #originals = new Map<string, JobOrigin>();
-  readonly #added: StoredOriginal[] = [];
+  readonly #added: OriginalOfDuplicate[] = [];
 
   constructor(private readonly whereIs: (original: JobOrigin) => Whereabouts) {}
 
@@ -38,16 +31,16 @@ export class DuplicateLinks {
   }
 
   /** It evicts nothing, because a queue that is being loaded does not know yet where its jobs are. */
-  put([key, segmentId, offset, timestampMs]: StoredOriginal): void {
-    this.#originals.set(key, { segmentId, offset, timestampMs });
+  put({ duplicateRef, original }: OriginalOfDuplicate): void {
+    this.#originals.set(duplicateRef, original);
   }
 
-  takeAdded(): StoredOriginal[] {
+  takeAdded(): OriginalOfDuplicate[] {
     return this.#added.splice(0);
   }
 
   /** Yields the rows for a snapshot, and forgets the links to jobs that have ended. */
-  *current(): Generator<StoredOriginal> {
+  *current(): Generator<OriginalOfDuplicate> {
     for (const [key, original] of this.#originals) {
       if (this.whereIs(original) === "ended") this.#originals.delete(key);
       else yield toRow(key, original);
@@ -68,9 +61,9 @@ export class DuplicateLinks {
 }
 
 function keyOf(duplicate: JobOrigin): string {
-  return formatRef("-", duplicate);
+  return formatRef("", duplicate);
 }
 
-function toRow(key: string, { segmentId, offset, timestampMs }: JobOrigin): StoredOriginal {
-  return [key, segmentId, offset, timestampMs];
+function toRow(duplicateRef: string, { segmentId, offset, timestampMs }: JobOrigin): OriginalOfDuplicate {
+  return { kind: "link", duplicateRef, original: { segmentId, offset, timestampMs } };
 }

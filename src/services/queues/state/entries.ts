@@ -13,7 +13,7 @@ import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import type { JobTraits } from "./record-format.ts";
+import type { JobTraits } from "./record.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -69,6 +69,8 @@ export class Entry {
   /** Why a dead entry has died. */
   error: string | null = null;
   isSuspect = false;
+  /** The entry is delayed because its worker asked for that, and not by a backoff or by its sender. */
+  isSnoozed = false;
   /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
   pauseCount = 0;
   /** Ready entries are delivered in this order. */
@@ -77,25 +79,17 @@ export class Entry {
   isChanged = false;
   previous: Entry | null = null;
   next: Entry | null = null;
-  /** 0 if the message has no key, or the queue is not ordered. */
-  readonly keyHash: number;
-  /** The same hash for `KeySlots`. An entry has at most one of the two. */
-  slotKey: number;
+  /** The hash of the message's key for `KeySlots`. It is 0 if the message has no key, or the queue has no `keyConcurrencyMax`. */
+  slotKey = 0;
 
   constructor(
     readonly streamId: number,
     readonly offset: number,
-    /** When the message first became due, or was redriven. */
+    /** The message's age counts from here: when it first became due, was redriven, or reaches the end of its latest snooze. */
     public sinceMs: number,
-    storedKey: number,
-  ) {
-    this.keyHash = Math.max(0, storedKey);
-    this.slotKey = Math.max(0, -storedKey);
-  }
-
-  get storedKey(): number {
-    return this.keyHash - this.slotKey;
-  }
+    /** The hash of the message's key for its chain. It is 0 if the message has no key, or the queue is not ordered. */
+    readonly keyHash: number,
+  ) {}
 }
 
 export class EntryTable {
@@ -264,7 +258,7 @@ export class EntryTable {
   shiftTimers(byMs: number): void {
     for (const entry of this.all()) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
-      if (isSnoozed(entry)) entry.sinceMs += byMs;
+      if (entry.isSnoozed) entry.sinceMs += byMs;
       this.#move(entry, entry.state, entry.dueAtMs + byMs);
       this.#noteChange(entry);
     }
@@ -410,6 +404,7 @@ export class EntryTable {
     if (before !== after && before !== null) this.indexes[before].count(entry.streamId, entry.offset, -1);
     if (before !== after && after !== null) this.indexes[after].count(entry.streamId, entry.offset, 1);
     entry.state = state;
+    if (state !== "delayed") entry.isSnoozed = false;
     entry.dueAtMs = dueAtMs;
     if (state === "ready") this.#readyHeapOf(entry).push(entry);
     else if (state === "delayed" || (state === "leased" && entry.pauseCount === 0)) this.#timers.push(entry);
@@ -433,11 +428,6 @@ export class EntryTable {
     if (!entry.isChanged) this.#changed.push(entry);
     entry.isChanged = true;
   }
-}
-
-/** A snooze moves `sinceMs` to its end, which neither a backoff does nor anything else after the first delivery. */
-export function isSnoozed({ state, leaseId, sinceMs, dueAtMs }: Entry): boolean {
-  return state === "delayed" && leaseId !== 0 && sinceMs === dueAtMs;
 }
 
 function isRetry({ attempts }: Entry): boolean {

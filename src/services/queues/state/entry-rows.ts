@@ -1,90 +1,98 @@
-/** Converts between entries and the rows that store them. Pure. */
-import { Entry, LEASE_EXPIRED, type Position } from "./entries.ts";
-import { STORED_DEAD, STORED_LEASED, STORED_WAITING, type StoredEntries, type StoredRange } from "./record-format.ts";
-
-const KINDS = { [STORED_WAITING]: "waiting", [STORED_LEASED]: "leased", [STORED_DEAD]: "dead" } as const;
+/** Converts between entries and the rows that describe them in a record. Pure. */
+import { Entry, type Position } from "./entries.ts";
+import type { EntriesRow, RangeRow } from "./record.ts";
 
 export interface LoadedEntry {
   readonly entry: Entry;
-  readonly kind: (typeof KINDS)[keyof typeof KINDS];
+  readonly kind: EntriesRow["kind"];
 }
 
-/** Consecutive entries that were sent and received together share a row. `withOrigins` needs version 3. */
-export function toEntryRows(entries: Iterable<Entry>, withOrigins: boolean): StoredEntries[] {
-  const runs: { readonly first: Entry; count: number }[] = [];
+/** Consecutive entries that were sent and received together share a row. `withOrigins` adds `sentAtMs` and `traits`, which need version 3. */
+export function toEntryRows(entries: Iterable<Entry>, withOrigins: boolean): EntriesRow[] {
+  const rows: EntriesRow[] = [];
+  let previous: Entry | null = null;
   for (const entry of entries) {
-    const run = runs.at(-1);
-    if (run !== undefined && entry.offset === run.first.offset + run.count && isStoredAlike(run.first, entry)) run.count += 1;
-    else runs.push({ first: entry, count: 1 });
+    const row = rows.at(-1);
+    if (row !== undefined && previous !== null && canShareRow(previous, entry)) row.count += 1;
+    else rows.push(toRow(entry, withOrigins));
+    previous = entry;
   }
-  return runs.map(({ first, count }) => toRow(first, count, withOrigins));
+  return rows;
 }
 
-function toRow(entry: Entry, count: number, withOrigins: boolean): StoredEntries {
-  const { streamId, offset, attempts, leaseId, firstReceivedAtMs, sinceMs, storedKey, sentAtMs, traits } = entry;
-  const kind = storedKindOf(entry);
-  const dueOrBatch = kind === STORED_DEAD ? entry.batchNumber : entry.dueAtMs;
-  const error = storedErrorOf(entry);
-  const row: StoredEntries = [streamId, offset, count, kind, attempts, leaseId, dueOrBatch, firstReceivedAtMs, sinceMs, storedKey, error];
-  if (!withOrigins || sentAtMs === 0) return row;
-  row.push(sentAtMs);
-  if (traits !== null) row.push(traits);
-  return row;
+function toRow(entry: Entry, withOrigins: boolean): EntriesRow {
+  const hasOrigin = withOrigins && entry.sentAtMs !== 0;
+  return {
+    streamId: entry.streamId,
+    offset: entry.offset,
+    count: 1,
+    kind: kindOf(entry),
+    attempts: entry.attempts,
+    leaseId: entry.leaseId,
+    dueAtMs: entry.dueAtMs,
+    batchNumber: entry.batchNumber,
+    firstReceivedAtMs: entry.firstReceivedAtMs,
+    sinceMs: entry.sinceMs,
+    keyHash: entry.keyHash,
+    slotKey: entry.slotKey,
+    error: entry.error,
+    isSuspect: entry.isSuspect,
+    isSnoozed: entry.isSnoozed,
+    sentAtMs: hasOrigin ? entry.sentAtMs : null,
+    traits: hasOrigin ? entry.traits : null,
+  };
 }
 
-function storedKindOf({ state }: Entry): keyof typeof KINDS {
-  if (state === "leased") return STORED_LEASED;
-  return state === "dead" ? STORED_DEAD : STORED_WAITING;
+function kindOf({ state }: Entry): EntriesRow["kind"] {
+  return state === "leased" || state === "dead" ? state : "waiting";
 }
 
-function storedErrorOf({ state, error, isSuspect }: Entry): string | null {
-  if (state === "dead") return error;
-  return isSuspect ? LEASE_EXPIRED : null;
-}
-
-function isStoredAlike(left: Entry, right: Entry): boolean {
+function canShareRow(previous: Entry, entry: Entry): boolean {
   return (
-    left.streamId === right.streamId &&
-    storedKindOf(left) === storedKindOf(right) &&
-    left.attempts === right.attempts &&
-    left.leaseId === right.leaseId &&
-    left.dueAtMs === right.dueAtMs &&
-    left.batchNumber === right.batchNumber &&
-    left.firstReceivedAtMs === right.firstReceivedAtMs &&
-    left.sinceMs === right.sinceMs &&
-    left.storedKey === right.storedKey &&
-    storedErrorOf(left) === storedErrorOf(right) &&
-    left.sentAtMs === right.sentAtMs &&
-    left.traits === right.traits
+    previous.streamId === entry.streamId &&
+    previous.offset + 1 === entry.offset &&
+    kindOf(previous) === kindOf(entry) &&
+    previous.attempts === entry.attempts &&
+    previous.leaseId === entry.leaseId &&
+    previous.dueAtMs === entry.dueAtMs &&
+    previous.batchNumber === entry.batchNumber &&
+    previous.firstReceivedAtMs === entry.firstReceivedAtMs &&
+    previous.sinceMs === entry.sinceMs &&
+    previous.keyHash === entry.keyHash &&
+    previous.slotKey === entry.slotKey &&
+    previous.sentAtMs === entry.sentAtMs &&
+    previous.traits === entry.traits &&
+    (entry.state === "dead" ? previous.error === entry.error : previous.isSuspect === entry.isSuspect)
   );
 }
 
 /** Returns the row's entry at `offset`. It is not in a table yet. */
-export function fromEntryRow(row: StoredEntries, offset: number): LoadedEntry {
-  const [streamId, , , kind, attempts, leaseId, dueOrBatch, firstReceivedAtMs, sinceMs, storedKey, error, sentAtMs = 0, traits = null] =
-    row;
-  const entry = new Entry(streamId, offset, sinceMs, storedKey);
-  Object.assign(entry, { attempts, leaseId, firstReceivedAtMs, sentAtMs, traits });
-  if (kind === STORED_DEAD) {
-    entry.batchNumber = dueOrBatch;
-    entry.error = error;
-  } else {
-    entry.dueAtMs = dueOrBatch;
-    entry.isSuspect = error !== null;
-  }
-  // An older release has stored neither the time nor the traits.
-  const mayHaveOutput = sentAtMs === 0 || traits?.hasOutput === true;
-  if (leaseId !== 0 && mayHaveOutput) entry.result = "unknown";
-  return { entry, kind: KINDS[kind] };
+export function fromEntryRow(row: EntriesRow, offset: number): LoadedEntry {
+  const entry = new Entry(row.streamId, offset, row.sinceMs, row.keyHash);
+  entry.attempts = row.attempts;
+  entry.leaseId = row.leaseId;
+  entry.dueAtMs = row.dueAtMs;
+  entry.batchNumber = row.batchNumber;
+  entry.firstReceivedAtMs = row.firstReceivedAtMs;
+  entry.slotKey = row.slotKey;
+  entry.error = row.error;
+  entry.isSuspect = row.isSuspect;
+  entry.isSnoozed = row.isSnoozed;
+  entry.traits = row.traits;
+  entry.sentAtMs = row.sentAtMs ?? 0;
+  // A row from before version 3 has no traits, so it does not tell whether the job has output.
+  const mayHaveOutput = row.sentAtMs === null || row.traits?.hasOutput === true;
+  if (row.leaseId !== 0 && mayHaveOutput) entry.result = "unknown";
+  return { entry, kind: row.kind };
 }
 
 /** Sorts the positions, and joins consecutive ones. */
-export function toRanges(positions: Position[]): StoredRange[] {
-  const ranges: { readonly streamId: number; readonly offset: number; count: number }[] = [];
+export function toRanges(positions: Position[]): RangeRow[] {
+  const ranges: RangeRow[] = [];
   for (const { streamId, offset } of positions.sort((left, right) => left.streamId - right.streamId || left.offset - right.offset)) {
     const last = ranges.at(-1);
     if (last !== undefined && last.streamId === streamId && last.offset + last.count === offset) last.count += 1;
     else ranges.push({ streamId, offset, count: 1 });
   }
-  return ranges.map(({ streamId, offset, count }) => [streamId, offset, count]);
+  return ranges;
 }

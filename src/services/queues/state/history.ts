@@ -11,7 +11,7 @@
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
 import type { PurgedSpans, Span } from "./purged-spans.ts";
-import type { QueueRecord, StoredEnds, StoredPurge } from "./record-format.ts";
+import type { EndsRow, HistoryRow, PurgeRow, QueueRecord } from "./record.ts";
 
 export const PURGED_RANGES_MAX = 1000;
 /** A record's time may come from another node than that of the purge. */
@@ -31,22 +31,6 @@ export interface HistoryPage {
   readonly next: number | null;
 }
 
-interface Row extends Span {
-  readonly number: number;
-  readonly endedAtMs: number;
-  count: number;
-}
-
-/** `StoredEnds` and `StoredPurge` explain the fields. */
-interface EndsRow extends Row, Omit<End, "origin"> {
-  readonly timestampMs: number;
-  count: number;
-}
-
-interface PurgeRow extends Row {
-  readonly sentFromMs: number;
-}
-
 export class History {
   /** Oldest first. Those before `#firstIndex` are forgotten, and are removed once they are half of all. */
   #ends: EndsRow[] = [];
@@ -56,8 +40,8 @@ export class History {
   #changedEnds: EndsRow[] = [];
   #changedPurges: PurgeRow[] = [];
   /** The stored rows by number, until `finishLoad`. */
-  readonly #loadedEnds = new Map<number, StoredEnds>();
-  readonly #loadedPurges = new Map<number, StoredPurge>();
+  readonly #loadedEnds = new Map<number, EndsRow>();
+  readonly #loadedPurges = new Map<number, PurgeRow>();
 
   /** `limit` returns the queue's `historyMax`. */
   constructor(private readonly limit: () => number) {}
@@ -146,15 +130,15 @@ export class History {
     this.#changedPurges = this.#changedPurges.concat(cutRows(this.#purges, span));
   }
 
-  takeChangedEnds(): StoredEnds[] {
-    const rows = this.#changedEnds.map(storedEnds);
+  takeChangedEnds(): EndsRow[] {
+    const rows = this.#changedEnds;
     this.#changedEnds = [];
     if (rows.length > 0) this.#dropOldEnds();
     return rows;
   }
 
-  takeChangedPurges(): StoredPurge[] {
-    return this.#changedPurges.splice(0).map(storedPurge);
+  takeChangedPurges(): PurgeRow[] {
+    return this.#changedPurges.splice(0);
   }
 
   #dropOldEnds(): void {
@@ -169,24 +153,24 @@ export class History {
   }
 
   /** Yields the rows that exist at the first call. Later ones are in the records that are written meanwhile. */
-  *allEnds(): Generator<StoredEnds> {
+  *allEnds(): Generator<EndsRow> {
     this.#dropOldEnds();
-    for (const row of this.#ends.slice(this.#firstIndex)) yield storedEnds(row);
+    yield* this.#ends.slice(this.#firstIndex);
   }
 
-  allPurges(): StoredPurge[] {
-    return this.#purges.map(storedPurge);
+  allPurges(): PurgeRow[] {
+    return [...this.#purges];
   }
 
   apply({ ends = [], purged = [] }: QueueRecord): void {
-    for (const row of ends) this.#loadedEnds.set(row[0], row);
-    for (const row of purged) this.#loadedPurges.set(row[0], row);
+    for (const row of ends) this.#loadedEnds.set(row.number, row);
+    for (const row of purged) this.#loadedPurges.set(row.number, row);
   }
 
   finishLoad(): void {
-    const byNumber = (left: Row, right: Row): number => left.number - right.number;
-    this.#ends = Array.from(this.#loadedEnds.values(), loadedEnds).sort(byNumber);
-    this.#purges = Array.from(this.#loadedPurges.values(), loadedPurge).sort(byNumber).slice(-PURGED_RANGES_MAX);
+    const byNumber = (left: HistoryRow, right: HistoryRow): number => left.number - right.number;
+    this.#ends = Array.from(this.#loadedEnds.values()).sort(byNumber);
+    this.#purges = Array.from(this.#loadedPurges.values()).sort(byNumber).slice(-PURGED_RANGES_MAX);
     this.#loadedEnds.clear();
     this.#loadedPurges.clear();
     const last = this.#ends.at(-1);
@@ -215,7 +199,7 @@ function continues(row: EndsRow, { origin, outcome, endedAtMs, attempts, owesEve
 }
 
 /** Ends each row that overlaps the span where the span begins. Returns those rows. */
-function cutRows<Cut extends Row>(rows: readonly Cut[], { segmentId, offset, count }: Span): Cut[] {
+function cutRows<Cut extends HistoryRow>(rows: readonly Cut[], { segmentId, offset, count }: Span): Cut[] {
   const cut = rows.filter((row) => row.segmentId === segmentId && row.offset < offset + count && offset < row.offset + row.count);
   for (const row of cut) row.count = Math.max(0, offset - row.offset);
   return cut;
@@ -223,23 +207,4 @@ function cutRows<Cut extends Row>(rows: readonly Cut[], { segmentId, offset, cou
 
 function jobOf({ segmentId, offset, timestampMs, outcome, endedAtMs, attempts, duplicateOf }: EndsRow, position: number): EndedJob {
   return { origin: { segmentId, offset: offset + position, timestampMs }, outcome, endedAtMs, attempts, duplicateOf };
-}
-
-function storedEnds(row: EndsRow): StoredEnds {
-  const { number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf } = row;
-  const stored = [number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent ? 1 : 0] as const;
-  return duplicateOf === null ? stored : [...stored, duplicateOf];
-}
-
-function loadedEnds(stored: StoredEnds): EndsRow {
-  const [number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf = null] = stored;
-  return { number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent: owesEvent === 1, duplicateOf };
-}
-
-function storedPurge({ number, segmentId, offset, count, sentFromMs, endedAtMs }: PurgeRow): StoredPurge {
-  return [number, segmentId, offset, count, sentFromMs, endedAtMs];
-}
-
-function loadedPurge([number, segmentId, offset, count, sentFromMs, endedAtMs]: StoredPurge): PurgeRow {
-  return { number, segmentId, offset, count, sentFromMs, endedAtMs };
 }

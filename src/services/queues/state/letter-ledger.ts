@@ -66,21 +66,22 @@ export class LetterLedger {
 
   /** Returns how many letters the queue has ever appended to the stream, or to the topic with this first segment, if it used that last. */
   appendedTo(firstStreamId: number): number {
-    const [streamId, count = 0] = this.state.totals.appended ?? [];
-    return streamId === firstStreamId ? count : 0;
+    const { appended } = this.state.totals;
+    return appended?.streamId === firstStreamId ? appended.count : 0;
   }
 
   /** Call it once for each batch. `firstStreamId` is null if the stream has been deleted since. */
   noteAppended(firstStreamId: number | null, count: number, isCurrentStream: boolean): void {
     if (isCurrentStream) this.recount(this.count + count);
-    if (firstStreamId !== null) this.state.setTotals({ appended: [firstStreamId, this.appendedTo(firstStreamId) + count] });
+    if (firstStreamId === null) return;
+    this.state.setTotals({ appended: { streamId: firstStreamId, count: this.appendedTo(firstStreamId) + count } });
   }
 
   /** Call it for letters that a restore has lost, and that will be appended again. */
   noteUnappended(count: number): void {
-    const [firstStreamId = 0, appended = 0] = this.state.totals.appended ?? [];
+    const appended = this.state.totals.appended ?? { streamId: 0, count: 0 };
     this.noteTaken(count);
-    this.state.setTotals({ appended: [firstStreamId, Math.max(0, appended - count)] });
+    this.state.setTotals({ appended: { ...appended, count: Math.max(0, appended.count - count) } });
   }
 
   noteTaken(count: number): void {
@@ -110,7 +111,7 @@ export class LetterLedger {
     const mayMove = !isRedriving(this.#cursorOf(streamId));
     let next = mayMove && cleared !== null && cleared.from <= first ? Math.max(first, cleared.to) : first;
     for (const offset of offsets) {
-      if (offset >= next && state.canStoreVersion2 && !state.marks.isFull(streamId)) state.marks.put([streamId, offset, "skip"]);
+      if (offset >= next && state.canStoreVersion2 && !state.marks.isFull(streamId)) state.marks.put({ streamId, offset, mark: "skip" });
     }
     if (!mayMove) return;
     // The cursor follows if the oldest letters are gone, so that their marks are freed and their records can be trimmed.

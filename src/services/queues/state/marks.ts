@@ -1,13 +1,13 @@
 /** What has been done to single records beyond a cursor, until the cursor passes them. Pure. */
 import { PicoError } from "../../../lib/errors.ts";
-import type { Mark, StoredMark } from "./record-format.ts";
+import type { Mark, MarkRow } from "./record.ts";
 
 /** For each stream. */
 export const MARKS_MAX = 100_000;
 
 export class Marks {
   readonly #byStream = new Map<number, Map<number, Mark>>();
-  readonly #changed: StoredMark[] = [];
+  readonly #changed: MarkRow[] = [];
 
   of(streamId: number): ReadonlyMap<number, Mark> | undefined {
     return this.#byStream.get(streamId);
@@ -24,8 +24,8 @@ export class Marks {
     throw new PicoError("conflict", `${problem}; let the workers catch up, or purge or redrive them all`);
   }
 
-  put(row: StoredMark): void {
-    const [streamId, offset, mark] = row;
+  put(row: MarkRow): void {
+    const { streamId, offset, mark } = row;
     const marks = this.#byStream.get(streamId) ?? new Map<number, Mark>();
     if (mark !== null) this.#byStream.set(streamId, marks.set(offset, mark));
     else if (marks.delete(offset) && marks.size === 0) this.#byStream.delete(streamId);
@@ -33,7 +33,7 @@ export class Marks {
   }
 
   clear(streamId: number, from: number, to: number): void {
-    for (const offset of this.of(streamId)?.keys() ?? []) if (offset >= from && offset < to) this.put([streamId, offset, null]);
+    for (const offset of this.of(streamId)?.keys() ?? []) if (offset >= from && offset < to) this.put({ streamId, offset, mark: null });
   }
 
   /** Counts the offsets in `[from, to)` that are not skipped. */
@@ -56,11 +56,11 @@ export class Marks {
     return runs;
   }
 
-  takeChanged(): StoredMark[] {
+  takeChanged(): MarkRow[] {
     return this.#changed.splice(0);
   }
 
-  *all(): Generator<StoredMark> {
-    for (const [streamId, marks] of this.#byStream) for (const [offset, mark] of marks) yield [streamId, offset, mark];
+  *all(): Generator<MarkRow> {
+    for (const [streamId, marks] of this.#byStream) for (const [offset, mark] of marks) yield { streamId, offset, mark };
   }
 }

@@ -1,7 +1,7 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
-import type { StoredId } from "./record-format.ts";
+import type { IdRow, TakenId } from "./record.ts";
 
 const DIGEST_BYTES = 12;
 /** The removals in one record. */
@@ -45,22 +45,17 @@ function windowStartOf({ timestampMs, createdAtMs }: JobTimes): number {
   return createdAtMs ?? timestampMs;
 }
 
-function timesOfRow([, timestampMs, , , createdAtMs]: StoredId): JobTimes {
-  return { timestampMs, createdAtMs: createdAtMs ?? null };
-}
-
-function toRow(digest: string, { timestampMs, createdAtMs }: JobTimes, position?: Pick<JobOrigin, "segmentId" | "offset">): StoredId {
-  if (position === undefined) return [digest, timestampMs];
-  const { segmentId, offset } = position;
-  return createdAtMs === null ? [digest, timestampMs, segmentId, offset] : [digest, timestampMs, segmentId, offset, createdAtMs];
+function toRow(digest: string, { timestampMs, createdAtMs }: JobTimes, position?: Pick<JobOrigin, "segmentId" | "offset">): TakenId {
+  if (position === undefined) return { digest, timestampMs, segmentId: null, offset: null, createdAtMs: null };
+  return { digest, timestampMs, segmentId: position.segmentId, offset: position.offset, createdAtMs };
 }
 
 export class MessageIds {
   /** By digest, in the order in which they were taken. */
-  readonly #rows = new Map<string, StoredId>();
+  readonly #rows = new Map<string, TakenId>();
   /** One iterator for all evictions, because a new one would pass over the deleted slots again. */
   #oldest: MapIterator<string> | null = null;
-  #added: StoredId[] = [];
+  #added: IdRow[] = [];
   /** The digests whose removal has not been stored. */
   readonly #removed: string[] = [];
   /** The digests that have expired since the last snapshot, and whose rows are therefore still in the queue's stream. */
@@ -84,14 +79,15 @@ export class MessageIds {
   timesOf(digest: string): JobTimes | null {
     this.#scanForEndedJobs();
     const row = this.#rows.get(digest);
-    return row === undefined ? null : timesOfRow(row);
+    return row === undefined ? null : { timestampMs: row.timestampMs, createdAtMs: row.createdAtMs };
   }
 
   /** Returns the job that has this id. Returns null if there is none, or if its position was not stored. */
   jobOf(id: Uint8Array): JobOrigin | null {
     this.#scanForEndedJobs();
-    const [, timestampMs, segmentId, offset] = this.#rows.get(digestOf(id)) ?? [];
-    return timestampMs === undefined || segmentId === undefined || offset === undefined ? null : { segmentId, offset, timestampMs };
+    const row = this.#rows.get(digestOf(id));
+    if (row === undefined || row.segmentId === null || row.offset === null) return null;
+    return { segmentId: row.segmentId, offset: row.offset, timestampMs: row.timestampMs };
   }
 
   isHeldBy(digest: string, job: PartialOrigin): boolean {
@@ -110,17 +106,16 @@ export class MessageIds {
     return true;
   }
 
-  put(row: StoredId): void {
-    const [digest, timestampMs] = row;
-    this.#rows.delete(digest);
-    if (timestampMs !== 0) this.#rows.set(digest, row);
+  put(row: IdRow): void {
+    this.#rows.delete(row.digest);
+    if ("isFreed" in row) return;
+    this.#rows.set(row.digest, row);
     if (this.#rows.size <= this.idsMax) return;
     this.#oldest ??= this.#rows.keys();
     this.#rows.delete(this.#oldest.next().value ?? "");
   }
 
-  /** The removal of an id is stored as a row with the time 0, which is outside every window. */
-  free(isFreed: (digest: string, row: StoredId) => boolean): void {
+  free(isFreed: (digest: string, row: TakenId) => boolean): void {
     for (const [digest, row] of this.#rows) {
       if (!isFreed(digest, row)) continue;
       this.#rows.delete(digest);
@@ -136,7 +131,7 @@ export class MessageIds {
   #scanForEndedJobs(): void {
     if (this.#endedJobs.length === 0) return;
     const byOffset = Map.groupBy(this.#endedJobs.splice(0), ({ offset }) => offset);
-    this.free((_, row) => byOffset.get(row[3] ?? -1)?.some((job) => isOfJob(row, job)) === true);
+    this.free((_, row) => row.offset !== null && byOffset.get(row.offset)?.some((job) => isOfJob(row, job)) === true);
   }
 
   /** Does nothing if another job has the id. */
@@ -151,8 +146,7 @@ export class MessageIds {
     // An iterator that is not advanced keeps the map's earlier tables in memory.
     this.#oldest = null;
     for (const [digest, row] of this.#rows) {
-      const times = timesOfRow(row);
-      if (times.timestampMs + lateMsOf(times) >= timestampMs) return;
+      if (row.timestampMs + lateMsOf(row) >= timestampMs) return;
       this.#rows.delete(digest);
       this.#expired.push(digest);
     }
@@ -160,26 +154,26 @@ export class MessageIds {
 
   /** Call it before the window grows. It stores that the expired ids are gone, because a load would otherwise bring them back. */
   expirePermanentlyBefore(timestampMs: number): void {
-    this.free((_, row) => windowStartOf(timesOfRow(row)) < timestampMs);
+    this.free((_, row) => windowStartOf(row) < timestampMs);
     for (const digest of this.#expired.splice(0)) this.#removed.push(digest);
   }
 
-  takeAdded(): readonly StoredId[] {
+  takeAdded(): readonly IdRow[] {
     this.#scanForEndedJobs();
     const added = this.#added;
     this.#added = [];
-    for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#rows.has(digest)) added.push([digest, 0]);
+    for (const digest of this.#removed.splice(-REMOVALS_MAX)) if (!this.#rows.has(digest)) added.push({ digest, isFreed: true });
     return added;
   }
 
-  snapshot(): IteratorObject<StoredId> {
+  snapshot(): IteratorObject<IdRow> {
     this.#expired = [];
     return this.#rows.values();
   }
 }
 
 /** Whatever is unknown on either side matches. The time tells a job from one of an earlier source of the same name. */
-function isOfJob([, sentAtMs, segmentId, offset]: StoredId, job: PartialOrigin): boolean {
-  if ((job.timestampMs ?? sentAtMs) !== sentAtMs) return false;
-  return offset === undefined || (offset === job.offset && (job.segmentId ?? segmentId) === segmentId);
+function isOfJob({ timestampMs, segmentId, offset }: TakenId, job: PartialOrigin): boolean {
+  if ((job.timestampMs ?? timestampMs) !== timestampMs) return false;
+  return offset === null || (offset === job.offset && (job.segmentId ?? segmentId) === segmentId);
 }

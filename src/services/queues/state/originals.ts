@@ -1,14 +1,14 @@
 /** Leads from a job that was dropped as a duplicate to its original, whose output it shares. It holds only jobs with output. Pure. */
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { digestOf, type MessageIds } from "./message-ids.ts";
-import type { StoredOriginal } from "./record-format.ts";
+import type { OriginalRow } from "./record.ts";
 
 /** Beyond this, the oldest tenth is forgotten. */
 export const ORIGINALS_MAX = 50_000;
 
 export class Originals {
   /** Oldest first. An original is under the digest of its id, and under the position of each of its duplicates. */
-  readonly #rows = new Map<string, StoredOriginal>();
+  readonly #rows = new Map<string, OriginalRow>();
   readonly #changed = new Set<string>();
 
   constructor(private readonly ids: MessageIds) {}
@@ -18,8 +18,7 @@ export class Originals {
   }
 
   of(duplicate: JobOrigin): JobOrigin | null {
-    const row = this.#rows.get(formatRef("", duplicate));
-    return row === undefined ? null : originOfRow(row);
+    return this.#rows.get(formatRef("", duplicate))?.original ?? null;
   }
 
   /** Whether both the duplicate and its original are known to have output. */
@@ -34,46 +33,46 @@ export class Originals {
   }
 
   noteOriginal(id: Uint8Array, { segmentId, offset, timestampMs }: JobOrigin): void {
-    this.#add([digestOf(id), segmentId, offset, timestampMs]);
+    this.#add({ kind: "id", digest: digestOf(id), original: { segmentId, offset, timestampMs } });
   }
 
   noteDuplicate(id: Uint8Array, duplicate: JobOrigin): void {
     const row = this.#rows.get(digestOf(id));
-    if (row !== undefined && this.#isCurrent(row)) this.share(duplicate, originOfRow(row));
+    if (row !== undefined && this.#isCurrent(row)) this.share(duplicate, row.original);
   }
 
   share(duplicate: JobOrigin, { segmentId, offset, timestampMs }: JobOrigin): void {
-    this.#add([formatRef("", duplicate), segmentId, offset, timestampMs]);
+    this.#add({ kind: "sharedOutput", duplicateRef: formatRef("", duplicate), original: { segmentId, offset, timestampMs } });
   }
 
-  put(row: StoredOriginal): void {
-    this.#rows.delete(row[0]);
-    this.#rows.set(row[0], row);
+  put(row: OriginalRow): void {
+    this.#rows.delete(keyOf(row));
+    this.#rows.set(keyOf(row), row);
     if (this.#rows.size > ORIGINALS_MAX) for (const key of this.#rows.keys().take(ORIGINALS_MAX / 10)) this.#delete(key);
   }
 
-  takeChanged(): StoredOriginal[] {
+  takeChanged(): OriginalRow[] {
     const rows = Array.from(this.#changed, (key) => this.#rows.get(key)).filter((row) => row !== undefined);
     this.#changed.clear();
     return rows;
   }
 
   /** Yields the rows for a snapshot, and forgets those of ids that have expired. */
-  *current(): Generator<StoredOriginal> {
+  *current(): Generator<OriginalRow> {
     for (const row of this.#rows.values()) {
       if (this.#isCurrent(row)) yield row;
-      else this.#delete(row[0]);
+      else this.#delete(keyOf(row));
     }
   }
 
-  /** A position begins with a hyphen, which no digest has. It outlives the id, because the original may still be waiting. */
-  #isCurrent([key, , , timestampMs]: StoredOriginal): boolean {
-    return key.startsWith("-") || this.ids.timesOf(key)?.timestampMs === timestampMs;
+  /** The row of an id lasts as long as its job has that id. That of a duplicate lasts longer, because the original may still be waiting. */
+  #isCurrent(row: OriginalRow): boolean {
+    return row.kind !== "id" || this.ids.timesOf(row.digest)?.timestampMs === row.original.timestampMs;
   }
 
-  #add(row: StoredOriginal): void {
+  #add(row: OriginalRow): void {
     this.put(row);
-    this.#changed.add(row[0]);
+    this.#changed.add(keyOf(row));
   }
 
   #delete(key: string): void {
@@ -82,6 +81,6 @@ export class Originals {
   }
 }
 
-function originOfRow([, segmentId, offset, timestampMs]: StoredOriginal): JobOrigin {
-  return { segmentId, offset, timestampMs };
+function keyOf(row: OriginalRow): string {
+  return row.kind === "id" ? row.digest : row.duplicateRef;
 }

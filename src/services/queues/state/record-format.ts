@@ -1,13 +1,33 @@
 /**
- * The records of a queue's hidden stream, as JSON. Each holds the new state of whatever changed, so applying one twice is harmless. A
- * snapshot is a series of such records that lists everything. Other records may come between them, and one that a crash has cut short
- * is harmless too.
+ * The stored form of a queue's records, whose meaning `record.ts` describes. Pure.
+ *
+ * A record is stored as JSON with the same members, but most rows are arrays, because a busy queue writes thousands each second. Some
+ * columns have come to hold two things, so that earlier releases could still read them. Only this file knows the columns: each kind of
+ * row has a `Codec`, which turns it into named fields and back.
  */
-
-import type { JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
-import { hasLimits, hasOwnHistoryMax, type QueueSettings } from "../../../wire/queue-settings.ts";
-import type { LastRun } from "../queue-service.ts";
-import type { Timing } from "../schedule-timing.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import { hasLimits, hasOwnHistoryMax } from "../../../wire/queue-settings.ts";
+import type {
+  BlockRow,
+  CursorRow,
+  DetailsRow,
+  EndsRow,
+  EntriesRow,
+  IdRow,
+  JobTraits,
+  MarkRow,
+  OriginalRow,
+  PurgeRow,
+  QueueConfig,
+  QueueRecord,
+  RangeRow,
+  ScheduleChange,
+  StoredSchedule,
+  TickBatch,
+  Totals,
+  UniqueHolder,
+  UniqueRow,
+} from "./record.ts";
 
 export const QUEUE_RECORD_VERSION = 4;
 
@@ -25,14 +45,14 @@ function needsVersion2({ config, totals, entries, schedules, marks, details, ori
   if (marks !== undefined || details !== undefined || originals !== undefined) return true;
   if (schedules !== undefined || totals?.rate !== undefined) return true;
   if (config !== undefined && (hasLimits(config.settings) || config.earlierDelays !== undefined)) return true;
-  return entries?.some(hasSlotKey) === true;
+  return entries?.some(({ slotKey }) => slotKey !== 0) === true;
 }
 
 function needsVersion3({ atMs, config, totals, entries, schedules, ids, attempts, ends, purged, uniques }: QueueRecord): boolean {
   if (atMs !== undefined || attempts !== undefined || ends !== undefined || purged !== undefined || uniques !== undefined) return true;
   if (config !== undefined && hasOwnHistoryMax(config.settings)) return true;
   if (totals?.batchPartitionCount !== undefined || schedules?.some(isThirdScheduleChange)) return true;
-  return entries?.some(hasSentTime) === true || ids?.some(hasPosition) === true;
+  return entries?.some(({ sentAtMs }) => sentAtMs !== null) === true || ids?.some(hasPosition) === true;
 }
 
 function isThirdScheduleChange(change: ScheduleChange): boolean {
@@ -41,225 +61,247 @@ function isThirdScheduleChange(change: ScheduleChange): boolean {
   return "ran" in change;
 }
 
-function hasSlotKey([, , , , , , , , , storedKey]: StoredEntries): boolean {
-  return storedKey < 0;
+function hasTraitsOfSteps({ traits }: EntriesRow): boolean {
+  return traits !== null && (traits.firstOrigin !== undefined || traits.wait !== undefined || traits.isWoken !== undefined);
 }
 
-function hasSentTime([, , , , , , , , , , , sentAtMs]: StoredEntries): boolean {
-  return sentAtMs !== undefined;
+function hasPosition(id: IdRow): boolean {
+  return "offset" in id && id.offset !== null;
 }
 
-function hasTraitsOfSteps(row: StoredEntries): boolean {
-  const [, , , , , , , , , , , , traits] = row;
-  return traits !== undefined && (traits.firstOrigin !== undefined || traits.wait !== undefined || traits.isWoken !== undefined);
+function hasCreationTime(id: IdRow): boolean {
+  return "createdAtMs" in id && id.createdAtMs !== null;
 }
 
-function hasPosition([, , segmentId]: StoredId): boolean {
-  return segmentId !== undefined;
+interface Codec<Named, Stored> {
+  encode(named: Named): Stored;
+  decode(stored: Stored): Named;
 }
 
-function hasCreationTime([, , , , createdAtMs]: StoredId): boolean {
-  return createdAtMs !== undefined;
+function listOf<Named, Stored>({ encode, decode }: Codec<Named, Stored>): Codec<readonly Named[], readonly Stored[]> {
+  return { encode: (rows) => rows.map(encode), decode: (rows) => rows.map(decode) };
 }
 
-/** The queue's delay when the stream's messages below `end` were sent. */
-export type EarlierDelay = readonly [streamId: number, end: number, delayMs: number];
+type MemberCodecs<Named> = { readonly [Member in keyof Named]?: Codec<NonNullable<Named[Member]>, unknown> };
 
-export interface QueueConfig {
-  readonly settings: QueueSettings;
-  readonly hasCreatedSource: boolean;
-  /** The stream that the queue created. Absent until just after that. */
-  readonly sourceId?: number;
-  /** Oldest first. Since version 2. */
-  readonly earlierDelays?: readonly EarlierDelay[];
-  readonly createdAtMs: number;
-  readonly updatedAtMs: number;
+/** Converts the members that have a codec, and copies the others. Members keep their order, and an absent one stays absent. */
+function objectOf<Named extends object>(memberCodecs: MemberCodecs<Named>): Codec<Named, object> {
+  const codecs = new Map(Object.entries(memberCodecs) as [string, Codec<unknown, unknown>][]);
+  const convert = (source: object, direction: "encode" | "decode"): object => {
+    const converted: Record<string, unknown> = { ...source };
+    for (const member in converted) {
+      const codec = codecs.get(member);
+      if (codec !== undefined && converted[member] !== undefined) converted[member] = codec[direction](converted[member]);
+    }
+    return converted;
+  };
+  return { encode: (named) => convert(named, "encode"), decode: (stored) => convert(stored, "decode") as Named };
 }
 
-export interface Totals {
-  /** Dead letters stored in the current stream since its last redrive or purge. */
-  readonly dead: number;
-  readonly lost: number;
-  /** The number of the latest batch of dead letters. */
-  readonly lastBatch: number;
-  /** The number of partitions that the latest batch is routed over. Since version 3. */
-  readonly batchPartitionCount?: number;
-  /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
-  readonly appended?: readonly [streamId: number, count: number];
-  /** The recent deliveries, if the queue has a rate limit. Since version 2. */
-  readonly rate?: readonly RateBucket[];
+/** Stores an object as an array of these fields, in this order. */
+function columns<Named extends object>(...fields: (keyof Named)[]): Codec<Named, readonly unknown[]> {
+  return {
+    encode: (named) => fields.map((field) => named[field]),
+    decode(stored) {
+      const named: Partial<Record<keyof Named, unknown>> = {};
+      for (const [index, field] of fields.entries()) named[field] = stored[index];
+      return named as Named;
+    },
+  };
 }
 
-export type RateBucket = [firstMs: number, lastMs: number, count: number];
+const CONFIG = objectOf<QueueConfig>({ earlierDelays: listOf(columns("streamId", "end", "delayMs")) });
 
-/** The message's bytes are in base64. */
-export interface StoredSchedule {
-  readonly name: string;
-  readonly timing: Timing;
-  readonly nextAtMs: number;
-  readonly lastAtMs: number | null;
-  readonly sizeBytes: number;
-  readonly key: string | null;
-  readonly headers: readonly (readonly [name: string, value: string | null])[];
-  readonly body: string | null;
-  /** Absent unless a token has set the schedule. Since version 3. */
-  readonly cost?: ScheduleCost;
-}
+const TOTALS = objectOf<Totals>({ appended: columns("streamId", "count"), rate: listOf(columns("firstMs", "lastMs", "count")) });
 
-/** What a schedule's ticks append, and the accounts of the tokens that they count against, nearest first. */
-export interface ScheduleCost {
-  readonly accounts: readonly string[];
-  readonly bytesPerSec: number;
-}
+const SCHEDULE_CHANGE = objectOf<ScheduleChange>({
+  put: objectOf<StoredSchedule>({ headers: listOf(columns("name", "value")) }),
+  batch: objectOf<TickBatch>({ ticks: listOf(columns("name", "atMs")) }),
+});
 
-/** The latest batch. It has no ticks once they are appended. */
-export interface TickBatch {
-  readonly epoch: number;
-  readonly ticks: readonly (readonly [name: string, atMs: number])[];
-  /** The number of partitions that it is routed over. Since version 3. */
-  readonly partitionCount?: number;
-}
+/** Only the cursor of a stream of dead letters has an end. */
+const CURSOR: Codec<CursorRow, [streamId: number, position: number, end: number | null]> = {
+  encode: (row) => [row.streamId, row.position, row.kind === "letters" ? row.end : null],
+  decode: ([streamId, position, end]) =>
+    end === null ? { streamId, kind: "source", position } : { streamId, kind: "letters", position, end },
+};
 
-/** Since version 2, and `ran` since version 3. */
-export type ScheduleChange =
-  | { readonly ran: { readonly name: string; readonly run: LastRun } }
-  | { readonly put: StoredSchedule }
-  | { readonly remove: string }
-  | { readonly advance: Pick<StoredSchedule, "name" | "nextAtMs" | "lastAtMs"> }
-  | { readonly batch: TickBatch };
+const TRAITS = objectOf<JobTraits>({ sentTo: columns("segmentId", "offset") });
 
-/** `end` is null for the source. For a stream of dead letters it is the tail at the last redrive or purge. */
-export type StoredCursor = readonly [streamId: number, cursor: number, end: number | null];
-
-export const STORED_WAITING = 0;
-export const STORED_LEASED = 1;
-export const STORED_DEAD = 2;
-
-/** What the queue must know about a job, and could otherwise learn only from its record or its steps. Most jobs have none of these. */
-export interface JobTraits {
-  readonly hasOutput?: true;
-  /** The name of this queue's schedule that has sent it. */
-  readonly schedule?: string;
-  /** Where a redriven job was sent. Its entry has the position of its dead letter. */
-  readonly sentTo?: readonly [segmentId: number, offset: number];
-  /** Where a job that a redrive has moved was first sent. This and the next two are since version 4. */
-  readonly firstOrigin?: JobOrigin | undefined;
-  /** One of the sleeps or waits that the job has started and not ended. */
-  readonly wait?: JobWait | undefined;
-  /** A signal has come during the latest lease, so a snooze of that lease does not wait. */
-  readonly isWoken?: true | undefined;
-}
+const ENTRY_KINDS = ["waiting", "leased", "dead"] as const;
+const ENTRY_KIND_CODES = { waiting: 0, leased: 1, dead: 2 } as const;
+const SUSPECT_TEXT = "the lease expired";
 
 /**
- * `count` consecutive messages in the same state. `Entry` explains the fields. `storedKey` is the `keyHash` or, since version 2, the
- * negative of the `slotKey`. A dead entry has its `batchNumber` in place of `dueAtMs`, and any other has an `error` only if it is a
- * suspect. `sentAtMs` and `traits` are since version 3.
+ * - `dueOrBatch` is the `batchNumber` of a dead entry, and the `dueAtMs` of any other.
+ * - `signedKey` is the `keyHash`, or the negative of the `slotKey`. No entry has both.
+ * - `text` is the `error` of a dead entry. Any other entry has a text only if it is a suspect.
+ * - `isSnoozed` has no column. A snooze sets `sinceMs` to `dueAtMs`, and nothing else does that after the first delivery.
  */
-export type StoredEntries = [
+type StoredEntries = [
   streamId: number,
   offset: number,
   count: number,
-  kind: typeof STORED_WAITING | typeof STORED_LEASED | typeof STORED_DEAD,
+  kindCode: 0 | 1 | 2,
   attempts: number,
   leaseId: number,
-  dueAtMs: number,
+  dueOrBatch: number,
   firstReceivedAtMs: number,
   sinceMs: number,
-  storedKey: number,
-  error: string | null,
+  signedKey: number,
+  text: string | null,
   sentAtMs?: number,
-  traits?: JobTraits,
+  traits?: object,
 ];
 
-export type StoredRange = [streamId: number, offset: number, count: number];
+const ENTRIES: Codec<EntriesRow, StoredEntries> = {
+  encode(row) {
+    const isDead = row.kind === "dead";
+    const suspectText = row.isSuspect ? SUSPECT_TEXT : null;
+    const stored: StoredEntries = [
+      row.streamId,
+      row.offset,
+      row.count,
+      ENTRY_KIND_CODES[row.kind],
+      row.attempts,
+      row.leaseId,
+      isDead ? row.batchNumber : row.dueAtMs,
+      row.firstReceivedAtMs,
+      row.sinceMs,
+      row.keyHash - row.slotKey,
+      isDead ? row.error : suspectText,
+    ];
+    if (row.sentAtMs === null) return stored;
+    stored.push(row.sentAtMs);
+    if (row.traits !== null) stored.push(TRAITS.encode(row.traits));
+    return stored;
+  },
+  decode([
+    streamId,
+    offset,
+    count,
+    kindCode,
+    attempts,
+    leaseId,
+    dueOrBatch,
+    firstReceivedAtMs,
+    sinceMs,
+    signedKey,
+    text,
+    sentAtMs,
+    traits,
+  ]) {
+    const kind = ENTRY_KINDS[kindCode];
+    const isDead = kind === "dead";
+    return {
+      streamId,
+      offset,
+      count,
+      kind,
+      attempts,
+      leaseId,
+      dueAtMs: isDead ? 0 : dueOrBatch,
+      batchNumber: isDead ? dueOrBatch : 0,
+      firstReceivedAtMs,
+      sinceMs,
+      keyHash: Math.max(0, signedKey),
+      slotKey: Math.max(0, -signedKey),
+      error: isDead ? text : null,
+      isSuspect: !isDead && text !== null,
+      isSnoozed: kind === "waiting" && leaseId !== 0 && sinceMs === dueOrBatch,
+      sentAtMs: sentAtMs ?? null,
+      traits: traits === undefined ? null : TRAITS.decode(traits),
+    };
+  },
+};
 
-/** A mask of 0 removes the block. */
-export type StoredBlock = readonly [streamId: number, base: number, mask: number, dueAtMs: number];
+/** Written out instead of with `columns`, because every job passes through here. */
+const RANGE: Codec<RangeRow, [streamId: number, offset: number, count: number]> = {
+  encode: ({ streamId, offset, count }) => [streamId, offset, count],
+  decode: ([streamId, offset, count]) => ({ streamId, offset, count }),
+};
 
-/** An id with the timestamp 0 matches no message, so that removes it. The position of its job is since version 3, and `createdAtMs` since 4. */
-export type StoredId = readonly [digest: string, timestampMs: number, segmentId?: number, offset?: number, createdAtMs?: number];
+/** A freed id is stored with this timestamp, which is outside every window of deduplication. */
+const FREED_ID_MS = 0;
+
+const ID: Codec<IdRow, [digest: string, timestampMs: number, segmentId?: number, offset?: number, createdAtMs?: number]> = {
+  encode(row) {
+    if ("isFreed" in row) return [row.digest, FREED_ID_MS];
+    const { digest, timestampMs, segmentId, offset, createdAtMs } = row;
+    if (segmentId === null || offset === null) return [digest, timestampMs];
+    return createdAtMs === null ? [digest, timestampMs, segmentId, offset] : [digest, timestampMs, segmentId, offset, createdAtMs];
+  },
+  decode([digest, timestampMs, segmentId = null, offset = null, createdAtMs = null]) {
+    return timestampMs === FREED_ID_MS ? { digest, isFreed: true } : { digest, timestampMs, segmentId, offset, createdAtMs };
+  },
+};
+
+const DETAILS: Codec<DetailsRow, [error: string | null, attemptsMax: number | null, entries: [streamId: number, offset: number][]]> = {
+  encode: ({ error, attemptsMax, entries }) => [error, attemptsMax, entries.map(({ streamId, offset }) => [streamId, offset])],
+  decode: ([error, attemptsMax, entries]) => ({ error, attemptsMax, entries: entries.map(([streamId, offset]) => ({ streamId, offset })) }),
+};
 
 /**
- * The latest job that has held a unique name. `leasedAtMs` is the time of its first delivery, or 0 if it has had none. A row with only
- * the digest removes the name.
+ * The start of the key tells the kind. A digest has no hyphen, a reference with an empty prefix begins with one, and a link has a second
+ * hyphen in front of that. Releases up to 0.6.0 keep the row of a link, and never look it up.
  */
-export type StoredUnique = readonly [digest: string, holder?: UniqueHolder];
+const ORIGINAL: Codec<OriginalRow, [key: string, segmentId: number, offset: number, timestampMs: number]> = {
+  encode(row) {
+    const { segmentId, offset, timestampMs } = row.original;
+    if (row.kind === "id") return [row.digest, segmentId, offset, timestampMs];
+    return [row.kind === "link" ? `-${row.duplicateRef}` : row.duplicateRef, segmentId, offset, timestampMs];
+  },
+  decode([key, segmentId, offset, timestampMs]) {
+    const original = { segmentId, offset, timestampMs };
+    if (key.startsWith("--")) return { kind: "link", duplicateRef: key.slice(1), original };
+    if (key.startsWith("-")) return { kind: "sharedOutput", duplicateRef: key, original };
+    return { kind: "id", digest: key, original };
+  },
+};
 
-export interface UniqueHolder extends JobOrigin {
-  readonly streamId: number;
-  readonly hasOutput: boolean;
-  readonly leasedAtMs: number;
-}
-
-/**
- * `count` consecutive jobs that were sent together, and ended together in the same way. The queue numbers the ends, and `number` is that
- * of the first. A row replaces an earlier one of the same number, and a count of 0 removes that. `owesEvent` is 1 if the jobs have output,
- * and the queue knew of no result.
- */
-export type StoredEnds = readonly [
+type StoredEnds = [
   number: number,
   segmentId: number,
   offset: number,
   count: number,
   timestampMs: number,
-  outcome: Exclude<JobOutcome, "purged">,
+  outcome: EndsRow["outcome"],
   endedAtMs: number,
   attempts: number,
   owesEvent: 0 | 1,
   duplicateOf?: JobOrigin,
 ];
 
-/** `count` consecutive offsets that a purge has discarded. None of their jobs was sent before `sentFromMs`. Numbered like `StoredEnds`. */
-export type StoredPurge = readonly [
-  number: number,
-  segmentId: number,
-  offset: number,
-  count: number,
-  sentFromMs: number,
-  endedAtMs: number,
-];
+const ENDS: Codec<EndsRow, StoredEnds> = {
+  encode({ number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf }) {
+    const stored: StoredEnds = [number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent ? 1 : 0];
+    if (duplicateOf !== null) stored.push(duplicateOf);
+    return stored;
+  },
+  decode([number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf = null]) {
+    return { number, segmentId, offset, count, timestampMs, outcome, endedAtMs, attempts, owesEvent: owesEvent === 1, duplicateOf };
+  },
+};
 
-/** Running totals. */
-export interface AttemptCounts {
-  readonly succeeded: number;
-  readonly failed: number;
-}
+const UNIQUE: Codec<UniqueRow, [digest: string, holder?: UniqueHolder]> = {
+  encode: ({ digest, holder }) => (holder === null ? [digest] : [digest, holder]),
+  decode: ([digest, holder = null]) => ({ digest, holder }),
+};
 
-/**
- * Where a job with an id and output was sent. The key is the id's digest, or a duplicate's reference without its prefix. With one more
- * hyphen in front of that, the row is one of `DuplicateLinks`, and says nothing about output.
- */
-export type StoredOriginal = readonly [key: string, segmentId: number, offset: number, timestampMs: number];
-
-/** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */
-export type Mark = "skip" | "now";
-
-/** Null removes the mark. */
-export type StoredMark = readonly [streamId: number, offset: number, mark: Mark | null];
-
-export type StoredDetails = readonly [error: string | null, attemptsMax: number | null, entries: [streamId: number, offset: number][]];
-
-/** The members are applied in this order. */
-export interface QueueRecord {
-  /** The cluster's time when a record with entries was written, which shows a later step back of that clock. Since version 3. */
-  readonly atMs?: number;
-  readonly config?: QueueConfig;
-  readonly totals?: Totals;
-  readonly schedules?: readonly ScheduleChange[];
-  readonly cursors?: readonly StoredCursor[];
-  /** Streams that no longer exist. */
-  readonly dropped?: readonly number[];
-  readonly entries?: readonly StoredEntries[];
-  readonly settled?: readonly StoredRange[];
-  readonly blocks?: readonly StoredBlock[];
-  readonly ids?: readonly StoredId[];
-  /** These three are since version 2. */
-  readonly marks?: readonly StoredMark[];
-  readonly details?: readonly StoredDetails[];
-  readonly originals?: readonly StoredOriginal[];
-  /** These four are since version 3. */
-  readonly attempts?: AttemptCounts;
-  readonly ends?: readonly StoredEnds[];
-  readonly purged?: readonly StoredPurge[];
-  readonly uniques?: readonly StoredUnique[];
-}
+/** Converts between a record and the object that is stored as JSON. */
+export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
+  config: CONFIG,
+  totals: TOTALS,
+  schedules: listOf(SCHEDULE_CHANGE),
+  cursors: listOf(CURSOR),
+  entries: listOf(ENTRIES),
+  settled: listOf(RANGE),
+  blocks: listOf(columns<BlockRow>("streamId", "base", "mask", "dueAtMs")),
+  ids: listOf(ID),
+  marks: listOf(columns<MarkRow>("streamId", "offset", "mark")),
+  details: listOf(DETAILS),
+  originals: listOf(ORIGINAL),
+  ends: listOf(ENDS),
+  purged: listOf(columns<PurgeRow>("number", "segmentId", "offset", "count", "sentFromMs", "endedAtMs")),
+  uniques: listOf(UNIQUE),
+});

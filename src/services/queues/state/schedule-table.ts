@@ -1,6 +1,6 @@
 /** The stored part of a queue's schedules. Pure. */
 import type { LastRun } from "../queue-service.ts";
-import type { ScheduleChange, StoredSchedule, TickBatch } from "./record-format.ts";
+import type { ScheduleChange, StoredSchedule, TickBatch } from "./record.ts";
 
 const SNAPSHOT_ROWS = 50;
 

@@ -10,10 +10,10 @@ import { assert } from "../../../lib/assert.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { ADDED_DEFAULTS } from "../../../wire/queue-settings.ts";
 import type { Removal } from "../output-streams.ts";
-import { type Cursor, fromStoredCursor, toStoredCursor } from "./cursors.ts";
-import { countOf, DelayedBlocks, offsetsOf, storedBlock } from "./delayed-blocks.ts";
+import type { Cursor } from "./cursors.ts";
+import { countOf, DelayedBlocks, offsetsOf } from "./delayed-blocks.ts";
 import { Details } from "./details.ts";
-import { DuplicateLinks, isDuplicateLink, type Whereabouts } from "./duplicate-links.ts";
+import { DuplicateLinks, type Whereabouts } from "./duplicate-links.ts";
 import { EntryTable, type Position } from "./entries.ts";
 import { fromEntryRow, type LoadedEntry, toEntryRows, toRanges } from "./entry-rows.ts";
 import { History } from "./history.ts";
@@ -21,7 +21,7 @@ import { inOrderOfTaking } from "./load-order.ts";
 import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
 import { Originals } from "./originals.ts";
-import type { AttemptCounts, QueueConfig, QueueRecord, StoredCursor, StoredDetails, StoredEntries, Totals } from "./record-format.ts";
+import type { AttemptCounts, CursorRow, DetailsRow, EntriesRow, QueueConfig, QueueRecord, Totals } from "./record.ts";
 import { ScheduleTable } from "./schedule-table.ts";
 import { StepEnds } from "./step-ends.ts";
 import { UniqueNames } from "./unique-names.ts";
@@ -89,8 +89,8 @@ export class QueueState {
   #totals: Totals = { dead: 0, lost: 0, lastBatch: 0 };
   #pending: Pick<QueueRecord, "config" | "totals"> = {};
   /** The stored entries by stream and offset, until `finishLoad`. */
-  readonly #loaded = new Map<number, Map<number, StoredEntries>>();
-  readonly #loadedDetails = new Map<string, StoredDetails>();
+  readonly #loaded = new Map<number, Map<number, EntriesRow>>();
+  readonly #loadedDetails = new Map<string, DetailsRow>();
 
   constructor(
     readonly lookups: StreamLookups,
@@ -251,7 +251,7 @@ export class QueueState {
     return { ready, leased: counts.leased, delayed, oldestAgeMs: nowMs - oldestMs };
   }
 
-  /** Returns a record with everything that has changed since the last call, or null if nothing has. */
+  /** Returns a record with everything that has changed since the last call, or null if nothing has. Its rows are not copies, so write it at once. */
   takeChange(nowMs: number): QueueRecord | null {
     const record: { -readonly [Member in keyof QueueRecord]: QueueRecord[Member] } = this.#pending;
     const put = <Member extends keyof QueueRecord>(member: Member, rows: Required<QueueRecord>[Member] & readonly unknown[]): void => {
@@ -261,7 +261,7 @@ export class QueueState {
     if (this.#movedCursors.size > 0) {
       const moved = [...this.#movedCursors];
       const dropped = moved.filter((streamId) => !this.#cursors.has(streamId));
-      put("cursors", this.#storedCursors(moved));
+      put("cursors", this.#cursorRows(moved));
       put("dropped", dropped);
       this.#movedCursors.clear();
     }
@@ -297,7 +297,7 @@ export class QueueState {
     yield {
       config: this.config,
       totals: this.#totals,
-      cursors: this.#storedCursors([...this.#cursors.keys()]),
+      cursors: this.#cursorRows([...this.#cursors.keys()]),
       ...(hasAttempts && { attempts: { ...this.#attempts } }),
       ...(purged.length > 0 && { purged }),
     };
@@ -310,7 +310,7 @@ export class QueueState {
       };
     }
     for (const marks of chunksOf(this.marks.all())) yield { marks };
-    for (const blocks of chunksOf(this.blocks.all().map(storedBlock))) yield { blocks };
+    for (const blocks of chunksOf(this.blocks.all())) yield { blocks };
     for (const ids of chunksOf(this.ids.snapshot())) yield { ids };
     if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
     for (const originals of chunksOf(this.duplicateLinks.current())) yield { originals };
@@ -319,10 +319,10 @@ export class QueueState {
     for (const schedules of this.schedules.snapshot()) yield { schedules };
   }
 
-  #storedCursors(streamIds: readonly number[]): StoredCursor[] {
+  #cursorRows(streamIds: readonly number[]): CursorRow[] {
     return streamIds.flatMap((streamId) => {
       const cursor = this.#cursors.get(streamId);
-      return cursor === undefined ? [] : [toStoredCursor(streamId, cursor)];
+      return cursor === undefined ? [] : [{ streamId, ...cursor }];
     });
   }
 
@@ -332,26 +332,28 @@ export class QueueState {
     this.#config = record.config ?? this.#config;
     for (const change of record.schedules ?? []) this.schedules.apply(change);
     this.#totals = record.totals ?? this.#totals;
-    for (const row of record.cursors ?? []) this.#cursors.set(row[0], fromStoredCursor(row));
+    for (const { streamId, ...cursor } of record.cursors ?? []) this.#cursors.set(streamId, cursor);
     for (const streamId of record.dropped ?? []) this.#cursors.delete(streamId);
     for (const row of record.entries ?? []) {
-      const [streamId, offset, count] = row;
-      const rows = this.#loaded.get(streamId) ?? new Map<number, StoredEntries>();
+      const { streamId, offset, count } = row;
+      const rows = this.#loaded.get(streamId) ?? new Map<number, EntriesRow>();
       this.#loaded.set(streamId, rows);
       for (let at = 0; at < count; at++) rows.set(offset + at, row);
     }
-    for (const [streamId, offset, count] of record.settled ?? []) {
+    for (const { streamId, offset, count } of record.settled ?? []) {
       for (let at = 0; at < count; at++) this.#loaded.get(streamId)?.delete(offset + at);
       for (let at = 0; at < count && this.#loadedDetails.size > 0; at++) this.#loadedDetails.delete(`${streamId}-${offset + at}`);
     }
     for (const block of record.blocks ?? []) this.blocks.put(block);
     for (const id of record.ids ?? []) this.ids.put(id);
     for (const row of record.originals ?? []) {
-      if (isDuplicateLink(row)) this.duplicateLinks.put(row);
+      if (row.kind === "link") this.duplicateLinks.put(row);
       else this.originals.put(row);
     }
     for (const mark of record.marks ?? []) this.marks.put(mark);
-    for (const row of record.details ?? []) for (const position of row[2]) this.#loadedDetails.set(position.join("-"), row);
+    for (const row of record.details ?? []) {
+      for (const { streamId, offset } of row.entries) this.#loadedDetails.set(`${streamId}-${offset}`, row);
+    }
     Object.assign(this.#attempts, record.attempts);
     this.history.apply(record);
     for (const row of record.uniques ?? []) this.uniques.put(row);
@@ -366,7 +368,7 @@ export class QueueState {
       for (const [offset, row] of [...rows].sort(([left], [right]) => left - right)) {
         const loaded = fromEntryRow(row, offset);
         const details = this.#loadedDetails.size === 0 ? undefined : this.#loadedDetails.get(`${streamId}-${offset}`);
-        if (details !== undefined) this.details.set(loaded.entry, details[0], details[1]);
+        if (details !== undefined) this.details.set(loaded.entry, details.error, details.attemptsMax);
         (this.isSource(streamId) ? fromSource : redriven).push(loaded);
       }
     }

@@ -6,7 +6,7 @@
  */
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { digestOf } from "./message-ids.ts";
-import type { StoredUnique, UniqueHolder } from "./record-format.ts";
+import type { UniqueHolder, UniqueRow } from "./record.ts";
 
 /** The times of a record and of a lease may come from two nodes. Within this margin both jobs run, because dropping one could lose a run. */
 const DOUBT_MS = 1000;
@@ -66,7 +66,7 @@ export class UniqueNames {
 
   forget(isForgotten: (holder: UniqueHolder) => boolean): void {
     for (const holders of [this.#undelivered, this.#delivered]) {
-      for (const [digest, holder] of holders) if (isForgotten(holder)) this.#change(digest, undefined);
+      for (const [digest, holder] of holders) if (isForgotten(holder)) this.#change(digest, null);
     }
   }
 
@@ -78,37 +78,37 @@ export class UniqueNames {
     }
   }
 
-  put([digest, holder]: StoredUnique): void {
+  put({ digest, holder }: UniqueRow): void {
     this.#undelivered.delete(digest);
     this.#delivered.delete(digest);
-    if (holder === undefined) return;
+    if (holder === null) return;
     (holder.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, holder);
     if (this.#undelivered.size + this.#delivered.size <= this.namesMax) return;
     const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
     for (const oldest of larger.keys().take(EVICTED_NAMES)) larger.delete(oldest);
   }
 
-  takeChanged(): StoredUnique[] {
+  takeChanged(): UniqueRow[] {
     if (this.#changed.size === 0) return [];
-    const rows = Array.from(this.#changed, (digest): StoredUnique => {
-      const holder = this.#undelivered.get(digest) ?? this.#delivered.get(digest);
-      return holder === undefined ? [digest] : [digest, holder];
+    const rows = Array.from(this.#changed, (digest): UniqueRow => {
+      const holder = this.#undelivered.get(digest) ?? this.#delivered.get(digest) ?? null;
+      return { digest, holder };
     });
     this.#changed.clear();
     return rows;
   }
 
   /** Yields the rows for a snapshot, and forgets the holders that have left the queue without a delivery. */
-  *current(): Generator<StoredUnique> {
+  *current(): Generator<UniqueRow> {
     for (const [digest, holder] of this.#undelivered) {
-      if (this.isWaiting(holder)) yield [digest, holder];
+      if (this.isWaiting(holder)) yield { digest, holder };
       else this.#undelivered.delete(digest);
     }
-    yield* this.#delivered;
+    for (const [digest, holder] of this.#delivered) yield { digest, holder };
   }
 
-  #change(digest: string, holder: UniqueHolder | undefined): void {
-    this.put(holder === undefined ? [digest] : [digest, holder]);
+  #change(digest: string, holder: UniqueHolder | null): void {
+    this.put({ digest, holder });
     this.#changed.add(digest);
   }
 }

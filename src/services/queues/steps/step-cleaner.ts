@@ -138,7 +138,7 @@ export class StepCleaner {
     const { state, view, ledger } = this.context;
     const current = streamsOf(view, state.config.settings.deadLetters).map(({ streamId }) => streamId);
     const known = [...state.cursors].filter(([, { kind }]) => kind === "letters").map(([streamId]) => streamId);
-    const [lastAppendedTo = 0] = state.totals.appended ?? [];
+    const lastAppendedTo = state.totals.appended?.streamId ?? 0;
     return [...current, ...known, lastAppendedTo].map((id) => `${id} ${ledger.firstOffset(id)} ${state.marks.of(id)?.size ?? 0}`).join();
   }
 

@@ -17,7 +17,7 @@ import { advance, unknownReceipt } from "../endings/settlement.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job, NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
 import { parseReceipt, type Receipt } from "../receipt.ts";
-import { type Entry, isSnoozed } from "../state/entries.ts";
+import type { Entry } from "../state/entries.ts";
 import { formatStep, formatStepWithoutMarks, isSameValue } from "./step-format.ts";
 import type { StepOwner, StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
@@ -123,7 +123,7 @@ export class Steps {
     // The job may run and reach its next wait before the turn begins. It then has another lease id, and that wait must stay open.
     const { leaseId } = entry;
     await this.streams.inTurn(name, async () => {
-      while (isSnoozed(entry) && entry.leaseId === leaseId) {
+      while (entry.isSnoozed && entry.leaseId === leaseId) {
         const { next: tail, waits } = await this.streams.outlineOf(name);
         const ends = waits.open.map((wait): NewStep => ({ type: "elapsed", name: wait.name, value: null, ms: null }));
         if (ends.length > 0 && !(await this.streams.append(name, ends, tail))) continue;

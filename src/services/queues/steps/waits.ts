@@ -1,6 +1,6 @@
 /** The sleeps and waits of one job, as its records show them, and what they mean for its entry. Pure. */
 import type { JobWait } from "../../../wire/jobs.ts";
-import { type Entry, isSnoozed } from "../state/entries.ts";
+import type { Entry } from "../state/entries.ts";
 import type { QueueState } from "../state/state.ts";
 import type { StoredStep } from "./step-format.ts";
 
@@ -57,7 +57,7 @@ export function noteWaits({ entries }: QueueState, entry: Entry, { open }: Waits
  */
 export function wake({ entries }: QueueState, entry: Entry, nowMs: number): void {
   if (entry.state === "leased") entries.changeTraits(entry, { isWoken: true });
-  else if (isSnoozed(entry)) entries.endDelay(entry, nowMs);
+  else if (entry.isSnoozed) entries.endDelay(entry, nowMs);
 }
 
 /**

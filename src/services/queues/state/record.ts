@@ -1,0 +1,256 @@
+/**
+ * What the records of a queue's hidden stream say. `record-format.ts` converts them to and from their stored form, so a change of these
+ * types is a change of that format.
+ *
+ * Each record holds the new state of whatever changed, so applying one twice is harmless. A snapshot is a series of such records that lists
+ * everything. Other records may come between them, and a snapshot that a crash has cut short is harmless too.
+ */
+
+import type { JobOrigin, JobOutcome, JobWait } from "../../../wire/jobs.ts";
+import type { QueueSettings } from "../../../wire/queue-settings.ts";
+import type { LastRun } from "../queue-service.ts";
+import type { Timing } from "../schedule-timing.ts";
+import type { Cursor } from "./cursors.ts";
+
+/** The queue's delay when the stream's messages below `end` were sent. */
+export interface EarlierDelay {
+  readonly streamId: number;
+  readonly end: number;
+  readonly delayMs: number;
+}
+
+export interface QueueConfig {
+  readonly settings: QueueSettings;
+  readonly hasCreatedSource: boolean;
+  /** The stream that the queue created. Absent until just after that. */
+  readonly sourceId?: number;
+  /** Oldest first. Since version 2. */
+  readonly earlierDelays?: readonly EarlierDelay[];
+  readonly createdAtMs: number;
+  readonly updatedAtMs: number;
+}
+
+export interface Totals {
+  /** Dead letters stored in the current stream since its last redrive or purge. */
+  readonly dead: number;
+  readonly lost: number;
+  /** The number of the latest batch of dead letters. */
+  readonly lastBatch: number;
+  /** The number of partitions that the latest batch is routed over. Since version 3. */
+  readonly batchPartitionCount?: number;
+  /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
+  readonly appended?: { readonly streamId: number; readonly count: number };
+  /** The recent deliveries, if the queue has a rate limit. Since version 2. */
+  readonly rate?: readonly RateBucket[];
+}
+
+/** `count` deliveries, of which the first was at `firstMs` and the last at `lastMs`. */
+export interface RateBucket {
+  readonly firstMs: number;
+  lastMs: number;
+  count: number;
+}
+
+/** The message's bytes are in base64. */
+export interface StoredSchedule {
+  readonly name: string;
+  readonly timing: Timing;
+  readonly nextAtMs: number;
+  readonly lastAtMs: number | null;
+  readonly sizeBytes: number;
+  readonly key: string | null;
+  readonly headers: readonly { readonly name: string; readonly value: string | null }[];
+  readonly body: string | null;
+  /** Absent unless a token has set the schedule. Since version 3. */
+  readonly cost?: ScheduleCost;
+}
+
+/** What a schedule's ticks append, and the accounts of the tokens that they count against, nearest first. */
+export interface ScheduleCost {
+  readonly accounts: readonly string[];
+  readonly bytesPerSec: number;
+}
+
+/** The latest batch. It has no ticks once they are appended. */
+export interface TickBatch {
+  readonly epoch: number;
+  readonly ticks: readonly { readonly name: string; readonly atMs: number }[];
+  /** The number of partitions that it is routed over. Since version 3. */
+  readonly partitionCount?: number;
+}
+
+/** Since version 2, and `ran` since version 3. */
+export type ScheduleChange =
+  | { readonly ran: { readonly name: string; readonly run: LastRun } }
+  | { readonly put: StoredSchedule }
+  | { readonly remove: string }
+  | { readonly advance: Pick<StoredSchedule, "name" | "nextAtMs" | "lastAtMs"> }
+  | { readonly batch: TickBatch };
+
+export type CursorRow = Cursor & { readonly streamId: number };
+
+/** What the queue must know about a job, and could otherwise learn only from its record or its steps. Most jobs have none of these. */
+export interface JobTraits {
+  readonly hasOutput?: true;
+  /** The name of this queue's schedule that has sent it. */
+  readonly schedule?: string;
+  /** Where a redriven job was sent. Its entry has the position of its dead letter. */
+  readonly sentTo?: Pick<JobOrigin, "segmentId" | "offset">;
+  /** Where a job that a redrive has moved was first sent. This and the next two are since version 4. */
+  readonly firstOrigin?: JobOrigin | undefined;
+  /** One of the sleeps or waits that the job has started and not ended. */
+  readonly wait?: JobWait | undefined;
+  /** A signal has come during the latest lease, so a snooze of that lease does not wait. */
+  readonly isWoken?: true | undefined;
+}
+
+/** `count` consecutive records of a stream, from `offset` on. */
+export interface RangeRow {
+  readonly streamId: number;
+  readonly offset: number;
+  count: number;
+}
+
+/** Consecutive entries in the same state. `Entry` explains the fields. */
+export interface EntriesRow extends RangeRow {
+  readonly kind: "waiting" | "leased" | "dead";
+  readonly attempts: number;
+  readonly leaseId: number;
+  readonly dueAtMs: number;
+  readonly batchNumber: number;
+  readonly firstReceivedAtMs: number;
+  readonly sinceMs: number;
+  readonly keyHash: number;
+  /** Since version 2. */
+  readonly slotKey: number;
+  readonly error: string | null;
+  readonly isSuspect: boolean;
+  readonly isSnoozed: boolean;
+  /** This and `traits` are null before version 3. */
+  readonly sentAtMs: number | null;
+  readonly traits: JobTraits | null;
+}
+
+/** `Block` explains the fields. A block whose mask has no bit set has no messages left, and is removed. */
+export interface BlockRow {
+  readonly streamId: number;
+  readonly base: number;
+  readonly mask: number;
+  readonly dueAtMs: number;
+}
+
+/** The digest of a message's id, and the job that has taken that id. */
+export interface TakenId {
+  readonly digest: string;
+  readonly timestampMs: number;
+  /** This and `offset` are null before version 3. */
+  readonly segmentId: number | null;
+  readonly offset: number | null;
+  /** Null unless the job's record says when it was created. Since version 4. */
+  readonly createdAtMs: number | null;
+}
+
+export type IdRow = TakenId | { readonly digest: string; readonly isFreed: true };
+
+/** The digest of a unique name, and the latest job that has held it. The holder is null if the name has been freed. */
+export interface UniqueRow {
+  readonly digest: string;
+  readonly holder: UniqueHolder | null;
+}
+
+export interface UniqueHolder extends JobOrigin {
+  readonly streamId: number;
+  readonly hasOutput: boolean;
+  /** The time of the job's first delivery, or 0 if it has had none. */
+  readonly leasedAtMs: number;
+}
+
+/** `count` consecutive jobs of a segment that ended together. A row replaces an earlier one of the same number, and may be empty. */
+export interface HistoryRow {
+  readonly number: number;
+  readonly segmentId: number;
+  readonly offset: number;
+  count: number;
+  readonly endedAtMs: number;
+}
+
+/** Jobs that were sent together, and ended in the same way. The queue numbers each end, and `number` is that of the row's first job. */
+export interface EndsRow extends HistoryRow {
+  readonly timestampMs: number;
+  readonly outcome: Exclude<JobOutcome, "purged">;
+  readonly attempts: number;
+  /** The jobs have output, and the queue knew of no result. So their output streams need the event `removed`. */
+  readonly owesEvent: boolean;
+  readonly duplicateOf: JobOrigin | null;
+}
+
+/** Offsets that a purge has discarded. These rows have a sequence of numbers of their own. */
+export interface PurgeRow extends HistoryRow {
+  /** None of the jobs was sent before this time. */
+  readonly sentFromMs: number;
+}
+
+/** Running totals. */
+export interface AttemptCounts {
+  readonly succeeded: number;
+  readonly failed: number;
+}
+
+/** The job that has taken the id with this digest has output. */
+export interface OutputOfId {
+  readonly kind: "id";
+  readonly digest: string;
+  readonly original: JobOrigin;
+}
+
+/** Names the job that a duplicate repeats. `sharedOutput` adds that both jobs have output, whereas `link` says nothing about output. */
+export interface OriginalOfDuplicate {
+  readonly kind: "sharedOutput" | "link";
+  /** The duplicate's reference, with an empty prefix. */
+  readonly duplicateRef: string;
+  readonly original: JobOrigin;
+}
+
+export type OriginalRow = OutputOfId | OriginalOfDuplicate;
+
+/** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */
+export type Mark = "skip" | "now";
+
+export interface MarkRow {
+  readonly streamId: number;
+  readonly offset: number;
+  /** Null if the record no longer has a mark. */
+  readonly mark: Mark | null;
+}
+
+/** The last error and the limit of attempts that these entries have in common. */
+export interface DetailsRow {
+  readonly error: string | null;
+  readonly attemptsMax: number | null;
+  readonly entries: readonly { readonly streamId: number; readonly offset: number }[];
+}
+
+/** The members are applied in this order. */
+export interface QueueRecord {
+  /** The cluster's time when a record with entries was written, which shows a later step back of that clock. Since version 3. */
+  readonly atMs?: number;
+  readonly config?: QueueConfig;
+  readonly totals?: Totals;
+  readonly schedules?: readonly ScheduleChange[];
+  readonly cursors?: readonly CursorRow[];
+  /** Streams that no longer exist. */
+  readonly dropped?: readonly number[];
+  readonly entries?: readonly EntriesRow[];
+  readonly settled?: readonly RangeRow[];
+  readonly blocks?: readonly BlockRow[];
+  readonly ids?: readonly IdRow[];
+  /** These three are since version 2. */
+  readonly marks?: readonly MarkRow[];
+  readonly details?: readonly DetailsRow[];
+  readonly originals?: readonly OriginalRow[];
+  /** These four are since version 3. */
+  readonly attempts?: AttemptCounts;
+  readonly ends?: readonly EndsRow[];
+  readonly purged?: readonly PurgeRow[];
+  readonly uniques?: readonly UniqueRow[];
+}
