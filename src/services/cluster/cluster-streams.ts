@@ -72,7 +72,7 @@ export interface SentStamp extends Producer {
 }
 
 /** Sends one request in each epoch. */
-interface Producer {
+export interface Producer {
   readonly id: string;
   readonly epoch: number;
   /**

@@ -59,6 +59,7 @@ import type { RecordVersions } from "./record-versions.ts";
 import type { ScheduleLimits } from "./schedule-limits.ts";
 import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
+import { TickAppender } from "./tick-appender.ts";
 import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source, and the other periodic work. */
@@ -86,6 +87,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   private readonly state: QueueState;
   readonly #context: QueueContext;
   readonly #versions: RecordVersions;
+  readonly #ticks: TickAppender;
   readonly #intake: Intake;
   readonly #limiter: Limiter;
   readonly #receivers: Receivers;
@@ -132,7 +134,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       inBackground: (work) => void work.catch((error: unknown) => this.#noteFailure(error)),
     };
     this.#versions = versions;
-    this.scheduler = new Scheduler(this.#context, metadata, versions, deps.scheduleLimits);
+    this.scheduler = new Scheduler(this.#context, metadata, deps.scheduleLimits);
+    this.#ticks = new TickAppender(this.#context, () => versions.enable(), deps.scheduleLimits);
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
@@ -300,7 +303,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#receivers.distribute();
     this.#deadLetters.appender.start();
     this.outputs.passOnNotices();
-    const tickDueAtMs = this.deps.isOpenedBackup === true ? Number.POSITIVE_INFINITY : this.scheduler.poll(nowMs);
+    const tickDueAtMs = this.deps.isOpenedBackup === true ? Number.POSITIVE_INFINITY : this.#ticks.poll();
     let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
     if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
     if (this.#receivers.size > 0 && !this.#limiter.isReached) {
@@ -384,7 +387,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   get #stall(): string | null {
-    return this.#intake.stall ?? this.#deadLetters.appender.failure ?? this.scheduler.failure;
+    return this.#intake.stall ?? this.#deadLetters.appender.failure ?? this.#ticks.failure;
   }
 
   /** Runs a request that awaits nothing. */

@@ -1,58 +1,43 @@
 /**
- * Appends the ticks of a queue's schedules to its source.
+ * Sets, removes and lists a queue's schedules. `tick-appender.ts` sends their jobs.
  *
  * Invariants:
- * - Each tick is appended once. A batch of ticks is stored together with their schedules' next times and the source's number of
- *   partitions, and then appended by an idempotent producer whose epoch is the batch's number. A new coordinator repeats the batch over the
- *   same partitions, and they recognize the repeat.
  * - The view marks a queue before it has a schedule, so that some node loads it without a request.
  * - A change that raises what a token's schedules append stays within that token's limit (`schedule-limits.ts`).
  */
 
 import { RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
-import { sleep } from "../../../lib/clock.ts";
-import { invalidBody, isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { invalidBody, PicoError, unavailable } from "../../../lib/errors.ts";
 import { KIB, MIB } from "../../../lib/units.ts";
 import { hasFeature, supports } from "../../../metadata/commands/features.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { toRejection } from "../../../wire/error-table.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import type { Payer } from "../../auth/account.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { hasSchedules } from "../directory.ts";
-import { textHeader, tickIdOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Schedule, ScheduleInput } from "../queue-service.ts";
-import { latestTick, tickAfter, ticksPerSecond } from "../schedule-timing.ts";
-import type { ScheduleCost, StoredSchedule, TickBatch } from "../state/record.ts";
-import type { RecordVersions } from "./record-versions.ts";
+import { tickAfter, ticksPerSecond } from "../schedule-timing.ts";
+import type { ScheduleCost, StoredSchedule } from "../state/record.ts";
+import { type Definition, isSameDefinition, toDefinition, toSchedule, toTickRecord } from "./schedule-definition.ts";
 import { checkRoom, findRaised, type Rates, type ScheduleLimits, sumRates } from "./schedule-limits.ts";
 
 const SCHEDULES_MAX = 10_000;
 const MESSAGE_BYTES_MAX = 64 * KIB;
 const TOTAL_BYTES_MAX = 16 * MIB;
-const BATCH_TICKS = 100;
-const RETRY_MS = 500;
 const RESERVED_HEADERS: readonly string[] = [...Object.values(TICK_HEADERS), ...Object.values(MESSAGE_HEADERS)];
 
-/** The part of a schedule that a request sets. */
-type Definition = Omit<StoredSchedule, "nextAtMs" | "lastAtMs" | "cost">;
-
 export class Scheduler {
-  /** Why the last append failed, or null if it did not. */
-  failure: string | null = null;
-  #isSending = false;
   #markingCount = 0;
 
   constructor(
     private readonly context: QueueContext,
     private readonly metadata: Metadata,
-    private readonly versions: RecordVersions,
     private readonly limits: ScheduleLimits,
   ) {}
 
@@ -112,7 +97,7 @@ export class Scheduler {
   /** The tick's own headers count too. Otherwise empty messages would be free. */
   #costOf(definition: Definition, accounts: readonly string[]): ScheduleCost | undefined {
     if (accounts.length === 0) return undefined;
-    const tickBytes = sizeOf(this.#tickRecord(definition, this.context.nowMs()));
+    const tickBytes = sizeOf(toTickRecord(this.context.queueId, definition, this.context.nowMs()));
     return { accounts, bytesPerSec: tickBytes * ticksPerSecond(definition.timing) };
   }
 
@@ -194,92 +179,4 @@ export class Scheduler {
     const outcome = await awaitOutcome(clock, proposal, queue).finally(() => this.#markingCount--);
     if (!outcome.applied) throw unavailable(`the schedules of queue ${JSON.stringify(queue)} cannot be changed now (${outcome.code})`);
   }
-
-  /** Starts to send the ticks that are due. Returns when to call it again. */
-  poll(nowMs: number): number {
-    const { batch, nextDueAtMs } = this.context.state.schedules;
-    if (!this.#isSending && (batch.ticks.length > 0 || nextDueAtMs <= nowMs)) this.context.inBackground(this.#send());
-    return this.#isSending ? Number.POSITIVE_INFINITY : nextDueAtMs;
-  }
-
-  async #send(): Promise<void> {
-    const { state, clock, ended, nowMs, store } = this.context;
-    const { schedules } = state;
-    this.#isSending = true;
-    // Only version 3 can store the number of partitions, and the queue may have had no request that enables it.
-    await this.versions.enable();
-    if (schedules.batch.ticks.length === 0) this.#beginBatch(nowMs());
-    const { batch } = schedules;
-    try {
-      await store();
-      await this.#append(batch);
-      this.failure = null;
-    } catch (error) {
-      if (!isPicoError(error)) throw error;
-      // After a restore, the source may have a later batch. It then has this one too.
-      this.failure = error.code === "fenced" ? null : `scheduled messages cannot be sent: ${toRejection(error).message}`;
-    }
-    if (this.failure === null) schedules.change({ batch: { epoch: batch.epoch, ticks: [] } });
-    else await sleep(clock, RETRY_MS, ended);
-    this.#isSending = false;
-    await store();
-  }
-
-  /** Leaves out the ticks of schedules that have been deleted. */
-  async #append({ epoch, ticks, partitionCount }: TickBatch): Promise<void> {
-    const { state, cluster, queueId } = this.context;
-    const sent = ticks.flatMap(({ name, atMs }) => {
-      const schedule = state.schedules.byName.get(name);
-      return schedule === undefined ? [] : [{ record: this.#tickRecord(schedule, atMs), cost: schedule.cost }];
-    });
-    if (sent.length === 0) return;
-    const records = sent.map(({ record }) => record);
-    await cluster.append(state.config.settings.source, records, { id: `pico-schedules-${queueId}`, epoch, partitionCount });
-    for (const { record, cost } of sent) if (cost !== undefined) this.limits.countTick(cost, sizeOf(record));
-  }
-
-  #beginBatch(nowMs: number): void {
-    const { state, cluster } = this.context;
-    const { schedules } = state;
-    const due = [...schedules.byName.values()].filter(({ nextAtMs }) => nextAtMs <= nowMs);
-    due.sort((left, right) => left.nextAtMs - right.nextAtMs);
-    const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
-      const lastAtMs = latestTick(timing, nextAtMs, nowMs);
-      schedules.change({ advance: { name, lastAtMs, nextAtMs: tickAfter(timing, lastAtMs) } });
-      return { name, atMs: lastAtMs };
-    });
-    // The time is part of the number, so that it is not used again after a restore.
-    const epoch = Math.max(schedules.batch.epoch + 1, nowMs);
-    const partitionCount = cluster.partitionCountOf(state.config.settings.source);
-    schedules.change({ batch: { epoch, ticks, ...(state.canStoreVersion3 && { partitionCount }) } });
-  }
-
-  /** The id covers a repeat that goes to another partition, because the schedule has got another key since the first attempt. */
-  #tickRecord(definition: Definition, atMs: number): NewRecord {
-    const { name } = definition;
-    const record = toRecord(definition);
-    const id = textHeader(MESSAGE_HEADERS.messageId, tickIdOf(this.context.queueId, atMs, name));
-    return { ...record, headers: [...record.headers, textHeader(TICK_HEADERS.name, name), textHeader(TICK_HEADERS.time, atMs), id] };
-  }
-}
-
-const toText = (bytes: Uint8Array | null): string | null => bytes?.toBase64() ?? null;
-const toBytes = (text: string | null): Uint8Array | null => (text === null ? null : Uint8Array.fromBase64(text));
-
-function toDefinition({ name, timing, record }: ScheduleInput): Definition {
-  const headers = record.headers.map((header) => ({ name: header.name, value: toText(header.value) }));
-  return { name, timing, sizeBytes: sizeOf(record), key: toText(record.key), headers, body: toText(record.body) };
-}
-
-function isSameDefinition(left: Definition, right: Definition): boolean {
-  return Bun.deepEquals([left.timing, left.key, left.headers, left.body], [right.timing, right.key, right.headers, right.body]);
-}
-
-function toRecord({ key, headers, body }: Definition): NewRecord {
-  return { key: toBytes(key), headers: headers.map(({ name, value }) => ({ name, value: toBytes(value) })), body: toBytes(body) };
-}
-
-function toSchedule(schedule: StoredSchedule): Schedule {
-  const { name, timing, nextAtMs, lastAtMs } = schedule;
-  return { name, timing, nextAtMs, lastAtMs, record: toRecord(schedule) };
 }

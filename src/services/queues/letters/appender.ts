@@ -1,21 +1,21 @@
 /**
- * Appends dead entries to the stream of dead letters.
- *
- * Each is appended exactly once. The entries of a batch are stored with its number first, and that number is the epoch of the queue as
- * an idempotent producer. A new epoch starts at sequence 0, so it does not matter whether the stream has seen the earlier ones.
+ * Appends dead letters to their stream, each exactly once. A job that has failed for good keeps its entry, in the state `dead`, until its
+ * letter is stored.
  */
 
 import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isDiskFull } from "../../../io/disk/disk-space.ts";
-import { settlesWithin, sleep } from "../../../lib/clock.ts";
+import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { toRejection } from "../../../wire/error-table.ts";
+import type { Producer } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { endEntry, retireDeadEntries } from "../endings/endings.ts";
 import { toDeadLetter } from "../message-format.ts";
+import { BatchAppender, type BatchStamp } from "../messages/batch-appender.ts";
 import { causeOfMissing, messageOfEntry, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Found } from "../messages/records.ts";
 import { learnResults } from "../messages/stored-result.ts";
@@ -34,37 +34,31 @@ export function deadLetterProducerId(queueId: number): string {
   return `pico-queue-${queueId}`;
 }
 
-export class LetterAppender {
-  /** Why the last append failed, or null if it did not. */
-  failure: string | null = null;
-  #appending: Promise<void> | null = null;
-  /** Resolves when the next attempt to append a batch has ended. */
-  #attempt = Promise.withResolvers<void>();
+interface LetterBatch extends BatchStamp {
+  /** The setting `deadLetters` at the start of this attempt. It may change during the append. */
+  readonly target: string;
+  readonly records: ReadonlyMap<Entry, StoredRecord>;
+}
+
+export class LetterAppender extends BatchAppender<LetterBatch> {
   /** The entries of the latest batch. Null until they have been looked for among those that were stored. */
   #batch: readonly Entry[] | null = null;
 
   constructor(
-    private readonly context: QueueContext,
+    context: QueueContext,
     private readonly mark: SenderMark,
-  ) {}
+  ) {
+    super(context, { producerId: deadLetterProducerId(context.queueId), retryMs: RETRY_MS });
+  }
 
   get #name(): string {
     return this.context.state.config.settings.deadLetters;
   }
 
-  /** Starts to append the dead entries, unless that is in progress. */
-  start(): void {
-    const { state, ended, inBackground } = this.context;
-    if (this.#appending !== null || state.entries.dead.size === 0 || ended.aborted) return;
-    this.#appending = this.#appendAll().finally(() => {
-      this.#appending = null;
-    });
-    inBackground(this.#appending.then(() => this.start()));
-  }
-
+  /** Waits briefly for the letters of all dead entries to be stored, unless appends are failing. */
   async catchUp(): Promise<void> {
     this.start();
-    if (this.#appending !== null && this.failure === null) await settlesWithin(this.context.clock, this.#appending, CATCH_UP_MS);
+    if (this.appending !== null && this.failure === null) await settlesWithin(this.context.clock, this.appending, CATCH_UP_MS);
   }
 
   /** Waits for the entries that are dead now, for as long as batches are being appended. Returns how many of them are left. */
@@ -74,54 +68,50 @@ export class LetterAppender {
     const isDead = (entry: Entry) => entry.state === "dead";
     this.start();
     while (this.failure === null && !ended.aborted && pending.findLast(isDead) !== undefined) {
-      if (!(await settlesWithin(clock, this.#attempt.promise, BATCH_WAIT_MS))) break;
+      if (!(await settlesWithin(clock, this.attempt, BATCH_WAIT_MS))) break;
     }
     return pending.filter(isDead).length;
   }
 
-  async #appendAll(): Promise<void> {
-    const { clock, state, ended } = this.context;
-    while (state.entries.dead.size > 0 && !ended.aborted) {
-      try {
-        await this.#appendBatch();
-        this.failure = null;
-      } catch (error) {
-        if (!isPicoError(error)) throw error;
-        // The remedy for a full disk is to trim the largest streams, and the source is often one of them.
-        const warning = isDiskFull(error) ? `, and deleting or trimming ${state.config.settings.source} would lose them` : "";
-        this.failure = `dead letters cannot be appended to ${this.#name}${warning}: ${toRejection(error).message}`;
-      }
-      this.#attempt.resolve();
-      this.#attempt = Promise.withResolvers();
-      if (this.failure !== null) await sleep(clock, RETRY_MS, ended);
-    }
-    this.failure = null;
+  protected get isDue(): boolean {
+    return this.context.state.entries.dead.size > 0;
   }
 
-  async #appendBatch(): Promise<void> {
-    const { state, view, ledger, cluster, queueId, store } = this.context;
-    const { source } = state.config.settings;
+  protected async nextBatch(): Promise<LetterBatch | null> {
+    const { state } = this.context;
     checkDeadLetterQueue(this.context);
-    const batch = await this.#nextBatch();
-    const epoch = state.totals.lastBatch;
-    const name = this.#name;
-    await store();
-    if (batch.size === 0) return;
-    const letters = Array.from(batch, ([entry, record]) => this.#letterOf(entry, record));
-    // It may have been deleted during the write.
+    const begun = (this.#batch ?? [...state.entries.dead]).filter((entry) => entry.state === "dead" && entry.batchNumber !== 0);
+    const records = await (begun.length > 0 ? this.#resumeBatch(begun) : this.#beginBatch());
+    if (records.size === 0) return null;
+    return { epoch: state.totals.lastBatch, partitionCount: state.totals.batchPartitionCount, target: this.#name, records };
+  }
+
+  protected async append({ target, records }: LetterBatch, producer: Producer): Promise<void> {
+    const { state, cluster } = this.context;
+    const letters = Array.from(records, ([entry, record]) => this.#letterOf(entry, record));
+    // The dead-letter queue may have been deleted while the batch was being stored.
     checkDeadLetterQueue(this.context);
     try {
-      const producer = { id: deadLetterProducerId(queueId), epoch, partitionCount: state.totals.batchPartitionCount };
-      await cluster.appendCopies(name, source, letters, producer, { isSettlement: true });
+      await cluster.appendCopies(target, state.config.settings.source, letters, producer, { isSettlement: true });
     } catch (error) {
-      // After a restore, the stream may know a higher number. A coordinator that has been replaced cannot store the next one.
-      if (isPicoError(error, "fenced")) for (const entry of batch.keys()) state.entries.assignBatch(entry, 0);
+      // After a restore, the stream may know a higher number, so the entries go into a new batch. That is safe even if the higher number
+      // is a successor's, because a coordinator that has been replaced cannot store the new batch.
+      if (isPicoError(error, "fenced")) for (const entry of records.keys()) state.entries.assignBatch(entry, 0);
       throw error;
     }
-    retireDeadEntries(state, batch.keys());
-    ledger.noteAppended(streamsOf(view, name)[0]?.streamId ?? null, letters.length, name === this.#name);
+  }
+
+  protected remove({ target, records }: LetterBatch): void {
+    const { state, view, ledger } = this.context;
+    retireDeadEntries(state, records.keys());
+    ledger.noteAppended(streamsOf(view, target)[0]?.streamId ?? null, records.size, target === this.#name);
     this.mark.setInBackground();
-    await store();
+  }
+
+  protected describeFailure(error: PicoError): string {
+    // The remedy for a full disk is to trim the largest streams, and the source is often one of them.
+    const warning = isDiskFull(error) ? `, and deleting or trimming ${this.context.state.config.settings.source} would lose them` : "";
+    return `dead letters cannot be appended to ${this.#name}${warning}: ${toRejection(error).message}`;
   }
 
   #letterOf(entry: Entry, record: StoredRecord): NewRecord {
@@ -131,22 +121,21 @@ export class LetterAppender {
     return record.isReference === true ? { ...letter, isReference: record.isReference } : letter;
   }
 
-  /** Returns the batch that was begun earlier, or else begins one. */
-  async #nextBatch(): Promise<Map<Entry, StoredRecord>> {
-    const { state, cluster, nowMs } = this.context;
+  async #resumeBatch(begun: readonly Entry[]): Promise<Map<Entry, StoredRecord>> {
+    const batch = new Map<Entry, StoredRecord>();
+    for (const [entry, record] of await this.#load(begun, Number.POSITIVE_INFINITY)) {
+      if (record instanceof PicoError) throw record;
+      batch.set(entry, record);
+    }
+    return batch;
+  }
+
+  async #beginBatch(): Promise<Map<Entry, StoredRecord>> {
+    const { state } = this.context;
     const { dead } = state.entries;
     const batch = new Map<Entry, StoredRecord>();
-    const begun = (this.#batch ?? [...dead]).filter((entry) => entry.state === "dead" && entry.batchNumber !== 0);
-    if (begun.length > 0) {
-      for (const [entry, record] of await this.#load(begun, Number.POSITIVE_INFINITY)) {
-        if (record instanceof PicoError) throw record;
-        batch.set(entry, record);
-      }
-      return batch;
-    }
     const candidates = await this.#load(Array.from(dead.values().take(BATCH_PAYLOADS_MAX)), BATCH_BYTES);
-    // The time is part of it, so that a number is not used again after a restore.
-    const number = Math.max(state.totals.lastBatch + 1, nowMs());
+    const { epoch, partitionCount } = this.newStamp(state.totals.lastBatch, this.#name);
     let sizeBytes = 0;
     let failure: PicoError | null = null;
     for (const [entry, record] of candidates) {
@@ -154,13 +143,12 @@ export class LetterAppender {
       else if (sizeBytes < BATCH_BYTES && entry.state === "dead") {
         sizeBytes += sizeOf(record);
         batch.set(entry, record);
-        state.entries.assignBatch(entry, number);
+        state.entries.assignBatch(entry, epoch);
       }
     }
     if (batch.size === 0 && failure !== null) throw failure;
     if (batch.size === 0) return batch;
-    const batchPartitionCount = cluster.partitionCountOf(this.#name);
-    state.setTotals({ lastBatch: number, ...(state.canStoreVersion3 && { batchPartitionCount }) });
+    state.setTotals({ lastBatch: epoch, ...(partitionCount !== undefined && { batchPartitionCount: partitionCount }) });
     this.#batch = [...batch.keys()];
     return batch;
   }

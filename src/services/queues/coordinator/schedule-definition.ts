@@ -1,0 +1,42 @@
+/** Converts a schedule between a request, its stored form, and the record of a tick. The stored form is JSON, so its bytes are base64. */
+import type { NewRecord } from "../../../engine/records/record.ts";
+import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { textHeader, tickIdOf } from "../message-format.ts";
+import type { Schedule, ScheduleInput } from "../queue-service.ts";
+import type { StoredSchedule } from "../state/record.ts";
+
+/** The part of a schedule that a request sets. */
+export type Definition = Omit<StoredSchedule, "nextAtMs" | "lastAtMs" | "cost">;
+
+const toText = (bytes: Uint8Array | null): string | null => bytes?.toBase64() ?? null;
+const toBytes = (text: string | null): Uint8Array | null => (text === null ? null : Uint8Array.fromBase64(text));
+
+export function toDefinition({ name, timing, record }: ScheduleInput): Definition {
+  const headers = record.headers.map((header) => ({ name: header.name, value: toText(header.value) }));
+  return { name, timing, sizeBytes: sizeOf(record), key: toText(record.key), headers, body: toText(record.body) };
+}
+
+export function isSameDefinition(left: Definition, right: Definition): boolean {
+  return Bun.deepEquals([left.timing, left.key, left.headers, left.body], [right.timing, right.key, right.headers, right.body]);
+}
+
+function toRecord({ key, headers, body }: Definition): NewRecord {
+  return { key: toBytes(key), headers: headers.map(({ name, value }) => ({ name, value: toBytes(value) })), body: toBytes(body) };
+}
+
+export function toSchedule(schedule: StoredSchedule): Schedule {
+  const { name, timing, nextAtMs, lastAtMs } = schedule;
+  return { name, timing, nextAtMs, lastAtMs, record: toRecord(schedule) };
+}
+
+/**
+ * Returns the job of one tick. If the schedule gets another key before a batch is repeated, the repeat may go to another partition, which
+ * stores it again. So the job also has an id, by which the queue drops the second copy.
+ */
+export function toTickRecord(queueId: number, definition: Definition, atMs: number): NewRecord {
+  const { name } = definition;
+  const record = toRecord(definition);
+  const id = textHeader(MESSAGE_HEADERS.messageId, tickIdOf(queueId, atMs, name));
+  return { ...record, headers: [...record.headers, textHeader(TICK_HEADERS.name, name), textHeader(TICK_HEADERS.time, atMs), id] };
+}

@@ -1,0 +1,82 @@
+import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import type { Producer } from "../../cluster/cluster-streams.ts";
+import { sizeOf } from "../../topics/segments/merge-runs.ts";
+import { BatchAppender } from "../messages/batch-appender.ts";
+import type { QueueContext } from "../messages/context.ts";
+import { latestTick, tickAfter } from "../schedule-timing.ts";
+import type { TickBatch } from "../state/record.ts";
+import { toTickRecord } from "./schedule-definition.ts";
+import type { ScheduleLimits } from "./schedule-limits.ts";
+
+const BATCH_TICKS = 100;
+const RETRY_MS = 500;
+
+export class TickAppender extends BatchAppender<TickBatch> {
+  constructor(
+    context: QueueContext,
+    private readonly enableVersions: () => Promise<void> | null,
+    private readonly limits: ScheduleLimits,
+  ) {
+    super(context, { producerId: `pico-schedules-${context.queueId}`, retryMs: RETRY_MS });
+  }
+
+  /** Starts to send the ticks that are due. Returns when to call it again. */
+  poll(): number {
+    this.start();
+    return this.appending === null ? this.context.state.schedules.nextDueAtMs : Number.POSITIVE_INFINITY;
+  }
+
+  protected get isDue(): boolean {
+    const { batch, byName, nextDueAtMs } = this.context.state.schedules;
+    return batch.ticks.length > 0 || (byName.size > 0 && nextDueAtMs <= this.context.nowMs());
+  }
+
+  protected async nextBatch(): Promise<TickBatch> {
+    const { state, nowMs } = this.context;
+    // The number of partitions needs version 3 of the queue's record, and the queue may have had no request that enables it.
+    await this.enableVersions();
+    if (state.schedules.batch.ticks.length === 0) this.#beginBatch(nowMs());
+    return state.schedules.batch;
+  }
+
+  #beginBatch(nowMs: number): void {
+    const { schedules, config } = this.context.state;
+    const due = [...schedules.byName.values()].filter(({ nextAtMs }) => nextAtMs <= nowMs);
+    due.sort((left, right) => left.nextAtMs - right.nextAtMs);
+    const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
+      const lastAtMs = latestTick(timing, nextAtMs, nowMs);
+      schedules.change({ advance: { name, lastAtMs, nextAtMs: tickAfter(timing, lastAtMs) } });
+      return { name, atMs: lastAtMs };
+    });
+    const { epoch, partitionCount } = this.newStamp(schedules.batch.epoch, config.settings.source);
+    schedules.change({ batch: { epoch, ticks, ...(partitionCount !== undefined && { partitionCount }) } });
+  }
+
+  /** Leaves out the ticks of schedules that have been deleted. */
+  protected async append({ ticks }: TickBatch, producer: Producer): Promise<void> {
+    const { state, cluster, queueId } = this.context;
+    const sent = ticks.flatMap(({ name, atMs }) => {
+      const schedule = state.schedules.byName.get(name);
+      return schedule === undefined ? [] : [{ record: toTickRecord(queueId, schedule, atMs), cost: schedule.cost }];
+    });
+    if (sent.length === 0) return;
+    const records = sent.map(({ record }) => record);
+    try {
+      await cluster.append(state.config.settings.source, records, producer);
+    } catch (error) {
+      // After a restore, the source may have a later batch. It then has this one too.
+      if (isPicoError(error, "fenced")) return;
+      throw error;
+    }
+    for (const { record, cost } of sent) if (cost !== undefined) this.limits.countTick(cost, sizeOf(record));
+  }
+
+  protected remove({ epoch }: TickBatch): void {
+    this.context.state.schedules.change({ batch: { epoch, ticks: [] } });
+  }
+
+  protected describeFailure(error: PicoError): string {
+    return `scheduled messages cannot be sent: ${toRejection(error).message}`;
+  }
+}

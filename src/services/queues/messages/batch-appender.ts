@@ -1,0 +1,114 @@
+/**
+ * Appends records that a queue makes itself, such as dead letters and ticks, to another stream exactly once.
+ *
+ * No write covers both the queue's hidden stream and that other stream, so each batch takes three steps:
+ *
+ * 1. The queue stores which items are in the batch, with a new number.
+ * 2. It appends their records as an idempotent producer, whose epoch is that number.
+ * 3. It removes the items from its state.
+ *
+ * After a failure in between, this coordinator or the next one repeats the stored batch, and the stream recognizes the repeat. Each epoch
+ * starts at sequence 0, so it does not matter whether the stream has seen the earlier batches.
+ */
+import { sleep } from "../../../lib/clock.ts";
+import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import type { Producer } from "../../cluster/cluster-streams.ts";
+import type { QueueContext } from "./context.ts";
+
+/** A batch's number, and the number of partitions over which it is spread. A repeat needs both, so they are stored with the batch. */
+export interface BatchStamp {
+  readonly epoch: number;
+  readonly partitionCount?: number | undefined;
+}
+
+interface BatchAppenderOptions {
+  readonly producerId: string;
+  /** The pause after an attempt that has failed. */
+  readonly retryMs: number;
+}
+
+export abstract class BatchAppender<Batch extends BatchStamp> {
+  #failure: string | null = null;
+  #appending: Promise<void> | null = null;
+  #attempt = Promise.withResolvers<void>();
+
+  protected constructor(
+    protected readonly context: QueueContext,
+    private readonly options: BatchAppenderOptions,
+  ) {}
+
+  /** Whether a batch is unfinished, or a new one should begin now. */
+  protected abstract get isDue(): boolean;
+
+  /** Returns the unfinished batch, or else puts a new one into the state, with `newStamp`. Returns null if no item is left for a batch. */
+  protected abstract nextBatch(): Promise<Batch | null>;
+
+  /** Appends the batch in one request. The error `fenced` means that the stream has a later batch, as it may after a restore. */
+  protected abstract append(batch: Batch, producer: Producer): Promise<void>;
+
+  /** Removes a batch that has been appended from the state. */
+  protected abstract remove(batch: Batch): void;
+
+  /** Returns the text that the queue's description shows as `stalled`. */
+  protected abstract describeFailure(error: PicoError): string;
+
+  /** Why the last attempt failed, or null if it did not. */
+  get failure(): string | null {
+    return this.#failure;
+  }
+
+  /** Resolves when no more batches are due. It is null while the appender is idle. */
+  protected get appending(): Promise<void> | null {
+    return this.#appending;
+  }
+
+  /** Resolves when the next attempt to append a batch has succeeded or failed. */
+  protected get attempt(): Promise<void> {
+    return this.#attempt.promise;
+  }
+
+  /** Starts to append the batches that are due, unless that is in progress. */
+  start(): void {
+    const { ended, inBackground, react } = this.context;
+    if (this.#appending !== null || !this.isDue || ended.aborted) return;
+    this.#appending = this.#appendAll().finally(() => {
+      this.#appending = null;
+    });
+    inBackground(this.#appending.then(react));
+  }
+
+  /** Numbers a new batch for the stream or topic `target`. The number is at least the time, so that it is not used again after a restore. */
+  protected newStamp(lastEpoch: number, target: string): BatchStamp {
+    const { state, cluster, nowMs } = this.context;
+    const epoch = Math.max(lastEpoch + 1, nowMs());
+    return state.canStoreVersion3 ? { epoch, partitionCount: cluster.partitionCountOf(target) } : { epoch };
+  }
+
+  async #appendAll(): Promise<void> {
+    const { clock, ended } = this.context;
+    while (this.isDue && !ended.aborted) {
+      try {
+        await this.#appendNext();
+        this.#failure = null;
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        this.#failure = this.describeFailure(error);
+      }
+      this.#attempt.resolve();
+      this.#attempt = Promise.withResolvers();
+      if (this.#failure !== null) await sleep(clock, this.options.retryMs, ended);
+    }
+    this.#failure = null;
+  }
+
+  async #appendNext(): Promise<void> {
+    const { store, inBackground } = this.context;
+    const batch = await this.nextBatch();
+    await store();
+    if (batch === null) return;
+    await this.append(batch, { id: this.options.producerId, epoch: batch.epoch, partitionCount: batch.partitionCount });
+    this.remove(batch);
+    // The next batch need not wait for this write, because its own record comes later in the same stream.
+    inBackground(store());
+  }
+}
