@@ -89,6 +89,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/letters",
   "services/queues/jobs",
   "services/queues/steps",
+  "services/queues/schedules",
   "services/queues/coordinator",
   "services/queues/service",
   "services/transactions",

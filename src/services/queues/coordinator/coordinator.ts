@@ -43,6 +43,9 @@ import {
   type ReceiveRequest,
   type Settlement,
 } from "../queue-service.ts";
+import type { ScheduleLimits } from "../schedules/schedule-limits.ts";
+import { Scheduler } from "../schedules/scheduler.ts";
+import { TickAppender } from "../schedules/tick-appender.ts";
 import type { QueueRecord } from "../state/record.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import { StepCleaner } from "../steps/step-cleaner.ts";
@@ -56,10 +59,7 @@ import { type LoadDeps, type LoadedQueue, loadQueue } from "./load.ts";
 import { purgeMessages } from "./purge.ts";
 import { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
-import type { ScheduleLimits } from "./schedule-limits.ts";
-import { Scheduler } from "./scheduler.ts";
 import { changeSettings } from "./settings-change.ts";
-import { TickAppender } from "./tick-appender.ts";
 import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between trims of the source, and the other periodic work. */
