@@ -1,5 +1,6 @@
 /**
  * Runs one queue on the owner of its hidden stream. Its parts change one `QueueState` in memory, and this class writes the changes.
+ * It also takes the requests. `driver.ts` starts the work that no request asks for.
  *
  * Invariants:
  * - No result leaves before the state behind it is durable and known to be current. A request may read other streams first, but its last
@@ -13,7 +14,7 @@
  */
 
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
-import { type Clock, POLL_TICK_MS, type Timer } from "../../../lib/clock.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
@@ -54,18 +55,15 @@ import { StepStreams } from "../steps/step-streams.ts";
 import { Steps } from "../steps/steps.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
+import { Driver } from "./driver.ts";
 import { Limiter } from "./limiter.ts";
 import { type LoadDeps, type LoadedQueue, loadQueue } from "./load.ts";
 import { purgeMessages } from "./purge.ts";
 import { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
 import { changeSettings } from "./settings-change.ts";
-import { durableFloors, mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
-
-/** The interval between trims of the source, and the other periodic work. */
-const UPKEEP_MS = 10_000;
-/** While receives wait, due blocks and failed background work are tried again after this long. */
-const RETRY_MS = 1000;
+import { durableFloors, type TrimmerDeps } from "./trimmer.ts";
+import { Upkeep } from "./upkeep.ts";
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps, Pick<LoadDeps, "budgets"> {
   readonly log: Logger;
@@ -87,22 +85,15 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   private readonly state: QueueState;
   readonly #context: QueueContext;
   readonly #versions: RecordVersions;
-  readonly #ticks: TickAppender;
   readonly #intake: Intake;
   readonly #limiter: Limiter;
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
   readonly #delivery: Delivery;
-  readonly #stepCleaner: StepCleaner;
-  #timer: Timer | null = null;
-  /** Monotonic times. */
-  #timerAtMs = Number.POSITIVE_INFINITY;
-  #upkeepAtMs: number;
-  #isFilling = false;
-  #isTrimming = false;
+  readonly #upkeep: Upkeep;
+  readonly #driver: Driver;
   /** A delete of the queue asks for its streams, and deletes them first. */
   #isDeleteExpected = false;
-  #lastStall: string | null = null;
   #loggedLost: number;
 
   private constructor(
@@ -135,7 +126,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     };
     this.#versions = versions;
     this.scheduler = new Scheduler(this.#context, metadata, deps.scheduleLimits);
-    this.#ticks = new TickAppender(this.#context, () => versions.enable(), deps.scheduleLimits);
+    const ticks = new TickAppender(this.#context, () => versions.enable(), deps.scheduleLimits);
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
@@ -148,9 +139,24 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const letters = this.#deadLetters.reader;
     const owners = new StepOwners(this.#context, { jobs: this.jobs, intake: this.#intake, letters, streams });
     this.steps = new Steps(this.#context, owners, streams);
-    this.#stepCleaner = new StepCleaner(this.#context, { streams, intake: this.#intake, letters: letters.index });
+    const stepCleaner = new StepCleaner(this.#context, { streams, intake: this.#intake, letters: letters.index });
     this.#loggedLost = state.totals.lost;
-    this.#upkeepAtMs = clock.monotonicMs() + UPKEEP_MS;
+    this.#upkeep = new Upkeep(this.#context, deps, {
+      intake: this.#intake,
+      receivers: this.#receivers,
+      deadLetters: this.#deadLetters,
+      scheduler: this.scheduler,
+      ticks,
+      stepCleaner,
+      endIfIdle: (isBusy) => this.#endIfIdle(isBusy),
+    });
+    this.#driver = new Driver(this.#context, {
+      ...parts,
+      outputs: this.outputs,
+      ticks: deps.isOpenedBackup === true ? null : ticks,
+      upkeep: this.#upkeep,
+      idleAtMs: () => this.idleAtMs,
+    });
   }
 
   static async load(deps: CoordinatorDeps, streamName: string): Promise<Coordinator> {
@@ -166,7 +172,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   protected onEnd(): void {
-    this.#timer?.cancel();
+    this.#driver.stop();
     this.#receivers.endAll();
     this.outputs.wakeAll();
   }
@@ -207,7 +213,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       await refreshView(this.deps.metadata);
       await this.#intake.lookAhead();
       const counts = await countMessages(this.#context, this.#intake, this.#deadLetters);
-      const stalled = this.#stall ?? this.#intake.failure;
+      const stalled = this.#upkeep.stall ?? this.#intake.failure;
       return { ...this.#info(), ...counts, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
     });
   }
@@ -293,101 +299,17 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     return this.#store();
   }
 
-  /** Does whatever the state calls for now, and sets the timer for what it will call for next. */
+  /** Call it when something outside the queue's state has changed, such as the partitions of its source. */
   react(): void {
-    if (this.ended.aborted) return;
-    const { state } = this.#context;
-    const nowMs = this.#context.nowMs();
-    advance(state, nowMs);
-    const rateDueAtMs = this.#limiter.nextDueAtMs;
-    this.#receivers.distribute();
-    this.#deadLetters.appender.start();
-    this.outputs.passOnNotices();
-    const tickDueAtMs = this.deps.isOpenedBackup === true ? Number.POSITIVE_INFINITY : this.#ticks.poll();
-    let dueInMs = Math.min(tickDueAtMs, state.entries.nextDueAtMs) - nowMs;
-    if (this.#receivers.size > 0) dueInMs = Math.min(dueInMs, rateDueAtMs - nowMs);
-    if (this.#receivers.size > 0 && !this.#limiter.isReached) {
-      const isBlockDue = state.blocks.nextDueAtMs <= nowMs;
-      if (this.#intake.hasDueBlocks && !this.#isFilling) this.#fillInBackground();
-      this.#intake.watch(() => this.#fillForWaiters());
-      dueInMs = Math.min(dueInMs, isBlockDue ? RETRY_MS : state.blocks.nextDueAtMs - nowMs);
-    }
-    const nextUpkeepAtMs = this.deps.clock.monotonicMs() + UPKEEP_MS;
-    if (nextUpkeepAtMs < this.#upkeepAtMs && this.#needsUpkeep) this.#upkeepAtMs = nextUpkeepAtMs;
-    this.#wakeWithin(dueInMs);
+    this.#driver.react();
   }
 
-  /** Delayed messages and schedules count although they have the timer, because only a tick notices a step of the cluster's clock. */
-  get #needsUpkeep(): boolean {
-    return !this.state.isEmpty || this.state.stepEnds.isTracking || !this.scheduler.isUnused || mayNeedTrim(this.#context);
-  }
-
-  #wakeWithin(dueInMs: number): void {
-    const { clock } = this.deps;
-    const monotonicMs = clock.monotonicMs();
-    const atMs = Math.min(monotonicMs + dueInMs, this.#upkeepAtMs);
-    if (atMs > this.#timerAtMs - 1) return;
-    this.#timer?.cancel();
-    this.#timerAtMs = atMs;
-    // The upkeep of all queues shares its wake-ups.
-    this.#timer = clock.schedule(Math.max(1, atMs - monotonicMs), () => this.#tick(), atMs === this.#upkeepAtMs ? "poll" : undefined);
-  }
-
-  async #fillForWaiters(): Promise<void> {
-    if (this.#receivers.size > 0) await this.#intake.fill(() => this.#receivers.size === 0 || this.#limiter.isReached);
-  }
-
-  #fillInBackground(): void {
-    this.#isFilling = true;
-    const filled = this.#fillForWaiters().finally(() => {
-      this.#isFilling = false;
-    });
-    this.#context.inBackground(filled);
-  }
-
-  #tick(): void {
-    const nowMs = this.deps.clock.monotonicMs();
-    this.#timerAtMs = Number.POSITIVE_INFINITY;
-    if (nowMs >= this.#upkeepAtMs - POLL_TICK_MS) {
-      this.#keepUp(nowMs);
-      // An idle queue wakes only to see whether it may leave memory. `react` brings this forward whenever there is more to do.
-      this.#upkeepAtMs = this.idleAtMs + 2 * POLL_TICK_MS;
-    }
-    this.react();
-  }
-
-  #keepUp(monotonicMs: number): void {
-    const { state, records, queue, inBackground } = this.#context;
-    const { leased, reserved, dead } = state.entries.counts;
-    const isBusy = this.#isTrimming || this.#deadLetters.taker.isBusy || leased + reserved + dead + this.#receivers.size > 0;
-    if (isBusy || this.#stepCleaner.isBusy || state.schedules.byName.size > 0) this.markUsed();
-    this.#intake.followView();
+  /** Writes what has changed, and ends the coordinator if it has been neither used nor busy for a while. */
+  #endIfIdle(isBusy: boolean): void {
+    if (isBusy) this.markUsed();
     this.#write();
-    if (monotonicMs >= this.idleAtMs) {
-      this.end();
-      return;
-    }
-    records.clear();
-    this.#intake.duplicates.index.prune();
-    inBackground(this.scheduler.keepUp());
-    inBackground(this.#stepCleaner.keepUp());
-    this.#deadLetters.mark.setInBackground();
-    const takenUntilMs = this.#intake.horizonMs - UPKEEP_MS;
-    state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);
-    state.uniques.forgetBefore(takenUntilMs);
-    const reason = this.#stall;
-    if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue, reason });
-    this.#lastStall = reason;
-    if (this.#isTrimming) return;
-    this.#isTrimming = true;
-    const trimmed = trimSettled(this.#context, this.deps).finally(() => {
-      this.#isTrimming = false;
-    });
-    inBackground(trimmed);
-  }
-
-  get #stall(): string | null {
-    return this.#intake.stall ?? this.#deadLetters.appender.failure ?? this.#ticks.failure;
+    if (this.deps.clock.monotonicMs() < this.idleAtMs) return;
+    this.end();
   }
 
   /** Runs a request that awaits nothing. */
@@ -466,6 +388,6 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #noteFailure(error: unknown): void {
     if (isPicoError(error)) this.deps.log.debug("background work of a queue failed", { queue: this.#context.queue, error });
     else this.deps.onFatal(error);
-    if (this.#receivers.size > 0) this.#wakeWithin(RETRY_MS);
+    this.#driver.retrySoon();
   }
 }

@@ -1,0 +1,98 @@
+/** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import type { DeadLetters } from "../letters/dead-letters.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { Intake } from "../messages/intake.ts";
+import type { Scheduler } from "../schedules/scheduler.ts";
+import type { TickAppender } from "../schedules/tick-appender.ts";
+import type { StepCleaner } from "../steps/step-cleaner.ts";
+import type { Receivers } from "./receivers.ts";
+import { mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
+
+/** The interval between two runs, while there is anything to do. */
+export const UPKEEP_MS = 10_000;
+
+interface UpkeepParts {
+  readonly intake: Intake;
+  readonly receivers: Receivers;
+  readonly deadLetters: DeadLetters;
+  readonly scheduler: Scheduler;
+  readonly ticks: TickAppender;
+  readonly stepCleaner: StepCleaner;
+  readonly endIfIdle: (isBusy: boolean) => void;
+}
+
+export class Upkeep {
+  #isTrimming = false;
+  #lastStall: string | null = null;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: TrimmerDeps & { readonly log: Logger },
+    private readonly parts: UpkeepParts,
+  ) {}
+
+  /**
+   * Whether `run` should be called at its interval. Delayed jobs and schedules need that too, although a timer is set for their times. The
+   * timer is monotonic, so the queue notices a step of the cluster's clock only when it wakes.
+   */
+  get isNeeded(): boolean {
+    const { state } = this.context;
+    return !state.isEmpty || state.stepEnds.isTracking || !this.parts.scheduler.isUnused || mayNeedTrim(this.context);
+  }
+
+  /** Why the queue cannot take jobs, store dead letters or send ticks, or null if it can. */
+  get stall(): string | null {
+    const { intake, deadLetters, ticks } = this.parts;
+    return intake.stall ?? deadLetters.appender.failure ?? ticks.failure;
+  }
+
+  /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
+  get #isBusy(): boolean {
+    const { entries, schedules } = this.context.state;
+    const { receivers, deadLetters, stepCleaner } = this.parts;
+    const { leased, reserved, dead } = entries.counts;
+    const hasWorkInProgress = this.#isTrimming || deadLetters.taker.isBusy || stepCleaner.isBusy;
+    return hasWorkInProgress || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0;
+  }
+
+  run(): void {
+    const { records, ended, inBackground } = this.context;
+    const { intake, deadLetters, scheduler, stepCleaner, endIfIdle } = this.parts;
+    const wasBusy = this.#isBusy;
+    intake.followView();
+    endIfIdle(wasBusy);
+    if (ended.aborted) return;
+    records.clear();
+    intake.duplicates.index.prune();
+    inBackground(scheduler.keepUp());
+    inBackground(stepCleaner.keepUp());
+    deadLetters.mark.setInBackground();
+    this.#forgetOldIds();
+    this.#logNewStall();
+    this.#startTrim();
+  }
+
+  /** Ids and unique names expire by how far the queue has read, and not by the time, because the backlog may still hold their duplicates. */
+  #forgetOldIds(): void {
+    const { state } = this.context;
+    const takenUntilMs = this.parts.intake.horizonMs - UPKEEP_MS;
+    state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);
+    state.uniques.forgetBefore(takenUntilMs);
+  }
+
+  #logNewStall(): void {
+    const reason = this.stall;
+    if (reason !== null && this.#lastStall === null) this.deps.log.warn("a queue is stalled", { queue: this.context.queue, reason });
+    this.#lastStall = reason;
+  }
+
+  #startTrim(): void {
+    if (this.#isTrimming) return;
+    this.#isTrimming = true;
+    const trimmed = trimSettled(this.context, this.deps).finally(() => {
+      this.#isTrimming = false;
+    });
+    this.context.inBackground(trimmed);
+  }
+}
