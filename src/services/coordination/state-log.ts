@@ -33,6 +33,7 @@ export class StateLog<Change extends object> {
   #tail: number;
   /** The end of the records that this log has read, or that the stream has accepted from it. */
   #acceptedTail: number;
+  #durableTail: number;
   #written: Promise<unknown> = Promise.resolve();
   #snapshotBytes = 0;
   /** The start of the latest durable snapshot. */
@@ -52,6 +53,7 @@ export class StateLog<Change extends object> {
   ) {
     this.#tail = tail;
     this.#acceptedTail = tail;
+    this.#durableTail = tail;
   }
 
   /** Passes each stored record to `apply`, in order. Reads the versions up to `version`, and writes those of `versionOf`. */
@@ -101,13 +103,20 @@ export class StateLog<Change extends object> {
     return this.#written;
   }
 
+  /** Whether all records before `offset` are durable. */
+  isDurableBefore(offset: number): boolean {
+    return offset <= this.#durableTail;
+  }
+
   /** Returns the record's size. */
   write(record: Change): number {
     const body = this.encode(record);
     const appended = this.#append(body, this.#tail);
     this.#tail += 1;
     this.bytesSinceSnapshot += body.length;
-    this.#written = Promise.all([this.#written, appended]).then(() => {});
+    this.#written = Promise.all([this.#written, appended]).then(() => {
+      this.#durableTail += 1;
+    });
     // Each caller of `whenDurable` gets the error.
     this.#written.catch(() => {});
     return body.length;

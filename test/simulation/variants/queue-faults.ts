@@ -4,9 +4,14 @@ import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries.ts";
 import { patchMethod } from "./patch-method.ts";
 
-/** A request gets its response as soon as its write has started. */
+/** A request gets its response as soon as its write has started. The assertion is deceived too, so that a checker must notice. */
 export function respondBeforeDurable(): () => void {
-  return patchMethod(StateLog.prototype, "confirm", () => async (request) => request());
+  const restoreConfirm = patchMethod(StateLog.prototype, "confirm", () => async (request) => request());
+  const restoreIsDurable = patchMethod(StateLog.prototype, "isDurableBefore", () => () => true);
+  return () => {
+    restoreConfirm();
+    restoreIsDurable();
+  };
 }
 
 /** Each attempt to append a batch of dead letters counts as a new one. */

@@ -13,6 +13,7 @@
  * - The coordinator stays in memory while any message is leased, because only it can notice that the lease has expired.
  */
 
+import { assert } from "../../../lib/assert.ts";
 import { TurnsByName } from "../../../lib/async/turns-by-name.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -308,7 +309,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #endIfIdle(isBusy: boolean): void {
     if (isBusy) this.markUsed();
     this.#write();
-    if (this.deps.clock.monotonicMs() < this.idleAtMs) return;
+    if (isBusy || this.deps.clock.monotonicMs() < this.idleAtMs) return;
+    assert(this.state.entries.counts.leased === 0, "a coordinator stays in memory while a message is leased");
     this.end();
   }
 
@@ -361,6 +363,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     this.#versions.followView();
     const change = this.ended.aborted ? null : this.state.takeChange(this.#context.nowMs());
     if (change === null) return;
+    assert(this.state.changedCount === 0, "a record holds everything that has changed");
     this.write(change);
     this.#logLost();
   }

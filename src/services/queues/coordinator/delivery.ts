@@ -38,7 +38,7 @@ const RECEIVE_BYTES = 4 * MIB;
 interface DeliveryDeps {
   readonly versions: RecordVersions;
   readonly random: Random;
-  readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail">;
+  readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail" | "isDurableBefore">;
   readonly intake: Intake;
   readonly limiter: Limiter;
   readonly receivers: Receivers;
@@ -208,7 +208,9 @@ export class Delivery {
     const resume = state.entries.pauseLeases(entries);
     const enabling = this.deps.versions.enable();
     if (enabling !== null) await enabling;
+    const { tail } = this.deps.log;
     await this.context.store().finally(() => resume(Math.floor(clock.monotonicMs() - pausedAtMs)));
+    assert(this.deps.log.isDurableBefore(tail), "a lease is durable before its message is delivered");
     this.context.react();
   }
 }

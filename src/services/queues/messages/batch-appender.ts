@@ -10,6 +10,7 @@
  * After a failure in between, this coordinator or the next one repeats the stored batch, and the stream recognizes the repeat. Each epoch
  * starts at sequence 0, so it does not matter whether the stream has seen the earlier batches.
  */
+import { assert } from "../../../lib/assert.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import type { Producer } from "../../cluster/cluster-streams.ts";
@@ -31,6 +32,8 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
   #failure: string | null = null;
   #appending: Promise<void> | null = null;
   #attempt = Promise.withResolvers<void>();
+  /** The number of the last batch that this coordinator has appended and removed. */
+  #finishedEpoch = -1;
 
   protected constructor(
     protected readonly context: QueueContext,
@@ -106,8 +109,11 @@ export abstract class BatchAppender<Batch extends BatchStamp> {
     const batch = await this.nextBatch();
     await store();
     if (batch === null) return;
+    // The stream would take such a batch for a repeat, and acknowledge it without storing it.
+    assert(batch.epoch > this.#finishedEpoch, "the number of a finished batch is not used again");
     await this.append(batch, { id: this.options.producerId, epoch: batch.epoch, partitionCount: batch.partitionCount });
     this.remove(batch);
+    this.#finishedEpoch = batch.epoch;
     // The next batch need not wait for this write, because its own record comes later in the same stream.
     inBackground(store());
   }

@@ -1,0 +1,52 @@
+/** Each test plants a fault in one part of the coordinator, and expects an assertion to catch it. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { StateLog } from "../../../src/services/coordination/state-log.ts";
+import { Upkeep } from "../../../src/services/queues/coordinator/upkeep.ts";
+import { BatchAppender } from "../../../src/services/queues/messages/batch-appender.ts";
+import { EntryTable } from "../../../src/services/queues/state/entries.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { append, NodeGroup } from "../ownership/node-group.ts";
+
+let nodes: NodeGroup;
+let node: NodeCore;
+
+beforeEach(async () => {
+  nodes = new NodeGroup();
+  node = await nodes.start(1);
+  await settled(node.queues.create("jobs", {}));
+  await append(node, "/jobs", "a");
+});
+afterEach(() => nodes[Symbol.dispose]());
+
+function receive() {
+  return settled(node.queues.receive("jobs", { max: 1, waitMs: 0, leaseMs: 3_600_000 }, new AbortController().signal));
+}
+
+test("a message is not delivered before its lease is durable", async () => {
+  using _stuck = spyOn(node.streams, "append").mockReturnValue(new Promise(() => {}));
+  using _early = spyOn(StateLog.prototype, "confirm").mockImplementation(async (request) => request());
+  await expect(receive()).rejects.toThrow("broken invariant: a lease is durable");
+});
+
+test("a record that leaves out a change is not written", async () => {
+  using _forgetful = spyOn(EntryTable.prototype, "takeChanged").mockReturnValue([]);
+  await expect(receive()).rejects.toThrow("broken invariant: a record holds everything");
+});
+
+test("a batch with the number of a finished one stops the node", async () => {
+  using _constant = spyOn(BatchAppender.prototype, "newStamp").mockReturnValue({ epoch: 1 });
+  await settled(
+    node.queues.putSchedule("jobs", { name: "poll", timing: { everyMs: 100 }, record: { key: null, headers: [], body: null } }),
+  );
+  await nodes.clock.advance(500);
+  expect(String(await settled(node.failed))).toContain("broken invariant: the number of a finished batch");
+});
+
+test("a coordinator with a leased message does not end as idle", async () => {
+  await receive();
+  using upkeeps = spyOn(Upkeep.prototype, "run").mockImplementation(() => {});
+  await nodes.clock.advance(61_000);
+  const [{ parts }] = upkeeps.mock.contexts;
+  expect(() => parts.endIfIdle(false)).toThrow("broken invariant: a coordinator stays in memory");
+});
