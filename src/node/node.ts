@@ -340,7 +340,7 @@ class Node implements RunningNode {
     this.#picoMount = pico;
     // The bootstrap token is stored only when the node registers.
     const mayLackTokens = () => !this.#startGate.isOpen && this.#core?.metadata.view.tokenCount === 0;
-    const access = this.#settings.auth?.isRequired === true ? () => (mayLackTokens() ? null : this.#access) : undefined;
+    const access = this.#settings.auth?.isRequired === true ? () => (mayLackTokens() ? null : this.#access) : "auth_off";
     this.#admin = createAdminListener({ ...shared, service, files: findEmbeddedAssets(), pico, access, auditLog: this.#audit.log });
     this.#bound.admin = this.#admin.listen(this.#listenOptions(admin.listen)).address;
   }
@@ -368,7 +368,7 @@ class Node implements RunningNode {
       committed: core.committed,
       router: core.router,
       holds: core.holds,
-      access: this.#access ?? undefined,
+      access: this.#access ?? "auth_off",
       auditor: this.#audit.log,
       redirectSigner:
         this.#access ??

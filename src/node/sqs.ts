@@ -31,7 +31,7 @@ export function buildSqsListener(core: NodeCore, http: ProtocolContext, requestB
     recentSettings: new LruMap(CACHED_QUEUES_MAX),
     recentSends: new LruMap(CACHED_SENDS_MAX),
   };
-  const authenticator = http.access?.authenticator ?? null;
+  const authenticator = http.access === "auth_off" ? null : http.access.authenticator;
   const policy = originPolicyOf(http);
   return createSqsListener({ context, random, bodies, requestBytesMax, authenticator, stats, policy, startGate, onInvariantBroken });
 }

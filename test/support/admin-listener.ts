@@ -47,5 +47,5 @@ export function testAdminContext({
   const service = fakeService<AdminService>("service", { picoUrl: () => null, durableStreamsUrl: () => null, ...source });
   const pico = new PicoMount({ policy, log, clock: systemClock, observer });
   const auditLog = new AuditLog({ clock: systemClock, log, measure: async () => UNMEASURED });
-  return { service, policy, log, clock: systemClock, files, pico, auditLog };
+  return { service, policy, log, clock: systemClock, files, pico, auditLog, access: "auth_off" };
 }

@@ -62,6 +62,7 @@ export function testContext(
     queues: fakeService("queues"),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,
+    access: "auth_off",
     clock,
     random: systemRandom,
     log: collectedLog,

@@ -21,7 +21,7 @@ export function createAdminApi({ log, access }: Pick<AdminContext, "log" | "acce
     .onTransform(({ request, route }) => {
       const matched = `${request.method} ${route}`;
       // Any other request gets a 405.
-      if (access !== undefined && permissions.has(matched)) checkRoute(matched, permissions.get(matched), grantOf(request));
+      if (access !== "auth_off" && permissions.has(matched)) checkRoute(matched, permissions.get(matched), grantOf(request));
       if (request.method === "DELETE" && permissions.has(matched))
         refuseUnknownParameters(exchangeOf(request), { parameters: [], members: [] });
     })

@@ -30,7 +30,7 @@ export function createAdminListener(context: AdminContext): HttpListener {
   const needsNoToken = ({ rawPath }: Exchange): boolean => permissions.get(`GET ${rawPath}`) === "open" || files.has(rawPath);
   const protocol: PipelineProtocol = {
     authorize: (exchange) => (needsNoToken(exchange) ? null : authenticate(context, exchange)),
-    waitsForStart: (exchange) => !needsNoToken(exchange) && (!isReport(exchange) || context.access?.() === null),
+    waitsForStart: (exchange) => !needsNoToken(exchange) && (!isReport(exchange) || isLoadingTokens(context)),
     handle: (exchange) => files.handle(exchange) ?? serveAudited(context.auditLog, exchange, () => api.handle(toApiRequest(exchange))),
     preflight: preflightResponse,
     errorResponse: (exchange, error) => thrownErrorResponse(exchange, error, log),
@@ -52,7 +52,7 @@ function isReport({ method, rawPath }: Exchange): boolean {
 
 /** The API checks the grant once it has matched a route. */
 function authenticate({ access }: AdminContext, exchange: Exchange): Promise<void> | null {
-  if (access === undefined) return null;
+  if (access === "auth_off") return null;
   const authenticator = access();
   if (authenticator === null) throw unavailable("this node is starting, and has not loaded the tokens yet");
   return Promise.resolve(authenticator.authenticate(exchange, "admin")).then((grant) => {
@@ -66,4 +66,8 @@ function authenticate({ access }: AdminContext, exchange: Exchange): Promise<voi
  */
 function isLinkNavigation({ method, headers }: Exchange): boolean {
   return method === "GET" && headers["sec-fetch-mode"] === "navigate" && headers["sec-fetch-dest"] === "document";
+}
+
+function isLoadingTokens({ access }: AdminContext): boolean {
+  return access !== "auth_off" && access() === null;
 }

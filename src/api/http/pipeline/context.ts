@@ -63,8 +63,8 @@ export interface ProtocolContext {
   readonly router: Router;
   /** @default no request waits for a failover */
   readonly holds?: Pick<RequestHolds, "begin"> | undefined;
-  /** @default auth is off */
-  readonly access?: RequestAuthenticator | undefined;
+  /** Checks the tokens of requests. It has no default, so that a listener cannot be left open by mistake. */
+  readonly access: RequestAuthenticator | "auth_off";
   /** @default no act is logged */
   readonly auditor?: Auditor;
   /** Adds a token to redirects, also if auth is off. @default none is added */

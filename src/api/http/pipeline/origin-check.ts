@@ -15,7 +15,7 @@ export function originPolicyOf({ settings, access }: ProtocolContext): OriginPol
     allowedHosts: settings.allowedHosts,
     advertisedUrls: [pico, durableStreams, admin].filter((url) => url !== null),
   });
-  return { ...policy, embedding: { isAuthRequired: access !== undefined } };
+  return { ...policy, embedding: { isAuthRequired: access !== "auth_off" } };
 }
 
 /**

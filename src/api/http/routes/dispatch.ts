@@ -27,7 +27,7 @@ const NO_BODY = { schema: t.Object({}), example: {} };
  * It runs before the request is routed and before its body is read.
  */
 export function authorize(context: ProtocolContext, listener: ListenerKind, exchange: Exchange): Promise<void> | null {
-  if (context.access === undefined) return null;
+  if (context.access === "auth_off") return null;
   const match = findRoute(listener, exchange, context);
   const rule = match === null ? streamPathCheck(listener, exchange) : (match.route?.permission ?? UNLISTED);
   if (rule === "open") return null;

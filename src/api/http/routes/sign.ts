@@ -88,7 +88,7 @@ const sign = routeOf(FAMILY)({
   },
   async handle({ protocol, context: { access }, exchange, body }) {
     const { grant } = exchange;
-    if (access === undefined || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
+    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
     const { streams, payload, ops = null, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
     const audience = audienceOf(protocol.listener, exchange);
     const ttlMs = ttlSeconds * 1000;

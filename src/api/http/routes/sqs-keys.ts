@@ -30,7 +30,7 @@ const sqsKeys = routeOf(FAMILY)({
     400: invalid(NO_AUTH),
   },
   handle({ context: { access }, exchange: { grant } }) {
-    if (access === undefined || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
+    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
     if (grant.kind !== "stored" || grant.token === null) throw grant.refusal("has no SQS keys; use a token that was issued");
     if (!grant.scope.audiences.includes(SQS_AUDIENCE))
       throw grant.refusal(`has no SQS keys, because it lacks the audience ${SQS_AUDIENCE}`);

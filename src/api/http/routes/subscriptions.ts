@@ -159,14 +159,14 @@ function documentOf(call: SubscriptionCall, description: SubscriptionDescription
 
 /** Only the token of a wake admits such a request. With auth on, one without a token is not even routed. */
 function runnerOfWake(call: SubscriptionCall): string {
-  if (call.context.access !== undefined) readToken(call.exchange);
+  if (call.context.access !== "auth_off") readToken(call.exchange);
   return runner(call);
 }
 
 /** With auth on, a request without a valid token of a wake must not learn whether the subscription exists. */
 function hideAbsence({ context }: SubscriptionCall): (error: unknown) => never {
   return (error) => {
-    throw context.access !== undefined && isPicoError(error, "not_found") ? foreignToken() : error;
+    throw context.access !== "auth_off" && isPicoError(error, "not_found") ? foreignToken() : error;
   };
 }
 

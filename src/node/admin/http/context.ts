@@ -18,8 +18,8 @@ export interface AdminContext {
   readonly pico: PicoMount;
   readonly auditLog: Pick<AuditLog, "record">;
   readonly startGate?: StartGate | undefined;
-  /** Returns null until the metadata is loaded. @default auth is off */
-  readonly access?: (() => RequestAuthenticator | null) | undefined;
+  /** Returns null until the metadata is loaded. It has no default, so that the listener cannot be left open by mistake. */
+  readonly access: (() => RequestAuthenticator | null) | "auth_off";
   /** The files of the dashboard and the API explorer. */
   readonly files: readonly EmbeddedAsset[];
 }
