@@ -8,6 +8,7 @@
  * - Only idempotent requests are retried. For any other request, a lost response is an `unknown_outcome`.
  */
 
+import { parseRetryAfter } from "../../lib/encoding/retry-after.ts";
 import { redactUrl } from "../../lib/plain-text.ts";
 import { KIB } from "../../lib/units.ts";
 import { LIMIT_HEADER } from "../../wire/header-names.ts";
@@ -436,12 +437,4 @@ function redirectError(message: string, hops: readonly string[]): StreamError {
 
 function describeHops(hops: readonly string[]): string {
   return hops.length === 0 ? "" : ` (via ${hops.join(", ")})`;
-}
-
-/** Parses seconds or a date (RFC 9110, section 10.2.3). Returns undefined if the header is absent or invalid. */
-function parseRetryAfter(text: string | null, nowMs: number): number | undefined {
-  if (text === null) return undefined;
-  if (/^\d{1,9}$/.test(text.trim())) return Number(text) * 1000;
-  const atMs = Date.parse(text);
-  return Number.isNaN(atMs) ? undefined : Math.max(0, atMs - nowMs);
 }

@@ -11,6 +11,7 @@ test.each([
   ["Fri Nov  6 08:49:37 2026", 37_000],
   ["Thu, 05 Nov 2026 08:49:37 GMT", 0],
   ["soon", undefined],
+  ["1793954977", undefined],
   [null, undefined],
 ])("Retry-After %p asks for %p ms", (header, delayMs) => {
   expect(parseRetryAfter(header, NOW_MS)).toBe(delayMs);
