@@ -48,7 +48,7 @@ export type ErrorCode =
   | "storage_failed" // object store or file system error; the operation did not happen
   | "storage_full" // the same, caused by lack of space
   | "database_failed" // SQL error; the operation did not happen
-  | "corrupt" // stored bytes are corrupt; detail `where` identifies them
+  | "corrupt" // stored bytes are corrupt; detail `where` identifies them, and `hasRemedy` is true if the message says what to do
   | "incompatible" // stored in a format version that this program cannot read
   | "fenced_node" // this registration is fenced or ended: the node must stop
   | "locked" // another process holds the directory

@@ -4,7 +4,7 @@
  */
 
 import { type ErrorCode, type ErrorDetails, invalidBody, isPicoError } from "../lib/errors.ts";
-import { LIMIT_HEADER } from "./header-names.ts";
+import { LIMIT_HEADER, SUBCODE_HEADER } from "./header-names.ts";
 
 export interface WireError {
   readonly status: number;
@@ -86,11 +86,13 @@ export function toRejection(error: unknown): Rejection {
   return { ...wire, errorCode: error.code, message, details: error.details };
 }
 
-/** Returns the headers of a rejection that a later attempt may avoid, and none for any other. */
-export function retryHeadersOf({ status, errorCode, details }: Rejection): Record<string, string> {
-  const retryAfter = { "retry-after": String(details.retryAfterSeconds ?? 1) };
-  if (errorCode === "rate_limited") return { ...retryAfter, [LIMIT_HEADER]: String(details.limit) };
-  return status === 503 ? retryAfter : {};
+/** Returns the headers that a rejection has on every listener: when to retry, the limit that was reached, and the subcode. */
+export function rejectionHeadersOf({ status, errorCode, details }: Rejection): Record<string, string> {
+  const headers: Record<string, string> = {};
+  if (status === 503 || errorCode === "rate_limited") headers["retry-after"] = String(details.retryAfterSeconds ?? 1);
+  if (errorCode === "rate_limited") headers[LIMIT_HEADER] = String(details.limit);
+  if (typeof details.subcode === "string") headers[SUBCODE_HEADER] = details.subcode;
+  return headers;
 }
 
 /** Bun rejects the body with an `AbortError` if the client aborts the upload. */

@@ -88,6 +88,9 @@ export const STREAM_TAG_HEADER = "pico-stream-tag";
 /** On every listener, marks a 429 that is due to a token's limit, and names that limit. */
 export const LIMIT_HEADER = "pico-limit";
 
+/** On every listener, tells apart errors that share a code (`error-subcodes.ts`). */
+export const SUBCODE_HEADER = "pico-subcode";
+
 /** Content types of bodies that contain several records. */
 export const PICO_JSON_BATCH_TYPE = "application/vnd.picomq.batch+json";
 export const PICO_BINARY_BATCH_TYPE = "application/vnd.picomq.batch";

@@ -1,5 +1,6 @@
 /** `pico auth sqs-keys`: prints the key pair with which SQS clients act as the current token. */
-import { isStreamError, malformed, StreamError } from "../../client/core/stream-error.ts";
+import { malformed, StreamError } from "../../client/core/stream-error.ts";
+import { hasSubcode } from "../../client/core/subcodes.ts";
 import { parseJson } from "../../client/core/values.ts";
 import { durableStreamsError } from "../../client/durable-streams/errors.ts";
 import { Transport } from "../../client/http/transport.ts";
@@ -31,7 +32,7 @@ async function sqsKeys({ values, self }: CommandCall): Promise<number> {
   const transport = new Transport(toClientOptions(settings), settings.protocol === "pico" ? picoError : durableStreamsError);
   const response = await transport.request({ method: "POST", path: PATH, isRepeatable: true }).catch((error: unknown) => {
     // A server without the route takes the path for a reserved stream name.
-    const isMissing = isStreamError(error, "bad_request") && error.message.includes(PATH);
+    const isMissing = hasSubcode(error, "reserved_path");
     throw isMissing ? new StreamError("unsupported", "the server does not support SQS; upgrade it", { cause: error }) : error;
   });
   const document = parseJson(new TextDecoder().decode(response.body));

@@ -1,5 +1,6 @@
 /** Creates the target of a copy like the original, and gives it the original's settings. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { hasSubcode } from "../../client/core/subcodes.ts";
 import type { JsonObject } from "../../lib/encoding/json-value.ts";
 import { isDefaultType } from "../../lib/encoding/mime.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -19,7 +20,7 @@ export async function requireCopyRoute(target: RemoteStream, layout: TopicLayout
     await remote.positionOf("pico-copy");
   } catch (error) {
     // An older server takes the path for the name of a stream.
-    if (isStreamError(error, "bad_request") && error.message.includes("/_sys")) {
+    if (hasSubcode(error, "reserved_path")) {
       throw new PicoError("incompatible", `the server at ${target.transport.base} is too old to receive a copy; upgrade it`, {}, error);
     }
     if (layout !== null || !isStreamError(error, "not_found")) throw error;

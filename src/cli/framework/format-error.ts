@@ -1,5 +1,6 @@
 /** Formats errors for the user. A client error has the known parts of `<code> (<status>): <message> [next=<pos>]`. */
 import { isStreamError, type StreamError, type StreamErrorCode } from "../../client/core/stream-error.ts";
+import { hasSubcode } from "../../client/core/subcodes.ts";
 import { errnoOf } from "../../io/storage/file/errors.ts";
 import { messageOf, PicoError } from "../../lib/errors.ts";
 import { accessRemedyOf, withoutHeaderAdvice } from "./access-remedy.ts";
@@ -34,9 +35,12 @@ function describeStreamError(error: StreamError): string {
 }
 
 /** Returns the message and remedy for a missing stream, also for `HEAD`, whose response has no body to carry them. */
-function missingStream({ status, detail }: StreamError): string | null {
-  const path = status === 404 ? /^(?:there is no stream (\S+)|HEAD (\S+): failed with status 404)$/.exec(detail) : null;
-  return path === null ? null : `there is no stream ${path[1] ?? path[2]}; create it with pico create`;
+function missingStream(error: StreamError): string | null {
+  const remedy = "create it with pico create";
+  // This wording is the client's own, for a response without a message.
+  const headPath = /^HEAD (\S+): failed with status 404$/.exec(error.detail)?.[1];
+  if (headPath !== undefined) return `there is no stream ${headPath}; ${remedy}`;
+  return hasSubcode(error, "no_stream") ? `${error.detail}; ${remedy}` : null;
 }
 
 /** Whether nothing is listening at the address. */

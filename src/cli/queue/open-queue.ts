@@ -1,5 +1,6 @@
 /** The QUEUE operand of the `pico queue` commands. Only the Pico protocol has queues. */
 import { isStreamError } from "../../client/core/stream-error.ts";
+import { hasSubcode } from "../../client/core/subcodes.ts";
 import { PicoClient } from "../../client/pico-client.ts";
 import type { PicoQueue } from "../../client/queue/queue.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -32,14 +33,21 @@ export async function withQueue(
   const [name = ""] = call.operands;
   const settings = await readClientSettings(call.values, call.self);
   const client = openQueueClient(settings, notice);
-  await use({ settings, client, queue: toQueue(client, name) }).catch((error: unknown) => {
-    if (!isStreamError(error, "not_found") || !error.message.startsWith("there is no queue")) throw error;
-    // The missing queue may be another than the operand.
-    if (!error.message.includes(JSON.stringify(name).slice(1))) throw error;
+  const queue = toQueue(client, name);
+  await use({ settings, client, queue }).catch(async (error: unknown) => {
+    // A command can use several queues, so the missing one need not be the operand.
+    if (!hasSubcode(error, "no_queue") || !(await isMissing(queue))) throw error;
     const remedy = `create it with pico queue create ${shellQuote(name)}, or see pico queue ls`;
     throw new PicoError("not_found", `there is no queue ${JSON.stringify(name)}; ${remedy}`, {}, error);
   });
   return 0;
+}
+
+function isMissing(queue: PicoQueue): Promise<boolean> {
+  return queue.describe().then(
+    () => false,
+    (error: unknown) => hasSubcode(error, "no_queue"),
+  );
 }
 
 function toQueue(client: PicoClient, name: string): PicoQueue {

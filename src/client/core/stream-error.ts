@@ -78,6 +78,8 @@ export interface StreamErrorFacts {
   readonly retryAfterMs?: number;
   /** The limit of the token that was reached, such as `requestsPerSec`. */
   readonly limit?: string;
+  /** Tells apart some errors that share a code, such as `no_stream` and `no_queue`. Servers up to 0.6.0 send none. */
+  readonly subcode?: string;
   /** The URLs that redirected the request, in order. */
   readonly hops?: readonly string[];
   /** The number of attempts made, if more than one. */

@@ -1,6 +1,7 @@
 /** Error handling shared by both protocols: chooses the code and decides whether to retry. */
 
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { SUBCODE_HEADER } from "../../wire/header-names.ts";
 import { StreamError, type StreamErrorCode, type StreamErrorFacts } from "../core/stream-error.ts";
 import { type ErrorResponse, isRead } from "./transport.ts";
 
@@ -58,7 +59,9 @@ export function parseErrorBody(text: string): Readonly<Record<string, unknown>> 
 
 export function toStreamError(response: ErrorResponse, parsed: ParsedError): StreamError {
   const { request, status, retryAfterMs } = response;
-  const { code, wireCode, facts } = parsed;
+  const { code, wireCode } = parsed;
+  const subcode = response.headers.get(SUBCODE_HEADER);
+  const facts = subcode === null ? parsed.facts : { ...parsed.facts, subcode };
   const isOutcomeUnknown = !isRead(request) && !provesNoEffect(response, parsed);
   const mayPass = isTransient(request.method, code, retryAfterMs) || GATEWAY_TIMEOUT_STATUSES.includes(status);
   const message = parsed.message === "" ? describeStatus(response) : parsed.message;
@@ -97,7 +100,7 @@ function isTransient(method: string, code: StreamErrorCode, retryAfterMs: number
     case "durability":
     case "unknown_outcome":
       return true;
-    // For a parsed, a conflict means that the stream moved to another node during the request.
+    // For a read, a conflict means that the stream moved to another node during the request.
     case "conflict":
       return method === "GET";
     // A per-stream limit stays exceeded. A rate limit is temporary and comes with `Retry-After`.

@@ -4,8 +4,9 @@ import type { TokenLimits } from "../../domain/auth/token-limits.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { toBytes } from "../core/input.ts";
 import type { CallOptions } from "../core/options.ts";
-import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { malformed, StreamError } from "../core/stream-error.ts";
 import { normalizeName, pathOf, withQuery } from "../core/stream-path.ts";
+import { hasSubcode, lacksSignOption } from "../core/subcodes.ts";
 import { parseJson, readInteger } from "../core/values.ts";
 import { parseAddress, type Transport } from "./transport.ts";
 
@@ -74,7 +75,7 @@ async function requestToken(transport: Transport, members: object, signal: Abort
   const request = { method: "POST", path: "/_sys/sign", headers: { "content-type": "application/json" }, body, signal } as const;
   const response = await transport.request({ ...request, isRepeatable: true }).catch((error: unknown) => {
     // A server without the route takes the path for a reserved stream name. A later one knows it, but not every member.
-    const isMissing = isStreamError(error, "bad_request") && /\/_sys\/sign|unknown member "(payload|subject|limits)"/.test(error.message);
+    const isMissing = hasSubcode(error, "reserved_path") || lacksSignOption(error);
     throw isMissing ? new StreamError("unsupported", "the server cannot sign such tokens; upgrade it", { cause: error }) : error;
   });
   const document = parseJson(new TextDecoder().decode(response.body));
@@ -101,7 +102,7 @@ export async function signPayloadUrl(transport: Transport, path: string, options
     const { token, expiresAtMs } = await requestToken(transport, { payload: path, ttlSeconds: options.ttlSeconds }, options.signal);
     return { url: `${url}${path.includes("?") ? "&" : "?"}access_token=${token}`, expiresAtMs };
   } catch (error) {
-    if (isStreamError(error, "bad_request") && error.message.includes("without --auth required")) return { url, expiresAtMs: null };
+    if (hasSubcode(error, "auth_off")) return { url, expiresAtMs: null };
     throw error;
   }
 }

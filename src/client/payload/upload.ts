@@ -6,6 +6,7 @@ import { Deadline } from "../core/deadline.ts";
 import { globalUpload, IS_BROWSER } from "../core/environment.ts";
 import { toBytes } from "../core/input.ts";
 import { isStreamError, malformed, StreamError } from "../core/stream-error.ts";
+import { hasSubcode } from "../core/subcodes.ts";
 import { parseJson } from "../core/values.ts";
 import { describeFailure } from "../http/fetch-failure.ts";
 import { discard, readBodyPrefix } from "../http/response-body.ts";
@@ -51,7 +52,7 @@ export async function uploadPayload(
 /** Whatever became of the reservation, nothing was appended. A server without payloads rejects the path as a stream's name. */
 function explainReservation(error: unknown): unknown {
   if (!isStreamError(error)) return error;
-  if (error.code !== "bad_request" || !error.message.includes("/_sys")) return error.with({}, { isOutcomeUnknown: false });
+  if (!hasSubcode(error, "reserved_path")) return error.with({}, { isOutcomeUnknown: false });
   return new StreamError("unsupported", "the server does not support payloads; upgrade it", { cause: error });
 }
 

@@ -47,7 +47,7 @@ function assertIntact(store: SqlStore, head: SnapshotHead, found: HashedRows): v
     "corrupt",
     `the metadata snapshot in ${store.description} is corrupt: expected ${head.rowCount} rows with sum ${head.rowSum.toString(16)}, ` +
       `found ${found.rowCount} with sum ${found.rowSum.toString(16)}; restore the database from a backup`,
-    { where: "metadata snapshot", expected: head.rowCount, found: found.rowCount },
+    { where: "metadata snapshot", expected: head.rowCount, found: found.rowCount, hasRemedy: true },
   );
 }
 
@@ -57,6 +57,6 @@ function logMismatchError(store: SqlStore, head: SnapshotHead, rowId: string | n
     "corrupt",
     `the command log in ${store.description} does not match its snapshot: row ${head.index} is ${rowId ?? "missing"}, ` +
       `expected ${head.rowId}; restore the log and the snapshot together`,
-    { where: "command log", index: head.index },
+    { where: "command log", index: head.index, hasRemedy: true },
   );
 }

@@ -9,6 +9,7 @@
  */
 import type { RegistryConnection } from "../../io/registry-connection.ts";
 import { type PicoError, unavailable } from "../../lib/errors.ts";
+import { subcode } from "../../wire/error-subcodes.ts";
 import { contextOf, DEFAULT_CONTEXT, withoutContext } from "./context-names.ts";
 import {
   getByGuid,
@@ -129,5 +130,7 @@ function ambiguous(reason: string): AmbiguousSchema {
 
 function deniedContext({ url }: RegistryConnection, context: string): PicoError {
   const problem = `the schema registry at ${url} denies access to the context ${JSON.stringify(context)}`;
-  return unavailable(`${problem}; check PICO_SCHEMA_REGISTRY_AUTH and the topic's --schema-context`);
+  return unavailable(`${problem}; check PICO_SCHEMA_REGISTRY_AUTH and the topic's --schema-context`, {
+    details: subcode("schema_registry"),
+  });
 }

@@ -8,6 +8,7 @@ import type { RegistryConnection } from "../../io/registry-connection.ts";
 import { isJson } from "../../lib/encoding/json-text.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { messageOf, type PicoError, unavailable } from "../../lib/errors.ts";
+import { subcode } from "../../wire/error-subcodes.ts";
 import { contextOf, DEFAULT_CONTEXT, isQualified, normalizeContext, qualify } from "./context-names.ts";
 import type { SchemaSource } from "./schema.ts";
 
@@ -109,7 +110,10 @@ interface RegistryResponse {
 
 async function request(registry: RegistryConnection, path: string): Promise<RegistryResponse> {
   const { status, text } = await registry.get(path).catch((cause: unknown) => {
-    throw unavailable(`cannot reach the schema registry at ${registry.url}: ${messageOf(cause)}`, { cause });
+    throw unavailable(`cannot reach the schema registry at ${registry.url}: ${messageOf(cause)}`, {
+      cause,
+      details: subcode("schema_registry"),
+    });
   });
   return { status, body: isJson(text) ? JSON.parse(text) : null };
 }
@@ -151,5 +155,7 @@ async function list(registry: RegistryConnection, path: string, readItem: (item:
 
 function unexpectedResponse({ url }: RegistryConnection, path: string, status: number, expected: string): PicoError {
   const remedy = DENIED_STATUSES.includes(status) ? "; check PICO_SCHEMA_REGISTRY_AUTH" : status < 500 ? "; check --schema-registry" : "";
-  return unavailable(`the schema registry at ${url} responded to ${path} with status ${status} and no ${expected}${remedy}`);
+  return unavailable(`the schema registry at ${url} responded to ${path} with status ${status} and no ${expected}${remedy}`, {
+    details: subcode("schema_registry"),
+  });
 }

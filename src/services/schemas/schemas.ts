@@ -15,6 +15,7 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { LruMap } from "../../lib/collections/lru-map.ts";
 import { PicoError, unavailable } from "../../lib/errors.ts";
 import { MIB } from "../../lib/units.ts";
+import { subcode } from "../../wire/error-subcodes.ts";
 import { optionOf, type StoredSections } from "../../wire/stream-settings.ts";
 import { normalizeContext } from "./context-names.ts";
 import { findSchema, type SchemaQuery } from "./find-schema.ts";
@@ -121,7 +122,11 @@ export class Schemas {
   async #fetch(query: Query, [delayMs, ...laterDelaysMs]: readonly number[]): Promise<FoundSchema | null> {
     const { clock, schemaRegistry, stopping } = this.deps;
     if (schemaRegistry === undefined) {
-      throw new PicoError("conflict", "the records need a schema registry, and this node has none; start it with --schema-registry URL");
+      throw new PicoError(
+        "conflict",
+        "the records need a schema registry, and this node has none; start it with --schema-registry URL",
+        subcode("schema_registry"),
+      );
     }
     const source = await this.#withPermit(this.#requests, () => findSchema(schemaRegistry, query));
     if (source !== null && query.avroBytes !== null) return { ...source, avroBytes: query.avroBytes };

@@ -24,6 +24,7 @@ import type { ForkOrigin, StreamSettings } from "../../metadata/commands/command
 import type { Retention, RetentionChange } from "../../metadata/commands/retention.ts";
 import type { StreamOptions } from "../../metadata/commands/stream-options.ts";
 import type { TopicEntry } from "../../metadata/state/topic-entries.ts";
+import { subcode } from "../../wire/error-subcodes.ts";
 import type { ReadPosition } from "./read-position.ts";
 
 export interface StreamInfo {
@@ -332,7 +333,7 @@ export const STATE_STREAM = { contentType: "application/json", ttlSeconds: null,
 export function notFound(name: string): PicoError {
   // A generated client puts a slash before the name that it is given.
   const remedy = name.startsWith("//") ? `; if you mean ${name.slice(1)}, pass its name without the leading slash` : "";
-  return new PicoError("not_found", `there is no stream ${name}${remedy}`, { name });
+  return new PicoError("not_found", `there is no stream ${name}${remedy}`, { name, ...subcode("no_stream") });
 }
 
 export function gone(name: string): PicoError {

@@ -5,6 +5,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
+import { subcode } from "../../../wire/error-subcodes.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, parseStreamReference, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
@@ -196,7 +197,10 @@ function checkReserved(exchange: Exchange, name: string): void {
   const reserved = reservedSegmentOf(name);
   if (reserved === null) return;
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
-  if (isWrite) throw new PicoError("bad_request", `names under /${reserved} are reserved for the server`, { what: "path" });
+  if (isWrite) {
+    const details = reserved === "_sys" ? { what: "path", ...subcode("reserved_path") } : { what: "path" };
+    throw new PicoError("bad_request", `names under /${reserved} are reserved for the server`, details);
+  }
   if (reserved === "_streams") throw notAConfigRequest();
   if (reserved !== "_sys") throw new PicoError("not_found", "no such stream");
 }

@@ -1,7 +1,7 @@
 /** Responses of the Durable Streams protocol: status codes, plain-text errors and stream state headers. */
 import { closedAt } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
-import { type Rejection, retryHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { DURABLE_STREAMS_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
@@ -13,7 +13,7 @@ import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../
 
 const SETTING_HEADERS = settingHeaderList(DURABLE_STREAMS_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Stream-Create, Stream-Files, Stream-Seq, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-Closed, Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Pico-Read, Stream-Partitions, Stream-Segments`;
-const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Stream-Tag, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
+const EXPOSED_HEADERS = `Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, ${SETTING_HEADERS}, Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Subcode, Pico-Stream-Tag, Stream-Partitions, Stream-Segments, Stream-Partition, Stream-Segment, Stream-Next-Segments, Stream-Topic-Version, etag, content-type, location, retry-after`;
 
 export function durableStreamsResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -37,7 +37,7 @@ export function durableStreamsError(exchange: Exchange, error: unknown, log: Pro
   // A deleted stream that still has forks conflicts with recreating or forking it (Durable Streams protocol, section 4.2).
   const status = rejection.errorCode === "gone" && exchange.method === "PUT" ? 409 : rejection.status;
   if (status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...retryHeadersOf(rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...rejectionHeadersOf(rejection) };
   if (exchange.method === "HEAD") return durableStreamsResponse(exchange, status, null, head);
   if (status === 503) {
     head["content-type"] = "application/json";

@@ -6,6 +6,7 @@
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
+import { subcode } from "../../../wire/error-subcodes.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
 import { checkStreamSelector, readShape } from "../../../wire/topic-headers.ts";
@@ -182,7 +183,8 @@ function rejectSubscriptionPath(context: ProtocolContext, exchange: Exchange): v
 function checkReserved(exchange: Exchange, reserved: string): void {
   const isWrite = exchange.method === "PUT" || exchange.method === "POST" || exchange.method === "DELETE";
   if (reserved === "_sys") {
-    if (isWrite) throw new PicoError("bad_request", "names under /_sys are reserved for the server", { what: "path" });
+    if (isWrite)
+      throw new PicoError("bad_request", "names under /_sys are reserved for the server", { what: "path", ...subcode("reserved_path") });
     return;
   }
   if (reserved === "_streams" && exchange.method === "PUT") {

@@ -2,7 +2,7 @@
 
 import { PicoError } from "../../../lib/errors.ts";
 import type { StreamInfo } from "../../../services/streams/stream-service.ts";
-import { type Rejection, retryHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { type Rejection, rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { addSettingHeaders, settingHeaderList } from "../pipeline/setting-headers.ts";
@@ -13,7 +13,7 @@ import { type Body, buildAck, buildRedirect, buildResponse, NO_STORE } from "../
 
 const SETTING_HEADERS = settingHeaderList(PICO_HEADERS);
 const ALLOWED_HEADERS = `content-type, authorization, If-Match, If-None-Match, Last-Event-ID, Pico-Create, Pico-Content-Type, Pico-Files, Pico-Key, Pico-Delay-Ms, Pico-Message-Id, Pico-Payload, Pico-Match-Seq, Pico-Trim-Seq, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Closed, Pico-Producer-Id, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Read, Pico-Partitions, Pico-Segments`;
-const EXPOSED_HEADERS = `Pico-Start-Seq, Pico-Next-Seq, Pico-Skipped, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Stream-Tag, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after`;
+const EXPOSED_HEADERS = `Pico-Start-Seq, Pico-Next-Seq, Pico-Skipped, Pico-Timestamp, Pico-Cursor, Pico-Up-To-Date, Pico-Closed, Pico-TTL, Pico-Expires-At, ${SETTING_HEADERS}, Pico-Producer-Epoch, Pico-Producer-Seq, Pico-Expected-Seq, Pico-Received-Seq, Pico-Producer-Forgotten, Pico-Read, Pico-Limit, Pico-Subcode, Pico-Stream-Tag, Pico-Partitions, Pico-Segments, Pico-Partition, Pico-Segment, Pico-Next-Segments, Pico-Topic-Version, Pico-Position, Pico-Partial, etag, content-type, location, retry-after`;
 
 export function picoResponse(exchange: Exchange, status: number, body: Body, head: ResponseHeaders): Response {
   return buildResponse(exchange, status, body, head, EXPOSED_HEADERS);
@@ -35,7 +35,7 @@ export function picoOptions(exchange: Exchange): Response {
 export function picoError(exchange: Exchange, error: unknown, log: ProtocolContext["log"]): Response {
   const rejection = picoRejection(exchange, error);
   if (rejection.status === 500) log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...retryHeadersOf(rejection) };
+  const head: ResponseHeaders = { "cache-control": NO_STORE, ...errorHeaders(exchange, rejection), ...rejectionHeadersOf(rejection) };
   if (isBodyless(exchange, rejection)) return picoResponse(exchange, rejection.status, null, head);
   head["content-type"] = "application/json";
   const nextSeq = rejection.details.tail;

@@ -3,6 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import { decodeUtf8 } from "../../../lib/bytes.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { PeerTransport } from "../../../services/ownership/peer-channel.ts";
@@ -81,9 +82,14 @@ function toError(nodeId: number, status: number, body: Uint8Array): PicoError {
   const owner = `node ${nodeId}`;
   if (status === 413) return new PicoError("payload_too_large", `${owner} has a lower --max-request-size; send less at a time`);
   // A gateway may send its own 503 after it has delivered the message.
-  if (status === 503 && decodeUtf8(body)?.startsWith('{"error":"unavailable"')) return unavailable(`${owner} cannot serve requests now`);
+  if (status === 503 && errorCodeOf(body) === "unavailable") return unavailable(`${owner} cannot serve requests now`);
   if (status < 500) return unavailable(`${owner} rejected this node's request with status ${status}; check its advertised address`);
   return responseLost(nodeId, `status ${status}`);
+}
+
+function errorCodeOf(body: Uint8Array): unknown {
+  const document = tryParseJson(decodeUtf8(body) ?? "");
+  return isObject(document) ? document.error : undefined;
 }
 
 function responseLost(nodeId: number, cause: unknown): PicoError {

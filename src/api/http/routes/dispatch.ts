@@ -5,7 +5,7 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
 import type { ListenerKind } from "../../../services/ownership/router.ts";
-import { retryHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 import { parseStreamName } from "../../../wire/stream-name.ts";
 import { type Check, type RawParameters, streamPathCheck, UNLISTED } from "../access/permissions.ts";
 import { audienceOf } from "../access/request-authenticator.ts";
@@ -104,7 +104,7 @@ export function familyError(protocol: StreamProtocol, exchange: Exchange, error:
   if (format === undefined) return null;
   const { status, document } = format.render(error);
   if (status === 500) protocol.context.log.error("request failed", { method: exchange.method, path: exchange.rawPath, error });
-  const head: ResponseHeaders = retryHeadersOf(toRejection(error));
+  const head: ResponseHeaders = rejectionHeadersOf(toRejection(error));
   if (status === 405) head.allow = allowedMethods(exchange);
   return jsonResponse(protocol, exchange, status, document, head);
 }

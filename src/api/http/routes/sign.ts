@@ -7,6 +7,7 @@ import { PAYLOADS_PATH } from "../../../domain/claim-check.ts";
 import { SIGNED_TOKEN_BYTES_MAX, SIGNED_TOKEN_SECONDS_DEFAULT, SIGNED_TOKEN_SECONDS_MAX } from "../../../domain/limits.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { parsePayloadPath, payloadPath } from "../../../metadata/state/payload-key.ts";
+import { subcode } from "../../../wire/error-subcodes.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { OneOf, Timestamp } from "../../../wire/schemas/parts.ts";
 import { Expecting, Omissible } from "../../../wire/schemas/read-value.ts";
@@ -88,7 +89,7 @@ const sign = routeOf(FAMILY)({
   },
   async handle({ protocol, context: { access }, exchange, body }) {
     const { grant } = exchange;
-    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
+    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path", ...subcode("auth_off") });
     const { streams, payload, ops = null, subject, limits, ttlSeconds = SIGNED_TOKEN_SECONDS_DEFAULT } = await body();
     const audience = audienceOf(protocol.listener, exchange);
     const ttlMs = ttlSeconds * 1000;

@@ -2,6 +2,7 @@
 import { Type as t } from "@sinclair/typebox";
 import { PicoError } from "../../../lib/errors.ts";
 import { SQS_AUDIENCE, sqsKeysOf } from "../../../services/auth/sqs-keys.ts";
+import { subcode } from "../../../wire/error-subcodes.ts";
 import { invalid } from "./framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "./framework/route.ts";
 
@@ -30,7 +31,7 @@ const sqsKeys = routeOf(FAMILY)({
     400: invalid(NO_AUTH),
   },
   handle({ context: { access }, exchange: { grant } }) {
-    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path" });
+    if (access === "auth_off" || grant === null) throw new PicoError("bad_request", NO_AUTH, { what: "path", ...subcode("auth_off") });
     if (grant.kind !== "stored" || grant.token === null) throw grant.refusal("has no SQS keys; use a token that was issued");
     if (!grant.scope.audiences.includes(SQS_AUDIENCE))
       throw grant.refusal(`has no SQS keys, because it lacks the audience ${SQS_AUDIENCE}`);

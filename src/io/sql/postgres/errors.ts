@@ -74,7 +74,7 @@ export function postgresError(operation: PostgresOperation, error: unknown, loca
     return new PicoError(
       "corrupt",
       `${location} is corrupt: ${messageOf(error)}; restore it from a backup`,
-      { ...details, where: location },
+      { ...details, where: location, hasRemedy: true },
       error,
     );
   }

@@ -36,7 +36,7 @@ export function databaseError(operation: string, error: unknown, path: string): 
     return new PicoError(
       "corrupt",
       `${path} is corrupt or not a database: ${messageOf(error)}; restore it from a backup`,
-      { where: path, operation },
+      { where: path, operation, hasRemedy: true },
       error,
     );
   }

@@ -3,7 +3,7 @@
 import type { Exchange, ResponseHeaders } from "../../../api/http/server/exchange.ts";
 import { type Body, buildResponse } from "../../../api/http/server/response.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
-import { retryHeadersOf, toRejection } from "../../../wire/error-table.ts";
+import { rejectionHeadersOf, toRejection } from "../../../wire/error-table.ts";
 
 /** `JSON.rawJSON` is ES2026 and not yet in the type definitions. */
 const { rawJSON } = JSON as JSON & { rawJSON(text: string): unknown };
@@ -29,7 +29,7 @@ export function thrownErrorResponse(exchange: Exchange, error: unknown, log: Pic
   const rejection = toRejection(error);
   const { status, message } = rejection;
   if (status === 500) log.error("admin request failed", { path: exchange.rawPath, error });
-  return errorResponse(exchange, status, message, retryHeadersOf(rejection));
+  return errorResponse(exchange, status, message, rejectionHeadersOf(rejection));
 }
 
 export function methodNotAllowedResponse(exchange: Exchange, allowedMethods: readonly string[]): Response {

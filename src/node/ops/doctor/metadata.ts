@@ -49,6 +49,6 @@ export async function replayLog(store: SqlStore, clock: Clock): Promise<Replayed
 function describeFailure(error: unknown): string {
   const message = messageOf(error);
   if (isPicoError(error, "database_failed")) return `it could not be read: ${message}`;
-  const hasRemedy = isPicoError(error, "incompatible") || /\brestore\b/.test(message);
+  const hasRemedy = isPicoError(error, "incompatible") || (isPicoError(error) && error.details.hasRemedy === true);
   return `pico serve would not start: ${message}${hasRemedy ? "" : "; keep a copy of the database, and restore a backup"}`;
 }

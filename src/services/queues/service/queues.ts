@@ -8,6 +8,7 @@ import { hasFeature, requireFeature } from "../../../metadata/commands/features.
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { subcode } from "../../../wire/error-subcodes.ts";
 import {
   ADDED_DEFAULTS,
   defaultDeadLetters,
@@ -217,7 +218,7 @@ export class Queues implements QueueService {
     await requireCurrentView(this.deps.metadata);
     if (hasSource()) return;
     const problem = `there is no queue ${JSON.stringify(queue)} with the source ${source}`;
-    throw new PicoError("not_found", `${problem}; it may have been deleted, or created again with another source`);
+    throw new PicoError("not_found", `${problem}; it may have been deleted, or created again with another source`, subcode("no_queue"));
   }
 
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {
@@ -378,5 +379,5 @@ async function noneIfCorrupt<Item>(items: Promise<readonly Item[]>): Promise<rea
 }
 
 function noSuchQueue(queue: string): PicoError {
-  return new PicoError("not_found", `there is no queue ${JSON.stringify(queue)}; create it first`);
+  return new PicoError("not_found", `there is no queue ${JSON.stringify(queue)}; create it first`, subcode("no_queue"));
 }

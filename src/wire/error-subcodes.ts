@@ -1,0 +1,16 @@
+/**
+ * A subcode tells apart errors that share a code, if a client must handle them differently. It is sent in the header `Pico-Subcode`,
+ * because the errors of Durable Streams have no JSON, and a response to `HEAD` has no body. Like codes, subcodes are never renamed.
+ */
+
+export type ErrorSubcode =
+  | "reserved_path" // a write under `/_sys` that no route takes, such as a request for a route of a later release
+  | "auth_off" // the request makes sense only on a node that requires tokens
+  | "no_stream"
+  | "no_queue"
+  | "schema_registry"; // records cannot be decoded, because the registry is missing or does not respond properly
+
+/** Returns the detail that gives a `PicoError` its subcode. */
+export function subcode(value: ErrorSubcode): { readonly subcode: ErrorSubcode } {
+  return { subcode: value };
+}
