@@ -42,7 +42,7 @@ export const MESSAGE_HEADERS = {
 export const TICK_HEADERS = { name: "pico-schedule", time: "pico-scheduled-at" } as const;
 export const SCHEDULE_EVERY_MS = { minimum: 100, maximum: 366 * 24 * HOUR_MS } as const;
 
-/** The record headers that a dead letter gains. It loses those of `MESSAGE_HEADERS`, so another queue neither delays nor drops it. */
+/** The record headers that a dead letter gains. `header-inheritance.ts` says which of the job's headers it loses. */
 export const DEAD_LETTER_HEADERS = {
   queue: "pico-dead-queue",
   /** Tells the queue from an earlier one of the same name. */

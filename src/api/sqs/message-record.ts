@@ -4,15 +4,17 @@
  *
  * Any protocol can append such headers, so reading a record never fails, whatever they hold.
  */
+
 import type { NewRecord, RecordHeader } from "../../engine/records/record.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { isObject, tryParseJson } from "../../lib/encoding/json-value.ts";
+import { SQS_ID_HEADER } from "../../wire/jobs.ts";
 import { TICK_HEADERS } from "../../wire/queue-settings.ts";
 import { type Attribute, isAttributeName, isAttributeType, isBinary } from "./message-attributes.ts";
 import { FORBIDDEN_CHARACTER } from "./wire/protocol.ts";
 
 export const SQS_HEADERS = {
-  id: "sqs:id",
+  id: SQS_ID_HEADER,
   /** A JSON object with the type of each attribute that is not a plain `String`. */
   types: "sqs:types",
   deduplicationId: "sqs:deduplication-id",

@@ -137,8 +137,13 @@ export interface CallContext<Value> {
 /** Returns a new `AsyncLocalStorage`, or null in a browser, which has none. */
 export function nativeCallContext<Value>(): CallContext<Value> | null {
   type Hooks = { readonly AsyncLocalStorage: new () => CallContext<Value> };
-  const hooks = (globalThis as Runtime).process?.getBuiltinModule?.("node:async_hooks") as Hooks | undefined;
-  return hooks === undefined ? null : new hooks.AsyncLocalStorage();
+  try {
+    const hooks = (globalThis as Runtime).process?.getBuiltinModule?.("node:async_hooks") as Hooks | undefined;
+    return hooks === undefined ? null : new hooks.AsyncLocalStorage();
+  } catch {
+    // A bundler or an edge runtime may supply a `process` whose functions only throw.
+    return null;
+  }
 }
 
 /** The default for errors that no caller waits for. */

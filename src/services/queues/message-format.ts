@@ -1,10 +1,10 @@
 /** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
 
 import { SUBJECT_HEADER } from "../../domain/auth/subject-header.ts";
-import { FILE_NAME_HEADER } from "../../domain/file-name.ts";
 import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
 import { utf8Encoder } from "../../lib/bytes.ts";
+import { inheritanceOf } from "../../wire/header-inheritance.ts";
 import {
   firstRefOf,
   formatCopyId,
@@ -24,15 +24,6 @@ import type { DeadLetter, SentMessage } from "./queue-service.ts";
 const CLOCK_MARGIN_MS = 3600 * 1000;
 const DEAD_NAMES: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER_HEADERS));
 const MOVE_NAMES: ReadonlySet<string> = new Set(Object.values(MOVE_HEADERS));
-const STEERING_NAMES: ReadonlySet<string> = new Set([...Object.values(MESSAGE_HEADERS), JOB_HEADERS.unique]);
-/** A redriven job needs these, so a dead letter keeps them even if it has no room for all headers. */
-const ESSENTIAL_NAMES: readonly string[] = [
-  JOB_HEADERS.output,
-  JOB_HEADERS.attemptsMax,
-  MOVE_HEADERS.firstRef,
-  ...Object.values(TICK_HEADERS),
-  FILE_NAME_HEADER,
-];
 
 export function textHeader(name: string, value: string | number): RecordHeader {
   return { name, value: utf8Encoder.encode(String(value)) };
@@ -138,15 +129,17 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
     ...(messageId === null ? [] : [{ name: names.messageId, value: messageId }]),
   ];
   // The subject is among the added headers, so that it stays if there is no room for all.
-  const own = record.headers.filter(({ name }) => !DEAD_NAMES.has(name) && !STEERING_NAMES.has(name) && name !== SUBJECT_HEADER);
+  const own = record.headers.filter(({ name }) => inheritanceOf(name).deadLetter !== "drop" && name !== SUBJECT_HEADER);
   return { key: record.key, headers: [...limitHeaders(own, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
 }
 
 /** Drops the last headers that are not essential, and keeps the order of the rest. */
 function limitHeaders(headers: readonly RecordHeader[], countMax: number): readonly RecordHeader[] {
   if (headers.length <= countMax) return headers;
-  const essential = new Set(ESSENTIAL_NAMES.map((wanted) => headers.findLastIndex(({ name }) => name === wanted)));
-  const others = [...headers.keys()].filter((at) => !essential.has(at));
+  // Of several headers with one name, only the last counts.
+  const lastIndexByName = new Map(headers.map(({ name }, at) => [name, at]));
+  const isEssential = (name: string, at: number) => inheritanceOf(name).deadLetter === "essential" && lastIndexByName.get(name) === at;
+  const others = headers.flatMap(({ name }, at) => (isEssential(name, at) ? [] : [at]));
   const dropped = new Set(others.slice(countMax - headers.length));
   return headers.filter((_, at) => !dropped.has(at));
 }
@@ -160,15 +153,20 @@ export function copyIdHeader(streamId: number, { offset, timestampMs }: StoredRe
   return textHeader(MESSAGE_HEADERS.messageId, formatCopyId(streamId, offset, timestampMs));
 }
 
-/** Returns the record's headers, with the references that its copy needs if it is a dead letter. They replace those of an earlier move. */
-export function withMoveHeaders(letter: StoredRecord): readonly RecordHeader[] {
+/** Returns the headers for a record's copy in another queue, without the copy's id. The copy of a dead letter gets new `MOVE_HEADERS`. */
+export function movedHeadersOf(letter: StoredRecord): readonly RecordHeader[] {
+  const kept = letter.headers.filter(({ name }) => inheritanceOf(name).redrive === "keep");
   const queue = headerText(letter, DEAD_LETTER_HEADERS.queue);
-  if (queue === null) return letter.headers;
+  if (queue === null) return kept;
+
   const ref = formatRef(refPrefixOf(queue), originOf(fromDeadLetter(letter)));
+  const wasMovedBefore = isCopyId(headerText(letter, DEAD_LETTER_HEADERS.messageId) ?? "");
+  const firstId = headerValue(letter, wasMovedBefore ? MOVE_HEADERS.firstMessageId : DEAD_LETTER_HEADERS.messageId);
   return [
-    ...letter.headers.filter(({ name }) => !MOVE_NAMES.has(name)),
+    ...kept.filter(({ name }) => !MOVE_NAMES.has(name)),
     textHeader(MOVE_HEADERS.firstRef, firstRefOf(ref, headerText(letter, MOVE_HEADERS.firstRef))),
     textHeader(MOVE_HEADERS.previousRef, ref),
+    ...(firstId === null ? [] : [{ name: MOVE_HEADERS.firstMessageId, value: firstId }]),
   ];
 }
 
@@ -195,8 +193,7 @@ function originInHeader(queue: string, record: NewRecord, name: string): JobOrig
 /** Returns the record that brings a dead letter of this stream back to its source, with no delay. */
 export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
   const { key, body, isReference } = letter;
-  const own = withMoveHeaders(letter).filter(({ name }) => !DEAD_NAMES.has(name) && name !== JOB_HEADERS.unique);
-  const headers = [...own, copyIdHeader(streamId, letter), textHeader(MESSAGE_HEADERS.deliverAt, 0)];
+  const headers = [...movedHeadersOf(letter), copyIdHeader(streamId, letter), textHeader(MESSAGE_HEADERS.deliverAt, 0)];
   return { key, headers, body, ...(isReference === true && { isReference }) };
 }
 

@@ -38,6 +38,11 @@ test("a typed queue takes only values of its type", () => {
   expect(batch).toEqual(single);
 });
 
+test("an option replaces the header that it sets, as in send", () => {
+  const [json = ""] = queue.outboxStatement(1, { id: "a", headers: [{ name: "pico-message-id", value: "b" }] }).values;
+  expect(JSON.parse(json)[0].headers).toEqual({ "pico-message-id": "a" });
+});
+
 describe("rejects", () => {
   const twice = [
     { name: "a", value: "1" },
@@ -57,10 +62,6 @@ describe("rejects", () => {
     // @ts-expect-error
     "headers as a map": [() => queue.outboxStatement(1, { headers: { a: "1" } }), "pass a list"],
     "a repeated header": [() => queue.outboxStatement(1, { headers: twice }), 'the header "a" twice'],
-    "a header that an option sets too": [
-      () => queue.outboxStatement(1, { id: "a", headers: [{ name: "pico-message-id", value: "b" }] }),
-      'the header "pico-message-id" twice',
-    ],
     "too many headers, counting the options": [() => queue.outboxStatement(1, { id: "a", headers: tooMany }), "has 257 headers"],
     // @ts-expect-error
     "a signal": [() => queue.outboxStatement(1, { signal: AbortSignal.abort() }), 'has no option "signal"'],

@@ -8,10 +8,10 @@ import type { NewRecord } from "../../../engine/records/record.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isObject, tryParseJson } from "../../../lib/encoding/json-value.ts";
 import { isPicoError } from "../../../lib/errors.ts";
-import { copyIdHeader, withMoveHeaders } from "../../../services/queues/message-format.ts";
+import { copyIdHeader, movedHeadersOf } from "../../../services/queues/message-format.ts";
 import type { Message } from "../../../services/queues/queue-service.ts";
 import { parseReceipt } from "../../../services/queues/receipt.ts";
-import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
+import { DEAD_LETTER_HEADERS } from "../../../wire/queue-settings.ts";
 import { nameInArn } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
 import { headerText, SQS_HEADERS, textHeader } from "../message-record.ts";
@@ -196,17 +196,11 @@ function originOf(call: Call, { record }: Message): string {
   throw new SqsError("InvalidParameterValue", "CouldNotDetermineMessageSource: a message is not a dead letter. Give a DestinationArn.");
 }
 
-const DROPPED_HEADERS: ReadonlySet<string> = new Set([
-  ...Object.values(DEAD_LETTER_HEADERS),
-  ...Object.values(MESSAGE_HEADERS),
-  SQS_HEADERS.id,
-]);
-
 /** As in SQS, the moved message is a new one. Its id follows from its place, so the destination drops a second copy. */
 function toNewRecord(message: Message): NewRecord {
   const { key, body, isReference } = message.record;
   if (isReference) throw new SqsError("UnsupportedOperation", "A message is a payload, which only pico queue redrive can bring back.");
   const copyId = copyIdHeader(parseReceipt(message.receipt)?.streamId ?? 0, message.record);
-  const kept = withMoveHeaders(message.record).filter(({ name }) => !DROPPED_HEADERS.has(name));
+  const kept = movedHeadersOf(message.record).filter(({ name }) => name !== SQS_HEADERS.id);
   return { key, body, headers: [...kept, textHeader(SQS_HEADERS.id, placeIdOf(message)), copyId] };
 }

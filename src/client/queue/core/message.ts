@@ -7,7 +7,7 @@ import { brandErrorClass } from "../../core/error-brand.ts";
 import { describeValue, invalidInput } from "../../core/input.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { PicoRecord } from "../../pico/records.ts";
-import { noteParent } from "./passed-on-headers.ts";
+import { noteParent } from "./parent-jobs.ts";
 import type { StepMethods, Stored } from "./step-methods.ts";
 
 /** A record of a queue's source. `Value` is what the program says that it sent; nothing checks it. */

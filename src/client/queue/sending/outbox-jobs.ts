@@ -5,9 +5,9 @@ import { describeValue, invalidInput } from "../../core/input.ts";
 import { encodeJson } from "../../core/json-input.ts";
 import { checkOptionNames } from "../../core/option-names.ts";
 import { normalizeName } from "../../core/stream-path.ts";
-import { type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../../pico/outbox-statement.ts";
-import { type Tracing, withTraceHeaders } from "../core/tracing.ts";
-import { JOB_OPTION_NAMES, type SendOptions, steeringHeaders, withoutMoveHeaders } from "./send-options.ts";
+import { type OutboxHeader, type OutboxRecordFields, type OutboxRow, rejectBytes, toRow } from "../../pico/outbox-statement.ts";
+import type { Tracing } from "../core/tracing.ts";
+import { JOB_OPTION_NAMES, type SendOptions, toJobHeaders } from "./send-options.ts";
 
 /** The options of `send`, with text for the key and headers. There is no `signal`, because nothing waits. */
 export interface OutboxJobOptions extends OutboxRecordFields, Omit<SendOptions, "key" | "headers" | "signal"> {
@@ -40,11 +40,10 @@ export function toJobRow(
   subject = "the job",
 ): OutboxRow {
   rejectBytes(value, subject);
-  const body = utf8Decoder.decode(encodeJson(value));
-  const { key = null, headers = [] } = options;
-  const steering = steeringHeaders(options, nowMs);
-  const allHeaders = Array.isArray(headers) ? [...withTraceHeaders(withoutMoveHeaders(headers), tracing), ...steering] : headers;
-  return toRow(source, { key, headers: allHeaders, body }, subject);
+  const body = encodeJson(value);
+  // The headers that this adds are text, and `toRow` checks the others.
+  const headers = toJobHeaders(body, options, nowMs, tracing, subject) as readonly OutboxHeader[];
+  return toRow(source, { key: options.key ?? null, headers, body: utf8Decoder.decode(body) }, subject);
 }
 
 export function toJobRows(source: string, jobs: readonly OutboxJob[], nowMs: number, tracing: Tracing): OutboxRow[] {

@@ -5,6 +5,7 @@ import { checkOptionNames } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { malformed } from "../../core/stream-error.ts";
 import { readInteger } from "../../core/values.ts";
+import { withoutParentsIdAndTimes } from "./job-headers.ts";
 import { type SendOptions, toMessageRecord } from "./send-options.ts";
 
 interface Timing {
@@ -62,6 +63,7 @@ export function schedulePath(name: string): string {
 export function toScheduleDocument(value: unknown, options: ScheduleOptions): object {
   checkOptionNames("schedule", options, OPTION_NAMES);
   const { cron, timeZone, everyMs, signal: _signal, ...sending } = options;
+  if (Array.isArray(sending.headers)) sending.headers = withoutParentsIdAndTimes(sending.headers);
   const record = toMessageRecord(value, sending, 0);
   const base64 = (bytes: Uint8Array | null) => bytes && btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
   const headers = record.headers.map((header) => ({ name: header.name, value_b64: base64(header.value) }));

@@ -1,8 +1,8 @@
 /** Turns the arguments of `send` into a record. */
 
 import type { NewRecord } from "../../../engine/records/record.ts";
-import { decodeUtf8, utf8Encoder } from "../../../lib/bytes.ts";
-import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { JOB_HEADERS } from "../../../wire/jobs.ts";
 import { MESSAGE_HEADERS, QUEUE_DELAY_MS_MAX, QUEUE_MESSAGE_ID_BYTES_MAX, QUEUE_SETTINGS } from "../../../wire/queue-settings.ts";
 import { binaryOf, invalidInput } from "../../core/input.ts";
 import { encodeJson } from "../../core/json-input.ts";
@@ -10,8 +10,8 @@ import { checkOptionNames } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { checkInteger } from "../../group/options.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
-import { withOwnNames } from "../core/passed-on-headers.ts";
 import { type Tracing, withTraceHeaders } from "../core/tracing.ts";
+import { inheritedHeaders } from "./job-headers.ts";
 
 /** The options of `PicoQueue.send`. `delayMs` and `deliverAt` cannot be combined. */
 export interface SendOptions extends PicoRecordFields, CallOptions {
@@ -46,57 +46,27 @@ const OPTION_NAMES = [...JOB_OPTION_NAMES, "signal"];
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number, tracing: Tracing = {}): NewRecord {
   checkOptionNames("send", options, OPTION_NAMES);
   const body = binaryOf(value, "the message") ?? encodeJson(value);
-  const { key = null, headers = [], delayMs, deliverAt } = options;
-  const steering = steeringHeaders(options, nowMs);
-  // `toNewRecord` reports headers that are not a list.
-  if (!Array.isArray(headers)) return toNewRecord({ key, headers, body }, "the message");
-  const given = withoutReplacedHeaders(headers, options);
-  const own = withOwnNames(given, () => {
-    // The header of a delay has another time in each attempt, so the content has the option instead.
-    const timing = { name: MESSAGE_HEADERS.deliverAt, value: `${delayMs} ${Number(deliverAt)}` };
-    return toNewRecord({ key, headers: [...given, timing], body }, "the message");
-  });
-  return toNewRecord({ key, headers: [...withTraceHeaders(own, tracing), ...steering], body }, "the message");
+  const subject = "the message";
+  return toNewRecord({ key: options.key ?? null, headers: toJobHeaders(body, options, nowMs, tracing, subject), body }, subject);
 }
 
-/**
- * Leaves out the headers that an option replaces, and those of a move. Otherwise a chain of jobs that each pass their headers on would gain
- * headers until it has too many.
- */
-function withoutReplacedHeaders<Header extends PicoHeaderInput>(headers: readonly Header[], options: SendOptions): Header[] {
-  if (headers.length === 0) return [];
-  const replacements = new Map<string, unknown>([
-    [MESSAGE_HEADERS.deliverAt, options.delayMs ?? options.deliverAt],
-    [MESSAGE_HEADERS.messageId, options.id],
-    [JOB_HEADERS.unique, options.unique],
-    [JOB_HEADERS.attemptsMax, options.attemptsMax],
-    [JOB_HEADERS.output, options.output],
-  ]);
-  return withoutMoveHeaders(headers).filter((header) => replacements.get(header?.name) === undefined);
+/** Returns all headers of a new job: those given, those of the trace, and those for its options. `subject` names the job in errors. */
+export function toJobHeaders(
+  body: Uint8Array,
+  options: SendOptions,
+  nowMs: number,
+  tracing: Tracing,
+  subject: string,
+): readonly PicoHeaderInput[] {
+  const { headers = [] } = options;
+  const ofOptions = steeringHeaders(options, nowMs);
+  // The caller's `toNewRecord` reports headers that are not a list.
+  if (!Array.isArray(headers)) return headers;
+  const inherited = headers.length === 0 ? headers : inheritedHeaders(headers, { body, options, subject });
+  return [...withTraceHeaders(inherited, tracing), ...ofOptions];
 }
 
-/**
- * Leaves out what a move from a dead-letter queue adds to a job. A handler may pass its job's headers on, and the new jobs would then be
- * duplicates of each other, with the first reference of their parent. The outbox's creation time is the parent's too. Malformed headers
- * are kept, so that the caller reports them.
- */
-export function withoutMoveHeaders<Header extends PicoHeaderInput>(headers: readonly Header[]): Header[] {
-  const isIdOfCopy = (header: Header) => header?.name === MESSAGE_HEADERS.messageId && isCopyId(textOf(header));
-  const isMoved = headers.some(isIdOfCopy);
-  return Array.from(headers).filter((header) => {
-    if (header?.name === MOVE_HEADERS.firstRef || header?.name === MOVE_HEADERS.previousRef) return false;
-    if (header?.name === MESSAGE_HEADERS.createdAt) return false;
-    if (header?.name === MESSAGE_HEADERS.deliverAt) return !isMoved || textOf(header) !== "0";
-    return !isIdOfCopy(header);
-  });
-}
-
-function textOf({ value }: PicoHeaderInput): string {
-  if (typeof value === "string") return value;
-  return value instanceof Uint8Array ? (decodeUtf8(value) ?? "") : "";
-}
-
-/** Throws `bad_request`. */
+/** Returns the headers in which the options travel to the queue. Throws `bad_request` for an invalid option. */
 export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeaderInput[] {
   const { delayMs, deliverAt, id, unique, attemptsMax, output } = options;
   const headers: PicoHeaderInput[] = [];

@@ -17,6 +17,7 @@ import type { Delivery } from "../core/delivery.ts";
 import { endsWithin } from "../core/ends-within.ts";
 import { errorReport, errorWithoutStack } from "../core/error-text.ts";
 import { PermanentError, QueueMessage, RetryLaterError, SnoozeError } from "../core/message.ts";
+import { runAsParent } from "../core/parent-jobs.ts";
 import type { AttemptTracer } from "../core/tracing.ts";
 import { JobSteps, type JobStepsDeps } from "../steps/job-steps.ts";
 import { isLackOfSteps } from "../steps/step-requests.ts";
@@ -163,7 +164,7 @@ export class Attempt {
     let result: unknown;
     let failure: { readonly reason: unknown } | null = null;
     try {
-      result = await this.deps.handler(this.#message);
+      result = await runAsParent(this.#message, this.deps.handler);
     } catch (reason) {
       failure = { reason };
     }

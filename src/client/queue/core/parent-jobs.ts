@@ -1,0 +1,125 @@
+/**
+ * Finds the *parent* of a new job: the job whose id or unique name is among the headers that the program has passed to a send.
+ * `sending/job-headers.ts` then replaces that header. An id that the program has chosen itself has no parent, and must stay as it is.
+ *
+ * A parent is recognised in two ways:
+ * - Anywhere in the process, if the header's value is the very array that the client has read. This also covers `receive` and lists of jobs.
+ * - Within the job's handler, if the value is equal, so that decoded and cloned headers work too. Elsewhere an equal id is meant to be
+ *   equal, as when a webhook arrives again while its first job is running.
+ */
+
+import type { RecordHeader } from "../../../engine/records/record.ts";
+import { utf8Encoder } from "../../../lib/bytes.ts";
+import { inheritanceOf } from "../../../wire/header-inheritance.ts";
+import { type CallContext, nativeCallContext } from "../../core/environment.ts";
+import { binaryOf } from "../../core/input.ts";
+import type { PicoHeaderInput } from "../../pico/record-input.ts";
+
+export interface Parent {
+  readonly headers: readonly RecordHeader[];
+  readonly firstRef: string;
+}
+
+/** Knows in which job's handler the current code runs. */
+interface HandlerContext {
+  /** Whether a handler that starts now would be taken for a part of another job's handler, unless it is called through `run`. */
+  readonly isInherited: boolean;
+  /** `parent` is null for a job that has neither an id nor a unique name. */
+  run(parent: Parent | null, call: () => unknown): unknown;
+  /** Returns the jobs whose handlers may have made the current call. */
+  candidates(): readonly Parent[];
+}
+
+/** The context is global, because a handler may send through another copy of the client, such as its CommonJS build. */
+const CONTEXT = Symbol.for("picomq.handlerContext");
+const runtime = globalThis as { [CONTEXT]?: HandlerContext };
+
+const parentsByValue = /* @__PURE__ */ new WeakMap<Uint8Array, Parent>();
+const lenientDecoder = /* @__PURE__ */ new TextDecoder();
+
+/** Call it for each job that is read from a queue. */
+export function noteParent(job: Parent): void {
+  for (const header of job.headers) {
+    if (header.value !== null && isIdOrName(header)) parentsByValue.set(header.value, job);
+  }
+}
+
+/** Calls a job's handler. Only a job with an id or a unique name gets a context, since contexts slow down promises in some runtimes. */
+export function runAsParent<Job extends Parent>(job: Job, handler: (job: Job) => unknown): unknown {
+  // The context may outlive the handler in a timer or a socket, so it must not refer to the job's body.
+  if (job.headers.some(isIdOrName)) return runInContext({ headers: job.headers, firstRef: job.firstRef }, job, handler);
+  // If another handler's call has woken the worker's loop, the loop runs in that handler's context. This job must leave it.
+  return runtime[CONTEXT]?.isInherited ? runInContext(null, job, handler) : handler(job);
+}
+
+function runInContext<Job>(parent: Parent | null, job: Job, handler: (job: Job) => unknown): unknown {
+  runtime[CONTEXT] ??= createContext();
+  return runtime[CONTEXT].run(parent, () => handler(job));
+}
+
+/** Returns the job from which this id or unique name was passed on, or undefined if the program has chosen it. */
+export function findParent(header: PicoHeaderInput): Parent | undefined {
+  const byIdentity = header.value instanceof Uint8Array ? parentsByValue.get(header.value) : undefined;
+  return byIdentity ?? runtime[CONTEXT]?.candidates().find((parent) => hasHeader(parent, header));
+}
+
+/** Compares the values as text, so that a value that is not valid UTF-8 still matches after a handler has decoded it. */
+export function hasHeader(parent: Parent, header: PicoHeaderInput): boolean {
+  return parent.headers.some((own) => own.name === header.name && textOf(own) === textOf(header));
+}
+
+/** Returns null if the value is neither a string nor bytes. A string is decoded too, so that both forms lose a byte order mark. */
+export function textOf({ name, value }: PicoHeaderInput): string | null {
+  const bytes = typeof value === "string" ? utf8Encoder.encode(value) : binaryOf(value, `the header ${name}`);
+  return bytes === null ? null : lenientDecoder.decode(bytes);
+}
+
+function isIdOrName({ name }: RecordHeader): boolean {
+  return inheritanceOf(name).child === "derive";
+}
+
+function createContext(): HandlerContext {
+  const storage = nativeCallContext<Parent | null>();
+  return storage === null ? new RunningParents() : new AsyncParent(storage);
+}
+
+/** Follows a handler through all that it starts, including a send that it does not await. */
+class AsyncParent implements HandlerContext {
+  constructor(private readonly storage: CallContext<Parent | null>) {}
+
+  get isInherited(): boolean {
+    return Boolean(this.storage.getStore());
+  }
+
+  run(parent: Parent | null, call: () => unknown): unknown {
+    return this.storage.run(parent, call);
+  }
+
+  candidates(): readonly Parent[] {
+    const parent = this.storage.getStore();
+    return parent ? [parent] : [];
+  }
+}
+
+/**
+ * For runtimes without `AsyncLocalStorage`, such as browsers. They cannot tell which handler has made a call, so every running one counts.
+ * A wrong guess lets a duplicate run, whereas no guess would lose jobs.
+ */
+export class RunningParents implements HandlerContext {
+  readonly isInherited = false;
+  readonly #running = new Set<Parent>();
+
+  async run(parent: Parent | null, call: () => unknown): Promise<unknown> {
+    if (parent === null) return call();
+    this.#running.add(parent);
+    try {
+      return await call();
+    } finally {
+      this.#running.delete(parent);
+    }
+  }
+
+  candidates(): readonly Parent[] {
+    return [...this.#running];
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Decides what becomes of the `headers` option of a new job, by the column `child` in `wire/header-inheritance.ts`.
+ *
+ * A handler may pass all headers of its job, the *parent*, on to the jobs that it sends, its *children*. If they all had the parent's id or
+ * unique name, a queue would drop them as duplicates. Leaving the id out would be wrong too, because a handler that is retried relies on it
+ * to send no child twice.
+ *
+ * So each child gets a value that is *derived* from the parent's and from the child's content. Different children get different values, and
+ * every run of the handler arrives at the same ones, even after a redrive. Workers of different releases run the same job, so a change in
+ * how the values are computed makes jobs run twice during an upgrade.
+ */
+
+import { hashKey } from "../../../domain/key-hash.ts";
+import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
+import { concatBytes, utf8Encoder } from "../../../lib/bytes.ts";
+import { inheritanceOf, isUserHeader } from "../../../wire/header-inheritance.ts";
+import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
+import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
+import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
+import { findParent, hasHeader, type Parent, textOf } from "../core/parent-jobs.ts";
+
+/** The headers of W3C Trace Context. They name a span, which differs in each attempt. */
+const TRACE_HEADERS: readonly string[] = ["traceparent", "tracestate"];
+
+/** The options of `send` that decide a job's headers. */
+interface JobOptions extends PicoRecordFields {
+  readonly delayMs?: number;
+  readonly deliverAt?: Date | number;
+  readonly id?: string;
+  readonly unique?: string;
+  readonly attemptsMax?: number;
+  readonly output?: boolean;
+}
+
+interface NewJob {
+  readonly body: Uint8Array;
+  readonly options: JobOptions;
+  /** Names the job in errors. */
+  readonly subject: string;
+}
+
+/** Returns the headers that the job gets from those given. Malformed ones are kept, so that the caller reports them. */
+export function inheritedHeaders(given: readonly PicoHeaderInput[], job: NewJob): PicoHeaderInput[] {
+  const isOfMovedJob = given.some(isIdOfMove);
+  // Unlike `filter`, `Array.from` visits the holes of a sparse array.
+  const kept = Array.from(given).filter((header) => {
+    if (inheritanceOf(header?.name).child === "drop" || isReplacedByOption(header?.name, job.options)) return false;
+    // A move sets this time to skip the queue's delay, which is meant only for the moved job.
+    return !(isOfMovedJob && header?.name === MESSAGE_HEADERS.deliverAt && textOf(header) === "0");
+  });
+  return kept.flatMap((header) => (inheritanceOf(header?.name).child === "derive" ? (ownIdOrName(header, kept, job) ?? []) : [header]));
+}
+
+/**
+ * Leaves out a parent's id, and the headers that say when the parent was due. A schedule sets those for each tick, and the server rejects
+ * them. They stay if no parent is recognised, so that a program that sets them itself gets that error.
+ */
+export function withoutParentsIdAndTimes(headers: readonly PicoHeaderInput[]): readonly PicoHeaderInput[] {
+  const id = headers.find((header) => header?.name === MESSAGE_HEADERS.messageId);
+  const parent = id === undefined ? undefined : findParent(id);
+  if (parent === undefined) return headers;
+  const setByTick: readonly string[] = [...Object.values(MESSAGE_HEADERS), ...Object.values(TICK_HEADERS)];
+  return Array.from(headers).filter((header) => !(setByTick.includes(header?.name) && hasHeader(parent, header)));
+}
+
+/** If both the header and the option were stored, a chain of jobs that each pass their headers on would end up with too many. */
+function isReplacedByOption(name: string, options: JobOptions): boolean {
+  switch (name) {
+    case MESSAGE_HEADERS.deliverAt:
+      return options.delayMs !== undefined || options.deliverAt !== undefined;
+    case MESSAGE_HEADERS.messageId:
+      return options.id !== undefined;
+    case JOB_HEADERS.unique:
+      return options.unique !== undefined;
+    case JOB_HEADERS.attemptsMax:
+      return options.attemptsMax !== undefined;
+    case JOB_HEADERS.output:
+      return options.output !== undefined;
+    default:
+      return false;
+  }
+}
+
+/** Whether the header is the id that the server gives a job when it moves it out of a dead-letter queue. */
+function isIdOfMove(header: PicoHeaderInput): boolean {
+  return header?.name === MESSAGE_HEADERS.messageId && isCopyId(textOf(header) ?? "");
+}
+
+/** Returns what the job gets in place of this id or unique name, which is one of `headers`. Returns null if it gets none. */
+function ownIdOrName(header: PicoHeaderInput, headers: readonly PicoHeaderInput[], job: NewJob): PicoHeaderInput | null {
+  const parent = findParent(header);
+  if (parent === undefined) return isIdOfMove(header) ? null : header;
+
+  // The children of a moved job must get the ids that they got before the move, or none if it was sent without an id.
+  const original = isIdOfMove(header) ? parent.headers.findLast(({ name }) => name === MOVE_HEADERS.firstMessageId) : header;
+  if (original === undefined) return null;
+
+  const { name } = header;
+  const content = contentOf(job, headers, parent);
+  // The header of a delay has another time in each attempt, so the options are hashed instead.
+  const delay = textHeader(MESSAGE_HEADERS.deliverAt, `${job.options.delayMs} ${Number(job.options.deliverAt)}`);
+  const digest = digestOf({ ...content, headers: [...content.headers, textHeader(name, textOf(original) ?? ""), delay] });
+  // A name has no reference in it, so that equal children share it whichever parent of that name has sent them.
+  return { name, value: name === JOB_HEADERS.unique ? digest : `${parent.firstRef}-${digest}` };
+}
+
+/**
+ * Returns the key, body and headers that tell a child from its siblings. PicoMQ's own headers count only if the handler has set them,
+ * because a redrive adds, removes and reorders those of the parent.
+ */
+function contentOf({ body, options, subject }: NewJob, headers: readonly PicoHeaderInput[], parent: Parent): NewRecord {
+  const record = toNewRecord({ key: options.key ?? null, headers, body }, subject);
+  const counted = record.headers.filter((header) =>
+    isUserHeader(header.name) ? !TRACE_HEADERS.includes(header.name) : !hasHeader(parent, header),
+  );
+  return { ...record, headers: counted.sort(compareNames) };
+}
+
+/** Unlike `localeCompare`, this gives the same order on every machine. */
+function compareNames(left: RecordHeader, right: RecordHeader): number {
+  if (left.name === right.name) return 0;
+  return left.name < right.name ? -1 : 1;
+}
+
+function textHeader(name: string, text: string): RecordHeader {
+  return { name, value: utf8Encoder.encode(text) };
+}
+
+/**
+ * `hashKey` has only 32 bits, so two of a few thousand siblings could share one hash. This joins three, each of the record after a
+ * different amount of padding, which makes the hash function cut the bytes into different words.
+ */
+function digestOf(record: NewRecord): string {
+  const padded = concatBytes([utf8Encoder.encode("  "), encodePicoNewRecord(record)]);
+  return [0, 1, 2].map((start) => hashKey(padded.subarray(start)).toString(16).padStart(8, "0")).join("");
+}

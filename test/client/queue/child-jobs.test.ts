@@ -1,0 +1,208 @@
+/** The jobs that a handler sends with copies of its job's headers, or after a redrive. `forwarded-headers.test.ts` has the basic rules. */
+import { describe, expect, test } from "bun:test";
+import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { QueueRecord } from "../../../src/client/queue/core/message.ts";
+import { RunningParents } from "../../../src/client/queue/core/parent-jobs.ts";
+import { toMessageRecord } from "../../../src/client/queue/sending/send-options.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { ScriptedQueue } from "./scripted-queue.ts";
+
+const ID = { name: "pico-message-id", value: "x" };
+const UNIQUE = { name: "pico-unique", value: "u" };
+const TENANT = { name: "tenant", value: "acme" };
+
+const decoded = (headers) => headers.map(({ name, value }) => ({ name, value: new TextDecoder().decode(value) }));
+const encoded = (headers) => headers.map(({ name, value }) => ({ name, value: new Uint8Array(Buffer.from(value)) }));
+const byName = (headers) => Object.fromEntries(decoded(headers).map(({ name, value }) => [name, value]));
+const sentHeaders = (options) => byName(toMessageRecord(1, options, 0).headers);
+const rowHeaders = ({ values }) => JSON.parse(values[0]).map(({ headers }) => headers);
+
+function receivedHeaders(headers, ref = "q-0-0-5") {
+  return Object.assign(new QueueRecord({ headers: encoded(headers) }, null), { ref }).headers;
+}
+
+/** `children` belongs to another client than the other two queues. */
+async function createQueues(node, settings = {}) {
+  const client = new PicoClient({ url: node.pico });
+  const failed = client.queue("failed");
+  const parents = client.queue("parents");
+  const children = new PicoClient({ url: node.pico }).queue("children");
+  await Promise.all([failed.create(), children.create()]);
+  await parents.create(settings);
+  return { parents, children, failed };
+}
+
+function workOff(queue, handler) {
+  const onError = (error) => {
+    if (!(error instanceof PermanentError)) throw error;
+  };
+  return queue.work(handler, { untilEmpty: true, onError });
+}
+
+async function valuesIn(queue) {
+  return (await queue.receive({ max: 100 })).map((message) => message.json());
+}
+
+/** Returns what the handler returns for a job with these headers. */
+async function handle(headers, handler) {
+  const { promise, resolve } = Promise.withResolvers();
+  const scripted = new ScriptedQueue();
+  scripted.work((message) => resolve(Promise.try(handler, message, scripted.queue)));
+  await scripted.deliver("0.1", { headers });
+  await scripted.stop();
+  return promise;
+}
+
+describe("copied headers", () => {
+  test.each([{ id: "x" }, { unique: "u" }])("of a job with %o drop no child, also within steps", async (options) => {
+    await using node = await MemoryNode.start();
+    const { parents, children } = await createQueues(node);
+    await parents.send("parent", options);
+    await workOff(parents, async (message) => {
+      const headers = decoded(message.headers);
+      for (const value of [1, 2, 1]) await children.send(value, { headers });
+      for (const value of [3, 4]) await message.step(`send-${value}`, () => children.send(value, { headers }));
+    });
+    expect(await valuesIn(children)).toEqual([1, 2, 3, 4]);
+  });
+
+  test.each([
+    ["decoded", decoded],
+    ["cloned", (headers) => structuredClone(headers)],
+    ["in ArrayBuffers", (headers) => headers.map(({ name, value }) => ({ name, value: Uint8Array.from(value).buffer }))],
+    ["parsed from JSON in another order", (headers) => JSON.parse(JSON.stringify(decoded(headers).reverse()))],
+  ])("give a child the same id and name as the original ones if they are %s", async (_, copy) => {
+    await handle([TENANT, { name: "locale", value: "fr" }, ID, UNIQUE], ({ headers }) => {
+      expect(sentHeaders({ headers: copy(headers) })).toEqual(sentHeaders({ headers }));
+    });
+  });
+
+  test("are recognised if decoding has damaged an id that is not text", async () => {
+    const sent = await handle([{ name: ID.name, value_b64: "/w==" }], ({ headers }) => sentHeaders({ headers: decoded(headers) }));
+    expect(sent[ID.name]).toStartWith("q-0-0-5-");
+  });
+
+  test("give the jobs of the outbox the headers that send gives them", async () => {
+    await handle([TENANT, ID, UNIQUE], (message, queue) => {
+      const headers = decoded(message.headers);
+      const [first, second] = rowHeaders(queue.outboxBatchStatement([1, 2].map((value) => ({ value, headers }))));
+      expect(first).toEqual(sentHeaders({ headers: message.headers }));
+      expect(second[ID.name]).not.toBe(first[ID.name]);
+      expect(second[UNIQUE.name]).not.toBe(first[UNIQUE.name]);
+      expect(rowHeaders(queue.outboxStatement(1, { headers, id: "own" }))).toMatchObject([{ [ID.name]: "own" }]);
+    });
+  });
+
+  test("give a schedule no id and no time, since each tick gets its own", async () => {
+    await using node = await MemoryNode.start();
+    const { parents, children } = await createQueues(node);
+    await parents.send("parent", { id: "x", delayMs: 0, headers: [TENANT] });
+    await workOff(parents, ({ headers }) => children.schedule("daily", 1, { cron: "@daily", headers: decoded(headers) }));
+    expect(await Array.fromAsync(children.schedules())).toMatchObject([{ headers: [TENANT] }]);
+  });
+
+  test("are compared with all running handlers in a runtime without async contexts", async () => {
+    const context = new RunningParents();
+    const parent = { firstRef: "q-0-0-5", headers: encoded([ID]) };
+    const { promise, reject } = Promise.withResolvers();
+    const running = context.run(parent, () => promise);
+    expect(context.candidates()).toEqual([parent]);
+    reject(new Error("failed"));
+    await expect(running).rejects.toThrow("failed");
+    expect(context.candidates()).toEqual([]);
+  });
+});
+
+describe("an id is kept", () => {
+  test("if the handler gives it as an option, or if it is not the parent's", async () => {
+    await handle([ID, UNIQUE], ({ headers }) => {
+      expect(sentHeaders({ headers: decoded(headers), id: "x", unique: "u" })).toEqual({ [ID.name]: "x", [UNIQUE.name]: "u" });
+      expect(sentHeaders({ headers: [{ ...ID, value: "u" }] })).toEqual({ [ID.name]: "u" });
+    });
+  });
+
+  test("outside the handler of the job that has it, even in a worker that this handler has started", async () => {
+    const { promise, resolve } = Promise.withResolvers();
+    const sendId = () => sentHeaders({ headers: [ID] })[ID.name];
+    const ids = [];
+    const inner = new ScriptedQueue();
+    const outer = new ScriptedQueue().work(() => {
+      inner.work(() => ids.push(sendId()));
+      return promise;
+    });
+    await outer.deliver("0.1", { headers: [ID] });
+    ids.push(sendId());
+    await inner.deliver("1.1");
+    await inner.deliver("2.1", { headers: [UNIQUE] });
+    resolve();
+    await Promise.all([outer.stop(), inner.stop()]);
+    expect(ids).toEqual(["x", "x", "x"]);
+  });
+});
+
+describe("a derived id or name", () => {
+  test("ignores the trace, but not a time that the handler has set or a header that it has removed", () => {
+    const headers = receivedHeaders([TENANT, ID]);
+    const idWith = (...added) => sentHeaders({ headers: [...headers, ...added] })[ID.name];
+    expect(idWith({ name: "traceparent", value: "00-attempt-2" })).toBe(idWith());
+    expect(idWith({ name: "pico-deliver-at", value: "1" })).not.toBe(idWith({ name: "pico-deliver-at", value: "2" }));
+    expect(sentHeaders({ headers: headers.slice(1) })[ID.name]).not.toBe(idWith());
+  });
+
+  test("lets equal children of two parents with one name share their name, but not their id", () => {
+    const first = sentHeaders({ headers: receivedHeaders([ID, UNIQUE]) });
+    const second = sentHeaders({ headers: receivedHeaders([{ ...ID, value: "y" }, UNIQUE], "q-0-1-5") });
+    const ofOtherName = sentHeaders({ headers: receivedHeaders([{ ...UNIQUE, value: "v" }]) });
+    expect(second[UNIQUE.name]).toBe(first[UNIQUE.name]);
+    expect(second[ID.name]).not.toBe(first[ID.name]);
+    expect(ofOtherName[UNIQUE.name]).not.toBe(first[UNIQUE.name]);
+  });
+
+  test("is the one that 0.6.0 derives, for a parent with one header and one option", () => {
+    expect(sentHeaders({ headers: receivedHeaders([TENANT, ID]) })[ID.name]).toBe("q-0-0-5-b1aab49b507c2297b68c6c3d");
+    expect(sentHeaders({ headers: receivedHeaders([TENANT, UNIQUE]) })[UNIQUE.name]).toBe("cd90c453db0d7cc53b217471");
+  });
+});
+
+describe.each([
+  ["in place", {}],
+  ["from a dead-letter queue", { deadLetters: "/failed" }],
+])("a parent that is redriven twice %s", (_, settings) => {
+  async function childrenOf(options) {
+    await using node = await MemoryNode.start();
+    const { parents, children } = await createQueues(node, settings);
+    await parents.send("parent", { ...options, headers: [TENANT] });
+    for (const run of [1, 2, 3]) {
+      await workOff(parents, async ({ headers }) => {
+        await children.send("same", { headers });
+        await children.send(run, { headers: decoded(headers) });
+        throw new PermanentError("failed");
+      });
+      expect(await parents.redrive()).toBe(1);
+    }
+    return await valuesIn(children);
+  }
+
+  test("sends no child again if it has an id", async () => {
+    expect(await childrenOf({ id: "x", unique: "u", delayMs: 1, attemptsMax: 2 })).toEqual(["same", 1, 2, 3]);
+  });
+
+  test("has none of its children dropped if it has no id", async () => {
+    expect(await childrenOf({})).toEqual(["same", 1, "same", 2, "same", 3]);
+  });
+});
+
+test("unique and attemptsMax apply to a job that has the headers of a dead letter, and it can read the letter's error", async () => {
+  await using node = await MemoryNode.start();
+  const { parents, children, failed } = await createQueues(node, { deadLetters: "/failed" });
+  await parents.send("parent");
+  await workOff(parents, () => Promise.reject(new PermanentError("no such address")));
+  const [{ headers }] = await failed.receive({ waitMs: 30_000 });
+  for (const value of [1, 2]) await children.send(value, { headers, unique: "u", attemptsMax: 1 });
+
+  const [child, ...others] = await children.receive({ max: 10 });
+  expect(others).toHaveLength(0);
+  expect(byName(child.headers)["pico-dead-error"]).toBe("no such address");
+  await children.settle({ retry: [{ receipt: child.receipt }] });
+  expect((await children.job(child.ref).describe()).state).toBe("dead");
+});
