@@ -11,6 +11,7 @@ import type { Scaling } from "../../../metadata/commands/topic-commands.ts";
 import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import { actsOfChange } from "../../../services/audit/acts.ts";
 import { readColumns } from "../../../services/export/formats/column-list.ts";
+import { CHANGE_PERMISSIONS, permissionsForChange } from "../../../services/streams/settings-rights.ts";
 import { invalidMember } from "../../../wire/json-object.ts";
 import { kafkaNameOf } from "../../../wire/kafka-name.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
@@ -73,7 +74,7 @@ const patch = route({
   path: "/_streams/{name}",
   audit: "handler",
   // A shorter retention trims.
-  permission: onStream("create", "trim"),
+  permission: onStream(...CHANGE_PERMISSIONS),
   summary: "Change a stream's configuration",
   description: "Records outside the new limits are trimmed soon afterwards, and cannot be brought back. Does not renew a sliding TTL.",
   body: {
@@ -146,7 +147,7 @@ async function reviewed(
 ): Promise<Response> {
   if (exchange.method !== "PATCH") return serve();
   const effects = await context.topics.reviewChange(params.name, change);
-  if (effects.protection === "off") exchange.grant?.require("delete", params.name);
+  for (const permission of permissionsForChange(effects)) exchange.grant?.require(permission, params.name);
   return audit(actsOfChange(params.name, effects), serve);
 }
 

@@ -7,7 +7,6 @@ import { optionOf, type StoredSections, toChange } from "../../../wire/stream-se
 import { type Audit, auditOf } from "../audit.ts";
 import type { Handlers, KafkaContext, KafkaSettings } from "../handler.ts";
 import { produceBytesMaxOf } from "../limits.ts";
-import { authorizeTopic } from "../partitions.ts";
 import { KafkaError } from "../wire/errors.ts";
 import type { DescribeConfigsResource, IncrementalAlterConfigsRequestAlterableConfig } from "../wire/messages.ts";
 import { CLEANUP_POLICY, changeCleanupPolicy, cleanupPolicyOf, readCleanupPolicy } from "./cleanup-policy.ts";
@@ -65,7 +64,7 @@ export function configHandlers(context: KafkaContext, admin: TopicAdmin): Handle
     const change = toChange(values);
     const table = readTableChange(values);
     const effects = await context.topics.reviewChange(topic.name, change);
-    if (effects.protection === "off") authorizeTopic(resource.resourceName, grant, "delete");
+    authorizeChange(resource.resourceName, grant, effects);
     if (isDryRun) return {};
     // First, so that a shorter retention removes no record that the table needs.
     if (table !== null) await admin.configureTable(topic.name, table);

@@ -2,6 +2,8 @@
 
 import type { Permission } from "../../../domain/auth/scope.ts";
 import type { Grant } from "../../../services/auth/grant.ts";
+import { type ChangeEffects, NO_EFFECTS } from "../../../services/streams/protection.ts";
+import { CHANGE_PERMISSIONS, permissionsForChange } from "../../../services/streams/settings-rights.ts";
 import { authorizeTopic } from "../partitions.ts";
 
 /** Kafka's `AclOperation`. */
@@ -22,15 +24,14 @@ export const DESCRIBE_PERMISSIONS: readonly Permission[] = ["head", "view"];
 /** The value of a field for authorized operations that the client did not ask for. */
 export const OPERATIONS_OMITTED = -(2 ** 31);
 
-/** A change of configs or partitions needs both operations, because a shorter retention removes records. */
-export function authorizeChange(topic: string, grant: Grant | null): void {
-  authorizeTopic(topic, grant, "create");
-  authorizeTopic(topic, grant, "trim");
+/** For a change of configs or partitions. Call it before the topic is looked up, and again if the change turns out to have `effects`. */
+export function authorizeChange(topic: string, grant: Grant | null, effects: ChangeEffects = NO_EFFECTS): void {
+  for (const permission of permissionsForChange(effects)) authorizeTopic(topic, grant, permission);
 }
 
 export function topicOperations(grant: Grant | null): number {
   const allows = (permission: Permission) => grant?.allows(permission) ?? true;
-  const mayChange = allows("create") && allows("trim");
+  const mayChange = CHANGE_PERMISSIONS.every(allows);
   return bitsOf({
     read: allows("view"),
     write: allows("append"),

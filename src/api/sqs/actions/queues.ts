@@ -3,6 +3,7 @@
 import { isPicoError, unavailable } from "../../../lib/errors.ts";
 import { actsOfChange } from "../../../services/audit/acts.ts";
 import { type ChangeEffects, NO_EFFECTS } from "../../../services/streams/protection.ts";
+import { CHANGE_PERMISSIONS } from "../../../services/streams/settings-rights.ts";
 import { FIFO_SUFFIX, isQueueName } from "../addresses.ts";
 import type { Action, Call, Queue } from "../call.ts";
 import {
@@ -45,9 +46,14 @@ export const createQueue: Action = async (call) => {
     throw new SqsError("QueueNameExists", `A queue already exists with the same name and a different value for attribute ${different}`);
   }
   const isRecent = call.context.clock.nowMs() - queue.createdAtMs < CREATE_RETRY_MS;
-  if (existing === null || (isRecent && call.grant?.allows("trim") !== false)) await applyRetention(call, queue);
+  if (existing === null || (isRecent && mayChangeSource(call))) await applyRetention(call, queue);
   return { QueueUrl: call.urlOf(name) };
 };
+
+/** A repeated create sets the retention that an interrupted one has left out. That changes a source which exists, so it needs the same rights. */
+function mayChangeSource({ grant }: Call): boolean {
+  return grant === null || CHANGE_PERMISSIONS.every((permission) => grant.allows(permission));
+}
 
 function checkName(name: string, isFifo: boolean): void {
   if (isQueueName(name) && name.endsWith(FIFO_SUFFIX) === isFifo) return;
@@ -126,7 +132,9 @@ export const setQueueAttributes: Action = async (call) => {
   const given = call.input.textMap("Attributes");
   if (given.size === 0) throw missingParameter("Attributes");
   const { settings, values } = await readQueueAttributes(call, queue, given);
-  if (values.has(RETENTION)) call.grant?.require("trim");
+  if (values.has(RETENTION)) {
+    for (const permission of CHANGE_PERMISSIONS) call.grant?.require(permission);
+  }
   const effects = await reviewRetention(call, queue, values.get(RETENTION));
   const changed = await call.queues.update(queue.storedName, settings).finally(() => call.forget(queue));
   if (!values.has(RETENTION)) return null;

@@ -3,6 +3,7 @@ import { PicoError } from "../../../lib/errors.ts";
 import { requireFeature } from "../../../metadata/commands/features.ts";
 import { refreshView } from "../../../metadata/log/refresh-view.ts";
 import { checkSettingsChange, isProtectedName, protectedError, protectedQueueError, settingsOfName } from "../../streams/protection.ts";
+import { permissionsForChange } from "../../streams/settings-rights.ts";
 import type { QueueAccess } from "../queue-access.ts";
 import type { ClusterQueuesDeps } from "./cluster-queues.ts";
 
@@ -48,9 +49,7 @@ export class QueueProtection {
     if (wanted) requireFeature(view, "protection");
     const settings = settingsOfName(view, source);
     if (settings === null) return;
-    // As for any other setting of a stream that exists.
-    this.access.require("trim", source);
-    if (!wanted) this.access.require("delete", source);
+    this.#requireRights(source, wanted ? "on" : "off");
     checkSettingsChange(source, settings, { retention: {}, options: { protected: wanted || null } });
   }
 
@@ -59,8 +58,13 @@ export class QueueProtection {
     if (wanted === undefined) return false;
     await refreshView(this.deps.metadata);
     if (wanted === this.isOn(source)) return false;
-    if (!wanted) this.access.require("delete", source);
+    // Another request may have turned the protection on since `checkChange`, which then had nothing to check.
+    if (!wanted) this.#requireRights(source, "off");
     await this.deps.topics.setOptions(source, { retention: {}, options: { protected: wanted || null } });
     return true;
+  }
+
+  #requireRights(source: string, protection: "on" | "off"): void {
+    for (const permission of permissionsForChange({ protection })) this.access.require(permission, source);
   }
 }
