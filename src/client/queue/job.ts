@@ -65,7 +65,7 @@ export interface JobStatus<Value = unknown> {
   readonly message: QueueRecord<Value> | null;
 }
 
-/** A job ended without a result, which it may also do after a success. If it is `dead`, the message is its last error. */
+/** The job has ended without a result. It may still have succeeded; see `outcome`. If it is `dead`, the message is its last error. */
 export class JobError extends Error {
   static {
     brandErrorClass(JobError, "JobError");
@@ -112,7 +112,10 @@ export class PicoJob<Value = unknown> {
     return readJob(await this.#routes.repeat("GET", this.#path, signal));
   }
 
-  /** Removes the job or its dead letter. Returns false if it was done already, which it may be through a request whose response was lost. */
+  /**
+   * Removes the job or its dead letter. Returns false if the job was already done. That includes a job that this call has removed with an
+   * earlier request, whose response was lost.
+   */
   async cancel(options: CallOptions = {}): Promise<boolean> {
     return (await this.#routes.repeat("DELETE", this.#path, onlySignal("cancel", options))).changed === true;
   }
@@ -130,7 +133,8 @@ export class PicoJob<Value = unknown> {
     const signal = onlySignal("retry", options);
     let first: JsonObject | undefined;
     let mayHaveChanged = false;
-    // Each attempt looks first, because a server without tags would apply a repeat to whatever the job has reached by then.
+    // If a response is lost, the job may go on to its next wait, and a repeated request must not end that too. The server prevents it by
+    // comparing `retryTag`, which names the job's state. An older server has no tags, so each attempt also looks the job up first.
     return this.#routes.repeatThroughFailover(async () => {
       const job = await this.#routes.attempt("GET", this.#path, signal);
       first ??= job;
@@ -218,7 +222,10 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
   };
 }
 
-/** Compares two lookups of a job. A dead letter has no `deadAt` until it is stored. */
+/**
+ * Whether the job has changed between two lookups. Fields that the first lacks are ignored, because a dead letter gains `deadAt` only once
+ * it is stored.
+ */
 function hasMovedOn(before: JsonObject, now: JsonObject): boolean {
   if (before.retryTag !== undefined && now.retryTag !== undefined) return before.retryTag !== now.retryTag;
   return ["state", "dueAt", "deadAt", "wait"].some((name) => name in before && JSON.stringify(before[name]) !== JSON.stringify(now[name]));

@@ -49,7 +49,7 @@ export interface ReceiveOptions extends CallOptions {
   readonly leaseMs?: number;
 }
 
-/** Kept per client and name, so that `client.queue(name).send(…)` in a request handler shares requests too. */
+/** A client's senders, by queue name. They outlive the handles, so that calls of `client.queue(name).send(…)` share requests too. */
 export type QueueSenders = Map<string, MessageSender>;
 const SENDERS_MAX = 1000;
 
@@ -249,7 +249,7 @@ export class PicoQueue<Value = unknown> {
     const send = (lists: QueueSettlement) => this.#transport.repeat(() => this.#routes.settle(lists, signal), signal);
     const { snooze = [], ...others } = settlement;
     if (snooze.length === 0) return { stale: await send(others) };
-    // During an upgrade, the server rejects a request with `snooze` as a whole.
+    // Until all nodes support snoozes, the server rejects any request that has one. So the other lists go in a request of their own.
     if (Object.keys(others).length === 0) return { stale: await send({ snooze }) };
     const stale = await send(others);
     try {
@@ -308,7 +308,11 @@ export class PicoQueue<Value = unknown> {
     return status;
   }
 
-  /** Never uses the reported source, or a program would send its jobs elsewhere whenever it starts while the server is down. */
+  /**
+   * Returns the stream that gets the jobs of an outbox statement: the option `source`, or else the queue's default source. If the server
+   * has reported another source, it throws instead of using that. A program that relied on the report would send its jobs to the wrong
+   * stream whenever it started while the server was down.
+   */
   #outboxSource({ source }: OutboxSourceOptions): string {
     if (source !== undefined) return toSourceName(source);
     const assumed = defaultSource(this.name);

@@ -1,4 +1,9 @@
-/** The record headers that a queue reads and writes: those that steer a message, and those of a dead letter. Pure. */
+/**
+ * Reads and writes the record headers of a queue's jobs: their options, such as a delay or an id, and those of a dead letter. Pure.
+ *
+ * A *move* takes a dead letter out of a dead-letter queue, and appends a *copy* of it to a queue's source as a new record. If a record has
+ * several headers of one name, the last counts.
+ */
 
 import { SUBJECT_HEADER } from "../../domain/auth/subject-header.ts";
 import { RECORD_HEADERS_MAX } from "../../domain/limits.ts";
@@ -38,15 +43,17 @@ function headerText(record: NewRecord, name: string): string | null {
   return value === null ? null : Buffer.from(value.buffer, value.byteOffset, value.length).toString();
 }
 
-/** An empty id counts as none. */
+/** Returns the id by which duplicates of the job are dropped, or null. An empty id counts as none. */
 export function messageIdOf(record: NewRecord): Uint8Array | null {
   const id = headerValue(record, MESSAGE_HEADERS.messageId);
   return id?.length === 0 ? null : id;
 }
 
 /**
- * Returns the time of the header `createdAt`, but no later than the append, or null if there is no valid one. A header that precedes the
- * id belongs to an earlier id, in headers that a worker has passed on.
+ * Returns when the application created the job, but no later than its append, or null if it has no valid `createdAt` header.
+ *
+ * The header counts only if it comes after the id. If a worker passes its job's headers on and adds a new id, the time among them is that
+ * of the old job.
  */
 export function createdAtOf(record: StoredRecord): number | null {
   const text = headerText(record, MESSAGE_HEADERS.createdAt);
@@ -55,7 +62,10 @@ export function createdAtOf(record: StoredRecord): number | null {
   return last?.name === MESSAGE_HEADERS.createdAt ? Math.min(Number(text), record.timestampMs) : null;
 }
 
-/** An empty name counts as none. So does that of a dead letter, which an older release has left on it. */
+/**
+ * Returns the job's unique name, or null. An empty name counts as none. Older releases left the name on dead letters, where it is ignored,
+ * so that a dead-letter queue does not drop them as duplicates.
+ */
 export function uniqueNameOf(record: NewRecord): Uint8Array | null {
   const name = headerValue(record, JOB_HEADERS.unique);
   return name === null || name.length === 0 || headerValue(record, DEAD_LETTER_HEADERS.queueId) !== null ? null : name;
@@ -65,7 +75,10 @@ export function tickIdOf(queueId: number, atMs: number | string, schedule: strin
   return `tick-${queueId}-${atMs}-${schedule}`;
 }
 
-/** Returns the name of this queue's schedule that has sent the message, or null. Another queue on the source may have one of that name. */
+/**
+ * Returns the name of the schedule that has sent the message, or null unless it is one of this queue's. The id is checked too, because
+ * another queue on the same source may have a schedule of the same name.
+ */
 export function scheduleOf(queueId: number, record: NewRecord): string | null {
   const name = headerText(record, TICK_HEADERS.name);
   if (name === null) return null;
@@ -89,7 +102,10 @@ export function checkRetention(record: StoredRecord, due: number | string, reten
   return `${problem}, which would remove the message before it is due; raise or remove the retention, and send the message again`;
 }
 
-/** Returns the message's own limit of attempts, null if it has none, or why its header is invalid. A dead letter has none. */
+/**
+ * Returns the message's own limit of attempts, null if it has none, or why its header is invalid. A dead letter keeps the header only for
+ * its redrive, so the limit does not apply in a dead-letter queue.
+ */
 export function attemptsMaxOf(record: NewRecord): number | string | null {
   const text = headerText(record, JOB_HEADERS.attemptsMax);
   const { max } = QUEUE_SETTINGS.attemptsMax.type;
@@ -144,7 +160,7 @@ function limitHeaders(headers: readonly RecordHeader[], countMax: number): reado
   return headers.filter((_, at) => !dropped.has(at));
 }
 
-/** Several queues may share a stream of dead letters. */
+/** Whether the record is a dead letter of this queue. Several queues may share one stream of dead letters. */
 export function isDeadLetterOf(queueId: number, record: NewRecord): boolean {
   return headerText(record, DEAD_LETTER_HEADERS.queueId) === String(queueId);
 }
@@ -174,12 +190,18 @@ export function hasMoveHeaders(record: NewRecord): boolean {
   return headerValue(record, MOVE_HEADERS.firstRef) !== null;
 }
 
-/** Returns the job of this queue that the record says it is the moved copy of, or null. Any sender can set that header. */
+/**
+ * Returns the position that a moved job had in this queue before its latest move, or null. Any sender can set that header, so it does not
+ * prove a move.
+ */
 export function previousOriginOf(queue: string, record: NewRecord): JobOrigin | null {
   return originInHeader(queue, record, MOVE_HEADERS.previousRef);
 }
 
-/** Returns where a moved job of this queue was first sent, or null. A job that has only inherited that header has another kind of id. */
+/**
+ * Returns the position at which a moved job of this queue was first sent, or null. The record must also have the id of a copy, because an
+ * ordinary job can have the header too, if a worker has passed it on.
+ */
 export function firstOriginOf(queue: string, record: NewRecord): JobOrigin | null {
   return isCopyId(headerText(record, MESSAGE_HEADERS.messageId) ?? "") ? originInHeader(queue, record, MOVE_HEADERS.firstRef) : null;
 }
@@ -197,7 +219,7 @@ export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
   return { key, headers, body, ...(isReference === true && { isReference }) };
 }
 
-/** Restores the message as it was sent, except for its delay. */
+/** Restores the message as it was sent, except for the headers that a dead letter loses: its delay, unique name and creation time. */
 export function fromDeadLetter(letter: StoredRecord): DeadLetter {
   const names = DEAD_LETTER_HEADERS;
   const numberOf = (name: string): number | null => {

@@ -42,7 +42,7 @@ export const JOB_OPTION_NAMES = [
 ] satisfies (keyof SendOptions)[];
 const OPTION_NAMES = [...JOB_OPTION_NAMES, "signal"];
 
-/** Throws `bad_request`. */
+/** Returns the record for a job. Throws `bad_request` for an invalid value or option. */
 export function toMessageRecord(value: unknown, options: SendOptions, nowMs: number, tracing: Tracing = {}): NewRecord {
   checkOptionNames("send", options, OPTION_NAMES);
   const body = binaryOf(value, "the message") ?? encodeJson(value);

@@ -1,16 +1,20 @@
 /**
- * Runs the steps, sleeps and waits of one delivery of a job.
+ * Runs the steps, sleeps and waits of one delivery of a job. Read `step-records.ts` and `step-order.ts` first, which define its terms.
  *
- * A wait that is not over is *parked*, so that the handler's other branches can go on. The delivery *halts*, and the job goes to sleep, once
- * nothing is left but parked waits and the handler has been quiet for a moment. It also halts if its lease is lost, if a step cannot be
- * stored, or if the handler goes on after a step has failed. `#decide` has these rules.
+ * A wait that is not over is *parked*: its promise stays pending while the handler's other branches go on. The job goes to *sleep*, which
+ * gives it back to the queue, once only parked waits are left and the handler has been *quiet*, making no call, for `sleepAfterMs`.
+ * `#decide` has these rules.
+ *
+ * Going to sleep *halts* the delivery: open waits and new calls throw, so that the handler ends. The delivery also halts if its lease is
+ * lost, if a step cannot be stored, or if the handler goes on after a step has failed.
  *
  * Invariants:
- * - A handler gets only values that are stored, in the order of their records, and as parsed JSON even in the run that has made them.
- * - A step's function runs only if the job has room for its value.
+ * - A handler gets only values that are stored, in the order of their records. They are parsed from JSON even in the delivery that has
+ *   produced them, so that a replay sees no difference.
+ * - A step's function runs only if its value will fit within the job's limit on records.
  * - After a halt, no step starts. Those that are running are still stored.
- * - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
- *   and would then ship the order that this one has refunded.
+ * - No step starts after another has failed, until the failed one is tried again. Failures are not stored. So if a handler could catch the
+ *   failure of "ship" and run "refund", a replay in which "ship" succeeds would have done both.
  */
 import { STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
 import type { Delivery } from "../core/delivery.ts";
@@ -35,13 +39,22 @@ import {
   unawaitedFailureWarning,
 } from "./step-warnings.ts";
 
-/** A step starts without a request of its own if the server has confirmed the lease this recently, as it has after the previous step. */
+/**
+ * Before a step runs, the worker asks the server whether it still has the lease. It saves that request if the last response is this recent,
+ * as it is right after the previous step.
+ */
 const CONFIRMED_MS = 100;
 /** After its job has gone to sleep, a handler has this long for its `finally` blocks before it counts as still working. */
 const CLEANUP_MS = 250;
-/** This many waits may end during the pause before a sleep. Then the job does sleep, or a loop of short sleeps would keep its slot. */
+/**
+ * A wait that ends within `sleepAfterMs` ends in this worker, without the job going to sleep. After this many of those, the job sleeps
+ * anyway. Otherwise a loop of short sleeps would occupy the worker's slot indefinitely.
+ */
 const SHORT_WAITS_MAX = 4;
-/** A job with more early signals is collecting results. Starts for their waits would use up its records, and take a write each. */
+/**
+ * Beyond this many early signals, a wait whose signal has come stores no start record. Such a job is probably collecting the results of its
+ * children, and each start would cost a write and count against its limit on records.
+ */
 const EARLY_SIGNALS_WITH_STARTS_MAX = 50;
 
 export interface JobStepsDeps extends StepLogDeps {
@@ -58,21 +71,21 @@ export class JobSteps implements StepMethods {
   readonly #usedNames = new Set<string>();
   /** The calls that have not ended, including the parked ones. The promises never reject. */
   readonly #calls = new Map<StepCall, Promise<unknown>>();
-  /** The calls that are about to add a record, and have been promised room for it. */
+  /** The calls that are about to add a record. Each already counts against `STEP_RECORDS_MAX`. */
   readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
   #loading: Promise<void> | null = null;
   #hasHandlerReturned = false;
-  /** Without concurrent calls there is no race, and a skip costs only time. */
+  /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
   #hadConcurrentCalls = false;
   #hasWarnedOfSkip = false;
   #shortWaitCount = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
-  /** The monotonic time at which the worker, and not a call of the handler, last ended such a wait. */
+  /** The monotonic time at which `#isWaiting` last ended through a timer, a deadline or a signal. The timeout restarts from it. */
   #waitedUntilMs = Number.NEGATIVE_INFINITY;
-  /** Set once the job sleeps, for the first sign that its handler is still working. */
+  /** Set when the job goes to sleep. It is reported once, at the first sign that the handler was still working. */
   #warningIfStillWorking: string | null = null;
 
   constructor(
@@ -89,7 +102,7 @@ export class JobSteps implements StepMethods {
     return this.#isWaiting ? 0 : this.deps.clock.monotonicMs() - this.#waitedUntilMs;
   }
 
-  /** Whether steps are running, and a wait has ended since each of them was called. */
+  /** Whether steps are running, and all seem to have lost a race, because a wait has ended since each was called. */
   get runsOnlyLosers(): boolean {
     const running = [...this.#calls.keys()].filter((call) => call.isRunning);
     return running.length > 0 && running.every((call) => call.isOvertaken);
@@ -146,7 +159,8 @@ export class JobSteps implements StepMethods {
     this.#hadConcurrentCalls ||= this.#calls.size > call.ancestors.length;
     const working = this.#work(call, findOrStore);
     const result = working.catch((error: unknown) => {
-      // Of two waits that are started together and awaited in turn, the second is never awaited.
+      // Prevent an unhandled rejection. If the handler starts two waits and awaits them in turn, a halt makes the first throw, and the
+      // second is never awaited. `#noteFailure` deals with the errors of a step's own function.
       if (!this.#failures.has(name)) result.catch(() => {});
       throw error;
     });
@@ -155,7 +169,7 @@ export class JobSteps implements StepMethods {
     return result;
   }
 
-  /** Any error but that of a step's own function halts the delivery. */
+  /** Finds or stores the call's result, and returns it in its turn. Any error but that of a step's own function halts the delivery. */
   async #work(call: StepCall, findOrStore: (call: StepCall) => Promise<StepResult>): Promise<unknown> {
     const followsOwnWork = this.#order.isIdle && call.ancestors.length === 0;
     this.#noteActivity();
@@ -179,6 +193,7 @@ export class JobSteps implements StepMethods {
     }
   }
 
+  /** Throws if the call may not start, and otherwise takes its name. */
   #admit({ name, ancestors }: StepCall): void {
     this.#requireRunning();
     if (this.delivery.hasReached("draining") && ancestors.length === 0) throw handlerEndedBefore("step");
@@ -206,14 +221,14 @@ export class JobSteps implements StepMethods {
     return this.#store(call, { type: "step", name, value: this.deps.stepValues.encode(name, outcome.value, this.delivery) });
   }
 
-  /** Returns the error. */
+  /** Records that a step's function has thrown, and returns the error. `seenAtStart` is `StepOrder.seen` from before it ran. */
   #noteFailure(call: StepCall, error: unknown, seenAtStart: number): unknown {
     const { name, innerNames } = call;
     call.hasThrown = true;
     // The handler may try the step again.
     for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
-    // A handler that aborts the loser of a race does so in every delivery, so it may go on without that step.
-    // That shows in a failure right after another branch's result, or in the kind of error after a wait's.
+    // A step that the handler has aborted as the loser of a race does not block later steps, because every replay aborts it too. It is
+    // recognised by failing right after another branch got its result, or by throwing an abort error after a wait has ended.
     const followsOtherResult = this.#order.isInTurn && this.#order.seen > seenAtStart && innerNames.length === 0;
     const isAbortedLoser = followsOtherResult || (call.isOvertaken && isAbortError(error));
     if (!isAbortedLoser) this.#failures.set(name, error);
@@ -226,8 +241,13 @@ export class JobSteps implements StepMethods {
   }
 
   /**
-   * The start is stored even after its signal, because it shows when the handler could first have had that. A worker of 0.6.0 stored none
-   * then, and gave the signal in its own place. If it may have passed this wait, the signal stands for the start, so the job keeps its path.
+   * Stores the start record of a wait, and returns it. That is done even after an early signal, so that the result's place is not before
+   * the time at which the handler began to wait.
+   *
+   * The early signal is returned in place of a start in three cases:
+   * - A worker of 0.6.0, which stored no such start, may have passed this wait. A new place for the result could change a race's winner.
+   * - The job has many early signals.
+   * - The job has no room for another record.
    */
   async #storeStart(call: StepCall, start: NewStep): Promise<KnownStep> {
     const signal = this.#records.find("end", call.name);
@@ -244,7 +264,10 @@ export class JobSteps implements StepMethods {
     return true;
   }
 
-  /** Returns the record that counts. A value is stored even after the lease is lost, but the handler does not get it then. */
+  /**
+   * Stores a record, and returns the first of its kind and name, which may be another delivery's. A step's value is stored even after the
+   * lease is lost, so that the step need not run again, but this method then throws.
+   */
   async #store(call: StepCall, step: NewStep): Promise<KnownStep> {
     const stored = await permanentIfRefused(step.name, this.#log.store({ ...step, seen: call.seen, outer: call.outerName }));
     this.#requireLease();
@@ -263,7 +286,10 @@ export class JobSteps implements StepMethods {
     this.#requireRunning();
   }
 
-  /** Code that catches every error, such as an agent's loop over its tools, stops only for the message's signal. */
+  /**
+   * Forgets a call that has ended. If the delivery has halted and no step is left to store, it also aborts `message.signal`. Code that
+   * catches every error, such as an AI agent's loop over its tools, would not stop for the halt alone.
+   */
   #leave(call: StepCall): void {
     const { delivery } = this;
     this.#calls.delete(call);
@@ -293,7 +319,10 @@ export class JobSteps implements StepMethods {
     if (this.delivery.abortReason !== null) this.#noteActivity();
   }
 
-  /** Runs whenever the handler has done all that follows directly from its results. */
+  /**
+   * Decides whether to resume waits, halt, skip missing calls or go to sleep. `StepOrder` calls it whenever the handler has run as far as
+   * its results allow.
+   */
   #decide(): void {
     const { delivery } = this;
     if (delivery.halt !== null) {
@@ -341,7 +370,10 @@ export class JobSteps implements StepMethods {
     this.#isWaiting = false;
   }
 
-  /** Also watches for signs that the handler was still working, which it cannot see beforehand. */
+  /**
+   * Puts the job to sleep until its first deadline. The worker cannot see work outside steps, so it may be interrupting some. It watches
+   * for signs of that afterwards, and warns.
+   */
   async #sleep(isReporting: boolean): Promise<void> {
     const { delivery } = this;
     if (delivery.abortReason !== null || this.#failures.size > 0) return this.#halt(delivery.abortReason ?? this.#explainFailure());
@@ -350,7 +382,7 @@ export class JobSteps implements StepMethods {
     delivery.haltWith(snooze);
     for (const call of parked) call.cutAncestorsShort();
 
-    // The signal aborts before the waits throw. If that alone ends the handler, it has interrupted the handler's own work.
+    // Abort `message.signal` before the waits throw. If the abort alone ends the handler, the handler was busy with other work.
     if ([...this.#calls.keys()].every((call) => !call.isRunning)) delivery.abort(snooze);
     await letPromisesSettle();
     const wasInterrupted = delivery.hasReached("draining");
@@ -373,7 +405,10 @@ export class JobSteps implements StepMethods {
     this.#parked.resumeAll();
   }
 
-  /** Call it if the handler goes on after a step has failed. Returns that step's error, as an object, since only those can be excused. */
+  /**
+   * Warns that the handler has gone on after a failed step, and returns that step's error. A thrown primitive is wrapped in an `Error`,
+   * because `excuseRejectionsWith` can track only objects.
+   */
   #explainFailure(): object {
     const [name = ""] = this.#failures.keys();
     const error = this.#failures.get(name);
@@ -386,7 +421,7 @@ export class JobSteps implements StepMethods {
     this.#requireLease();
   }
 
-  /** After a pause of the process, a handler goes on before any timer has noticed that its lease has run out. */
+  /** Throws if the delivery is aborted. It checks the lease itself, because after a pause of the process no timer has done so yet. */
   #requireLease(): void {
     this.delivery.checkLease();
     if (this.delivery.abortReason !== null) throw this.delivery.abortReason;

@@ -4,12 +4,12 @@ import type { StepCall } from "./step-call.ts";
 import type { StepLog } from "./step-log.ts";
 import type { StepRecords } from "./step-records.ts";
 
-/** The worker reads the job's records this long after the last response. */
+/** While a wait is parked, the worker polls for signals this long after the last response. */
 const POLL_MS = 1000;
 
 interface ParkedWait {
   readonly call: StepCall;
-  /** By the server's clock. */
+  /** The wait's deadline, by the server's clock. */
   readonly untilMs: number;
   readonly resume: () => void;
 }
@@ -26,7 +26,7 @@ export class ParkedWaits {
     private readonly records: StepRecords,
   ) {}
 
-  /** In the order in which they were parked. */
+  /** The calls of the waits, in the order in which they were parked. */
   get calls(): StepCall[] {
     return this.#waits.map(({ call }) => call);
   }
@@ -60,7 +60,7 @@ export class ParkedWaits {
     this.#resume(() => true);
   }
 
-  /** Any response brings the signals so far, so it puts off the next poll. */
+  /** Call it after each response about the job's steps. Every response has the new signals, so the next poll is postponed. */
   noteResponse(): void {
     this.#cancelPoll();
     this.resumeEnded();

@@ -1,8 +1,9 @@
 /**
- * Measures how long a handler has been quiet. Its work outside steps cannot be seen, so quiet is the only sign that it has none.
+ * Measures how long a handler has been *quiet*, which means that it has made no call and no report. The worker cannot see work outside
+ * steps, such as a `fetch`, so a period of quiet is its only sign that the handler has nothing left to do.
  *
- * The time is counted in short ticks, and a late tick counts no more than a punctual one. So if another handler blocks the event loop, this
- * one does not lose its time.
+ * The time is counted in short ticks, and a late tick counts no more than a punctual one. So the time during which another handler blocks
+ * the event loop, and this one cannot run, does not count as quiet.
  */
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 
@@ -27,7 +28,10 @@ export class QuietTimer {
     }
   }
 
-  /** Calls `run` after this much quiet, unless `cancel` or another `start` comes first. `isReporting` says that it gave up on quiet. */
+  /**
+   * Calls `run` after this much quiet, unless `cancel` or another `start` comes first. If reports have prevented that for `REPORTS_MS_MAX`,
+   * it calls `run` anyway, with `isReporting`.
+   */
   start(quietMs: number, run: (handler: { readonly isReporting: boolean }) => void): void {
     let leftMs = quietMs;
     let totalMs = 0;

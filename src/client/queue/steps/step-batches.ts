@@ -26,7 +26,7 @@ export class StepBatches {
 
   constructor(private readonly routes: Pick<QueueRoutes, "exchangeStepBatch">) {}
 
-  /** `json` is the body that the request would have alone. Resolves with null if it must be sent so. It never rejects. */
+  /** Adds a request with the body `json` to the next batch. Resolves with null if the caller must send it alone. It never rejects. */
   exchange(ref: string, json: string): Promise<StepExchange | null> {
     if (json.length > STEP_BATCH_ITEM_BYTES_MAX) return Promise.resolve(null);
     this.#sendSoon();

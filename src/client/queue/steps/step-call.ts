@@ -2,7 +2,10 @@
 import { type CallContext, nativeCallContext } from "../../core/environment.ts";
 import type { Delivery } from "../core/delivery.ts";
 
-/** Undefined until a step runs, because tracking calls slows down all promises in some runtimes. Null in a browser, which cannot. */
+/**
+ * Holds the step within whose function the current code runs. It is created when the first step runs, because an async context slows down
+ * all promises in some runtimes. It is null in a browser, which has no such context.
+ */
 let currentCall: CallContext<StepCall> | null | undefined;
 
 export function isWithinStepOf(delivery: Delivery): boolean {
@@ -17,15 +20,18 @@ export class StepCall {
   readonly dependents: readonly StepCall[];
   /** The names of the calls within its own function. */
   readonly innerNames: string[] = [];
-  /** A call within its function has been halted. If the function catches that, what it returns is only a part of its value. */
+  /**
+   * True if a halt has ended a call within this step's function. The step is then not stored, because a function that catches the halt
+   * would return an incomplete value.
+   */
   isCutShort = false;
-  /** Its result is known, and waits for its turn. */
+  /** True once the result is known. `StepOrder` may still hold it back. */
   hasResult = false;
   /** The handler has got the result of a wait since this call, so the call may have lost a race. */
   isOvertaken = false;
   /** Its own function has thrown, which does not halt the delivery. */
   hasThrown = false;
-  /** Set while its function runs. */
+  /** Makes `runFunction` stop waiting for the step's function. It is null unless that function is running. */
   #abandon: (() => void) | null = null;
 
   constructor(

@@ -1,8 +1,8 @@
 /**
- * Reads and extends one job's records on the server.
+ * Reads and appends the step records of one job on the server.
  *
- * One request is in flight at a time. Each names the records that the worker has, and the server stores nothing if there are more. So a
- * request is safe to repeat, and the worker learns of every record that comes before its own.
+ * One request is in flight at a time. Each says in `from` how many records the worker has. If the server has more, it stores nothing and
+ * returns those, and the worker tries again. So a request is safe to repeat, and the worker knows every record before its own.
  */
 import type { JobStep } from "../../../wire/jobs.ts";
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
@@ -47,7 +47,7 @@ export class StepLog {
   /** The server's time less this machine's monotonic one. */
   #clockOffsetMs = 0;
   #takesMarks = false;
-  /** Includes the task in flight. */
+  /** The tasks that have not ended, including the one in flight. */
   readonly #pending = new Set<Pending>();
 
   /** `onResponse` is called when the worker has all the records that a response has announced. */
@@ -63,7 +63,7 @@ export class StepLog {
     return this.deps.clock.monotonicMs() + this.#clockOffsetMs;
   }
 
-  /** Reads the records that the worker lacks, and so also learns whether its lease is current. Any response serves for that. */
+  /** Reads the records that the worker lacks, and checks the lease. Every request does both, so it resolves with the next response. */
   read(): Promise<void> {
     return this.#enqueue("read");
   }
@@ -73,7 +73,10 @@ export class StepLog {
     if (this.#pending.size === 0) this.#enqueue("poll").catch(() => {});
   }
 
-  /** Returns the record of this kind and name that counts, which may be another writer's. Returns null if the server takes no more. */
+  /**
+   * Stores the record unless one of its kind and name exists, and returns whichever came first. Returns null if the server stores nothing,
+   * for example because the job has ended.
+   */
   async store(step: NewStep): Promise<KnownStep | null> {
     if (this.#recordOf(step) === undefined) await this.#enqueue(step);
     return this.#recordOf(step) ?? null;
@@ -89,7 +92,7 @@ export class StepLog {
   }
 
   async #sendAll(): Promise<void> {
-    // The other branches of a race make their calls first, so that `#next` can choose among them.
+    // Let the other branches of a race make their calls first, so that `#next` can choose among them.
     await afterMicrotasks();
     for (let sent = this.#next(); sent !== undefined; sent = this.#next()) {
       const countBefore = this.count;
@@ -106,7 +109,10 @@ export class StepLog {
     }
   }
 
-  /** The waits whose signals have already come go first, in the order of those signals. So the earliest signal wins a race. */
+  /**
+   * Returns the task to send next, which is normally the oldest. But the starts of waits whose signals have already come go first, in the
+   * order of those signals, so that the earliest signal wins a race.
+   */
   #next(): Pending | undefined {
     let [next] = this.#pending;
     let earliestIndex = Number.POSITIVE_INFINITY;
@@ -150,7 +156,7 @@ export class StepLog {
       return await stepRequests.send(ref, `{${position},"step":${this.#takesMarks ? formatMarked(task) : formatUnmarked(task)}}`);
     } catch (error) {
       if (!this.#takesMarks || !isStreamError(error, "bad_request")) throw error;
-      // A node of 0.6.0 may have come back since the last response.
+      // The request may have reached a node of 0.6.0, which rejects marks. Send the record without them.
       this.#takesMarks = false;
       return this.#send(task);
     }

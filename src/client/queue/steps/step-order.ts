@@ -1,24 +1,29 @@
 /**
- * Makes a replay see what the earlier deliveries saw, so that a `Promise.race` has the same winner each time.
+ * Makes a replay see what the earlier deliveries saw, so that a `Promise.race` has the same winner each time. `step-records.ts` defines
+ * calls, results, places and marks.
  *
- * - The handler gets its results one at a time, in the order of their places. Each result's consequences run before the next is given.
- * - A result is *held* while a call is *missing* that an earlier delivery had made before it got that result. The branch that makes the
- *   call may still be in a pause.
- * - The code may also have changed, so that the call never comes. After some quiet, the missing calls are therefore *skipped*. If the
- *   handler comes back to one, as it does after a step that was added at its top, the later ones are expected again.
+ * - The handler gets its results one at a time, in the order of their places. After each, it runs as far as it can without I/O or a timer.
+ *   That is the result's *turn*.
+ * - A call is *missing* if an earlier delivery had made it before it got the next result, and this delivery has not. That result is then
+ *   *held* back. For example, the branch that won a race may do a `fetch` before its step, and the loser must not win meanwhile.
+ * - The code may also have changed, so that the call never comes. If the handler makes no call for a while, the missing calls are therefore
+ *   *skipped*. If it makes a skipped call after all, as it does after a step that was added at its top, the later ones are expected again.
  */
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "./step-records.ts";
 
-/** A result may pass through many layers of a program's async functions before it reaches a race or the next step. */
+/**
+ * How often `letPromisesSettle` yields. A result may pass through many layers of the program's async functions before it reaches a race or
+ * the next step.
+ */
 const SETTLE_ROUNDS = 8;
 /**
- * A skip too early changes the winner of a race, and a late one costs only time. So the first allows for a pause that takes much longer
- * than it did in the earlier delivery. After it the code is known to have changed.
+ * How long the handler must make no call before missing calls are skipped. Skipping too early changes the winner of a race, while skipping
+ * late costs only time, so the first skip waits long. After that, the code has evidently changed, and later skips wait less.
  */
 const FIRST_SKIP_QUIET_MS = 1000;
 const SKIP_QUIET_MS = 250;
-/** Steps go before a wait in at most this many skips of a delivery, so that a signal is still seen within a few seconds. */
+/** How often in one delivery `skip` may let a step go before a held wait. The bound lets a signal through within a few seconds. */
 const DEFERRALS_MAX = 10;
 
 interface Waiting {
@@ -50,7 +55,7 @@ export class StepOrder {
     return this.#seen;
   }
 
-  /** Meaningful while the order is idle. */
+  /** Whether a result is held for a missing call. Read it only while `isIdle`, since otherwise results may just await their turn. */
   get isHolding(): boolean {
     return this.#waiting.length > 0;
   }
@@ -59,7 +64,7 @@ export class StepOrder {
     return !this.#isGiving;
   }
 
-  /** Whether the direct consequences of a result are running now. */
+  /** Whether the handler has just been given a result, and is running the code that follows directly from it. */
   get isInTurn(): boolean {
     return this.#isInTurn;
   }
@@ -74,7 +79,10 @@ export class StepOrder {
     return this.#hasSkipped ? SKIP_QUIET_MS : FIRST_SKIP_QUIET_MS;
   }
 
-  /** Leaves out the steps without marks, which may only be within a stored step. */
+  /**
+   * The names of the skipped calls, for a warning. Unmarked steps are left out. Such a step may have been nested in another that is now
+   * stored, and then a replay is right not to call it.
+   */
   get skippedNames(): string[] {
     return [...this.#skippedCalls.values()].filter(({ type, seen }) => type !== "step" || seen !== undefined).map(({ name }) => name);
   }
@@ -97,8 +105,10 @@ export class StepOrder {
   }
 
   /**
-   * Gives up on the calls that the earliest result is held for. But a wait that seems to have lost a race lets steps go first, because the
-   * missing calls may come after a step that has been added to the winning branch.
+   * Skips the missing calls for which the earliest result is held.
+   *
+   * There is one exception. If that result is of a wait that seems to have lost a race, a step that is held or running goes first. The step
+   * may have been added to the winning branch, in front of the missing calls, and skipping those would let the wait win this time.
    */
   skip({ isStepRunning }: { readonly isStepRunning: boolean }): void {
     const [earliest] = this.#waiting;
@@ -115,12 +125,12 @@ export class StepOrder {
     this.wake();
   }
 
-  /** For a delivery that has halted. Out of their order, the results could let the wrong branch win a race. */
+  /** Rejects the held results once the delivery has halted. Giving them out of order could let the wrong branch win a race. */
   rejectHeld(reason: unknown): void {
     for (const { reject } of this.#waiting.splice(0)) reject(reason);
   }
 
-  /** Leads to a call of `onIdle`, even if no result is waiting. */
+  /** Gives the handler the results that are not held, and then calls `onIdle`, even if there were none. */
   wake(): void {
     if (!this.#isGiving) void this.#giveAll();
   }
@@ -138,7 +148,10 @@ export class StepOrder {
     this.onIdle();
   }
 
-  /** The calls within a step's function matter only to each other. Once the step is stored, they are never made again. */
+  /**
+   * Returns the missing calls that hold this result back. A call that is nested in a step's function holds back only results within that
+   * same function, because it is never made again once the outer step is stored.
+   */
   #missingBefore({ place, start }: StepResult): KnownStep[] {
     return this.records.calls.filter((call) => {
       const isExpected = seenBy(call) <= place && (call.outer === undefined || call.outer === start.outer);
@@ -146,7 +159,10 @@ export class StepOrder {
     });
   }
 
-  /** Whether the handler has reached this wait as it did before, and no earlier delivery has made a call because of its result. */
+  /**
+   * Whether the result is of a wait that seems to have lost a race: the handler has reached the wait after the same result as in an earlier
+   * delivery, and no delivery has made a call right after getting the wait's result.
+   */
   #isUnusedWait({ place, start }: StepResult): boolean {
     if (start.type === "step" || this.records.hasUnmarkedAfter(place)) return false;
     const isReachedAsBefore = start.seen === undefined || start.seen === 0 || this.#givenPlaces.has(start.seen - 1);

@@ -1,7 +1,18 @@
-/** A worker's copy of one job's records, and the results that they make up. Pure. */
+/**
+ * A worker's copy of the records in one job's stream of steps. It does no I/O. The files in this folder share these terms:
+ *
+ * - A *call* is one use of `step`, `sleep` or `waitFor` by the handler. "Wait" covers the last two.
+ * - A step has one record, with its value. A wait has a *start* record and an *end* record, which is a signal or `elapsed`. An *early
+ *   signal* is one that is stored before its wait has started.
+ * - A *result* is what a call returns. Its *place* is the index of the record that completed it. For example, after the records "start of
+ *   A", "value of B" and "signal for A", B has place 1 and A has place 2.
+ * - A *replay* is a later delivery, whose handler starts from the top and gets the stored results.
+ * - The *marks* of a record are its fields `seen` and `outer` (see `StepMarks`). They tell a replay when to expect the call. Records that a
+ *   worker or node of 0.6.0 has written are *unmarked*.
+ */
 import type { JobStep, StepMarks } from "../../../wire/jobs.ts";
 
-/** Each name has one of each at most: a step's value, the start of a wait, and the end of that wait. */
+/** What a record is: a step's value, the start of a wait, or the end of a wait. For each name, one record of each kind counts. */
 export type StepKind = "value" | "start" | "end";
 
 export const KINDS: Readonly<Record<JobStep["type"], StepKind>> = {
@@ -52,7 +63,7 @@ export class StepRecords {
     return this.#first.get(`${kind} ${name}`);
   }
 
-  /** Ignores a record of a type that a later release has added. */
+  /** Adds the job's next record. If its type is from a later release, or it repeats a kind and name, it only takes up an index. */
   add(record: JobStep & StepMarks): void {
     const kind = KINDS[record.type];
     const known = { ...record, index: this.#count++ };
@@ -71,7 +82,10 @@ export class StepRecords {
   }
 }
 
-/** Returns the first place that the handler had not been given when it made this call. Without a mark, only the record's position tells. */
+/**
+ * Returns the first place that the handler had not been given when it made this call. For an unmarked record that is unknown, so this
+ * assumes the latest possible time: the call was made before any result that follows its record.
+ */
 export function seenBy({ seen, index }: KnownStep): number {
   return seen ?? index + 1;
 }

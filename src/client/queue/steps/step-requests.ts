@@ -1,4 +1,4 @@
-/** Sends the requests for the steps of one queue's jobs, and decides which of their failures may pass. */
+/** Sends the requests for the steps of one queue's jobs, and decides which failures to retry. */
 import { isStreamError, StreamError } from "../../core/stream-error.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, StepExchange } from "../core/routes.ts";
@@ -48,7 +48,10 @@ export class StepRequests {
     return send().catch((error: unknown) => (isStreamError(error, "not_found") ? this.#sendAgain(send) : Promise.reject(error)));
   }
 
-  /** A missing queue and a server without the route both respond with 404. The queue may also have been created again since. */
+  /**
+   * Finds out what a 404 meant. Returns null if the queue is missing. If it exists, it may just have been created again, so the request is
+   * repeated. A second 404 means that the server is too old to have the route.
+   */
   async #sendAgain(send: () => Promise<StepExchange>): Promise<StepExchange | null> {
     try {
       await this.routes.describe(undefined);
@@ -66,7 +69,7 @@ function unsupported(cause: unknown): StreamError {
   return error;
 }
 
-/** A handler may get `unsupported` from a call of its own too, which is an ordinary failure. */
+/** Whether the error says that the server has no steps. Its code does not tell, since a handler's own requests can get `unsupported`. */
 export function isLackOfSteps(error: unknown): boolean {
   return isStreamError(error) && lacksOfSteps.has(error);
 }

@@ -1,4 +1,7 @@
-/** Turns what a step's function has returned into JSON. The function has had its effect, so only a value that would be misread is refused. */
+/**
+ * Turns what a step's function has returned into JSON. The function has already had its effect, and rejecting its value makes the job a
+ * dead letter. So a value is rejected only if it is too large, or if JSON would misrepresent it.
+ */
 import { utf8Decoder } from "../../../lib/bytes.ts";
 import { STEP_VALUE_BYTES_MAX } from "../../../wire/jobs.ts";
 import { isPlainObject } from "../../core/input.ts";
@@ -23,7 +26,7 @@ export class StepValues {
     try {
       json = encodeJson(value, (holder, member) => {
         if (isInstance(member)) lostGetters.push(...this.#gettersIfNewClass(member));
-        // This is what `Promise.all` gives for calls that return nothing.
+        // Accept undefined in an array, because `Promise.all` gives that for functions that return nothing.
         return member === undefined && Array.isArray(holder) ? null : member;
       });
     } catch (error) {
@@ -49,7 +52,7 @@ function isInstance(value: unknown): value is object {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !isPlainObject(value);
 }
 
-/** Includes the inherited ones, apart from those of `Object` itself. */
+/** Returns the names of the value's getters, including inherited ones, apart from those of `Object` itself. */
 function gettersOf(value: object): string[] {
   const prototype = Object.getPrototypeOf(value);
   if (prototype === null) return [];
