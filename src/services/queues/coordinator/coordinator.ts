@@ -36,6 +36,7 @@ import { hasCreatedSource, ownedStreams } from "../letters/owned-streams.ts";
 import type { Floors, QueueContext } from "../messages/context.ts";
 import { Intake } from "../messages/intake.ts";
 import { Records } from "../messages/records.ts";
+import { QueueWarnings } from "../messages/warnings.ts";
 import {
   type DeadLetterPage,
   type QueueDescription,
@@ -113,6 +114,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       ledger,
       cluster,
       records: new Records(cluster),
+      warnings: new QueueWarnings(deps.log, queueOfStream(log.name)),
       outputTurns: new TurnsByName(),
       isUnlisted: (streamId, record) => deps.isOpenedBackup === true && this.#intake.duplicates.repeatsTakenJob(streamId, record),
       ended: this.ended,

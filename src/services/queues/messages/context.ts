@@ -15,6 +15,7 @@ import type { LetterLedger } from "../state/letter-ledger.ts";
 import type { JobTraits } from "../state/record.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
+import type { QueueWarnings } from "./warnings.ts";
 
 /** One object serves all such jobs, so that consecutive ones share a row. */
 const ONLY_OUTPUT: JobTraits = { hasOutput: true };
@@ -45,6 +46,7 @@ export interface QueueContext {
   readonly ledger: LetterLedger;
   readonly cluster: ClusterStreams;
   readonly records: Records;
+  readonly warnings: QueueWarnings;
   /** The reports of a job, and the reads that look for its result, take turns under the name of its output stream. */
   readonly outputTurns: TurnsByName;
   /** An opened backup never takes its backlog, so its lists leave out the duplicates there. `pico copy` would bring them back as jobs. */

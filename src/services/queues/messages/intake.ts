@@ -220,6 +220,7 @@ export class Intake {
     const { source, deadLetters } = state.config.settings;
     // Otherwise deleted dead letters would later be taken for ones that a restore has lost.
     if (ledger.count > 0 && streamsOf(view, deadLetters).length === 0) ledger.recount(0);
+    if (state.config.settings.ordered && this.#hasGainedPartitions()) this.context.warnings.logOnce("keysMoved");
     for (const { streamId, fork } of streamsOf(view, source)) {
       if (!state.cursors.has(streamId)) state.moveCursor(streamId, fork?.offset ?? 0);
     }
@@ -245,6 +246,17 @@ export class Intake {
     progress.startOffset = startOffset;
     // Most trims are the queue's own, and remove only what it has settled.
     if (isNew && state.floorOf(streamId) < startOffset) followTrim(state, streamId, startOffset, nowMs());
+  }
+
+  /** Whether the source is a partitioned topic of which the queue knows some partitions, but not all. */
+  #hasGainedPartitions(): boolean {
+    const { view, state } = this.context;
+    const { source } = state.config.settings;
+    const topic = view.topics.byName(source);
+    if (topic === null || topic.scaling !== null) return false;
+    const partitions = streamsOf(view, source);
+    const knownCount = partitions.filter(({ streamId }) => state.cursors.has(streamId)).length;
+    return knownCount > 0 && knownCount < partitions.length;
   }
 
   #progressOf(streamId: number): Progress {

@@ -10,6 +10,7 @@ import {
   hasMoveHeaders,
   isDeadLetterOf,
   previousOriginOf,
+  uniqueNameOf,
   wantsOutput,
 } from "../message-format.ts";
 import { Entry } from "../state/entries.ts";
@@ -32,6 +33,7 @@ export function takeSent(context: QueueContext, streamId: number, records: reado
   const nowMs = context.nowMs();
   for (const record of records) {
     if (record.headers.length > 0) {
+      if (stream.isCompacted && uniqueNameOf(record) !== null) context.warnings.logOnce("uniqueNameIgnored");
       if (dropIfDuplicate(state, stream, record, nowMs)) continue;
       endIfMovedHere(context, record, nowMs);
     }

@@ -1,0 +1,26 @@
+/** The cases in which a queue cannot do what one of its settings, or an option of a job, asks for. No request is there to be told. */
+import type { Logger } from "../../../lib/telemetry/log.ts";
+
+const WARNINGS = {
+  uniqueNameIgnored:
+    "a queue ignores unique names, because its source is compacted; turn the compaction off, or send these jobs to another queue",
+  keysMoved:
+    "an ordered queue's source has gained partitions, so a key's new jobs may overtake those that still wait; " +
+    "add partitions only while the queue is empty, or use an elastic topic",
+} as const;
+
+export class QueueWarnings {
+  readonly #logged = new Set<keyof typeof WARNINGS>();
+
+  constructor(
+    private readonly log: Pick<Logger, "warn">,
+    private readonly queue: string,
+  ) {}
+
+  /** Logs the warning, unless it has been logged since the queue was loaded. */
+  logOnce(warning: keyof typeof WARNINGS): void {
+    if (this.#logged.has(warning)) return;
+    this.#logged.add(warning);
+    this.log.warn(WARNINGS[warning], { queue: this.queue });
+  }
+}
