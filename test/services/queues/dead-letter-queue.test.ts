@@ -1,4 +1,4 @@
-import { expect, test } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
@@ -202,4 +202,58 @@ test.each(CHANGES_OF_SOURCE)("letters that the dead-letter queue has settled do 
   expect(await client.job(ref).describe()).toMatchObject({ state: "done" });
   expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 1 });
   expect(bodiesOf(await queue.receive())).toEqual(["waiting"]);
+});
+
+describe("with a second queue on the source", () => {
+  async function arrange(cluster: PayloadCluster, settings: object = {}) {
+    const queue = await QueueRequests.create(cluster, { deadLetters: "/failed", ...settings });
+    return { queue, failed: await createAnother(queue, "failed"), audit: await createAnother(queue, "audit", { source: "/jobs" }) };
+  }
+
+  test("a redrive withdraws the waiting letters in their order, and leaves a leased one for later", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, failed, audit } = await arrange(cluster, { ordered: true });
+    for (const body of ["a", "leased", "finished", "b"]) {
+      await queue.sendAll([{ key: "k", body }]);
+      await rejectAll(queue);
+    }
+    await queue.dead();
+    const [first, leased, finished] = receiptsOf(await failed.receive({ max: 3 }));
+    await failed.settle({ release: [first], ack: [finished] });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 2 });
+    expect([await failed.describe(), await audit.describe()]).toMatchObject([{ ready: 0, leased: 1 }, { ready: 4 }]);
+    await failed.settle({ release: [leased] });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 1 });
+
+    // The dead-letter queue has settled every letter, but must not trim them yet.
+    await cluster.clock.advance(15_000);
+    for (const body of ["a", "b", "leased"]) {
+      const message = await queue.receiveOne();
+      expect(message.body).toBe(body);
+      await queue.settle({ ack: [message.receipt] });
+    }
+    expect([await queue.receive(), await failed.receive()]).toEqual([[], []]);
+  });
+
+  test.each([0, 1])("a redrive of several pages takes each letter once, with %d of them leased", async (leased) => {
+    await using cluster = new PayloadCluster();
+    const { queue, failed } = await arrange(cluster);
+    for (let round = 0; round < 3; round++) await kill(queue, ...Array.from({ length: 700 }, () => "a"));
+    if (leased > 0) await failed.receiveOne();
+    expect(await cluster.during(queue.call("POST", "/redrive"))).toEqual({ redriven: 2100 - leased });
+    expect(await failed.describe()).toMatchObject({ ready: 0, leased });
+    expect(await cluster.during((await queue.restart()).describe())).toMatchObject({ ready: 2100 - leased, dead: 0 });
+  });
+
+  test("an interrupted redrive loses no job, and its repeat withdraws the letters", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue } = await arrange(cluster);
+    await kill(queue, "a");
+    intercept(queue, "queue failed", () => Promise.reject(unavailable("the store is down")));
+    expect((await queue.fetch("POST", "/redrive")).ok).toBe(false);
+    const restarted = await queue.restart();
+    await restarted.call("POST", "/redrive");
+    expect(bodiesOf(await restarted.receive())).toEqual(["a"]);
+    expect(await new QueueRequests(cluster, restarted.node, "failed").receive()).toEqual([]);
+  });
 });

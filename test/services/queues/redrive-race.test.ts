@@ -17,9 +17,11 @@ test("a dead-letter queue does not trim a letter that it settles while a redrive
   const mayGoOn = Promise.withResolvers();
   const { pages } = LetterReader.prototype;
   using _paused = spyOn(LetterReader.prototype, "pages").mockImplementation(async function* (...values) {
-    yield* pages.apply(this, values);
-    hasRead.resolve();
-    await mayGoOn.promise;
+    for await (const page of pages.apply(this, values)) {
+      hasRead.resolve();
+      await mayGoOn.promise;
+      yield page;
+    }
   });
   const redrive = queue.call("POST", "/redrive");
   await hasRead.promise;

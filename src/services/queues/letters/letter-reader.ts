@@ -16,7 +16,7 @@ import type { Position } from "../state/entries.ts";
 import { type DeadLetterQueue, findDeadLetterQueue } from "./dead-letter-queue.ts";
 import { LetterIndex } from "./letter-index.ts";
 
-const PAGE_RECORDS = 2000;
+export const PAGE_RECORDS = 2000;
 const PAGE_BYTES = 4 * MIB;
 /** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
 const PAGE_READS_MAX = 64;
@@ -27,7 +27,7 @@ const COUNT_WAIT_MS = 2000;
 
 /**
  * - `listed`: the queue shows it, and can redrive or purge it.
- * - `leased`: a worker of the dead-letter queue has it, so it cannot be moved now.
+ * - `leased`: a worker of the dead-letter queue has it, so it cannot be redriven, purged or cancelled now.
  * - `finished`: the dead-letter queue has settled it.
  * - `hidden`: it is in a stream that the queue no longer uses.
  */
@@ -78,7 +78,7 @@ export class LetterReader {
     const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
     return statuses.map((status) => {
       if (status === "settled") return "finished";
-      return status === "leased" && holder.allowsMoves ? "leased" : "listed";
+      return status === "leased" ? "leased" : "listed";
     });
   }
 

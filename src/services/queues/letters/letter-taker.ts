@@ -1,9 +1,13 @@
 /**
  * Takes letters out of a queue's dead letters: one or all of them, to run again or to be dropped.
  *
- * A redrive normally appends nothing to the source, which other readers may share. The queue delivers the jobs from their letters instead.
- * But if a dead-letter queue holds the letters and allows it, they are *moved*: copied to the source and then withdrawn from that queue, so
- * an interruption loses none.
+ * A redrive has two forms:
+ * - *In place*, the queue delivers the jobs from their letters. It appends nothing to the source, which other readers may share.
+ * - A *move* appends a copy of each letter to the source. It is used if the queue has a dead-letter queue, and `allowsMoves` is true.
+ *
+ * Each letter that is taken is also *withdrawn* from the dead-letter queue, if there is one, so that its workers do not get it. The two
+ * queues cannot change in one write. So a redrive withdraws a letter only once its job is durable again: an interruption then leaves the
+ * job in both queues, and never in neither.
  */
 
 import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
@@ -14,16 +18,24 @@ import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
+import { isRedriving } from "../state/cursors.ts";
+import { MARKS_MAX } from "../state/marks.ts";
 import { LATE_MS } from "../state/message-ids.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
-import type { LetterReader, Letters, Tails } from "./letter-reader.ts";
+import { type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
 import type { SenderMark } from "./sender-mark.ts";
 
 /** What each action makes of a letter that leaves the queue. One that is redriven without a move does not leave it. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;
 
 type Action = keyof typeof CAUSES;
+
+interface TakenCounts {
+  readonly taken: number;
+  /** The letters that stay, because workers of the dead-letter queue have them. */
+  readonly left: number;
+}
 
 interface TakerDeps {
   readonly queues: OtherQueues;
@@ -98,11 +110,16 @@ export class LetterTaker {
     const holder = await reader.findDeadLetterQueue();
     if (action === "redrive") await mark.ensure();
     if ((await reader.statusOf({ streamId, offset })) !== "listed" || !ledger.has(streamId, offset)) return false;
-    const isMoved = holder?.allowsMoves === true;
-    if (isMoved) await this.#withdraw(action, holder, streamId, [letter]);
-    else state.marks.requireRoom(streamId);
-    if (this.#enter(action, isMoved, { streamId, from: offset, next: offset, listed: [letter], leased: [], finished: [] }) > 0) {
+    if (holder?.allowsMoves !== true) state.marks.requireRoom(streamId);
+    if (isInPlace(action, holder)) {
+      ledger.remove(streamId, [offset]);
+      this.deps.intake.takeNow(streamId, letter);
       ledger.noteTaken(1);
+      if (holder !== null) await this.#withdraw(holder, streamId, [offset]);
+    } else {
+      const page: Letters = { streamId, from: offset, next: offset, listed: [letter], leased: [], finished: [] };
+      if (holder !== null) await this.#moveOrDrop(action, holder, page);
+      if (this.#endLetters(action, page) > 0) ledger.noteTaken(1);
     }
     return true;
   }
@@ -117,34 +134,81 @@ export class LetterTaker {
     const name = this.#name;
     const counted = ledger.count;
     const tails = await cluster.requireTails(name);
-    const { taken, left } = await (holder?.allowsMoves === true
-      ? this.#moveAll(action, holder, tails)
-      : this.#passAll(action, holder, tails));
+    const { taken, left } = await (holder === null ? this.#passAll(action, tails) : this.#takePages(action, holder, tails));
     if (name === this.#name) ledger.noteTaken(counted - left);
     if (unstored === 0) return taken;
     await store();
     throw unavailable(`the ${action} took ${taken} dead letters, and must be repeated for ${unstored} that are not stored yet: ${reason}`);
   }
 
-  /** Takes the letters page by page, as it takes a single one. Those that workers of the dead-letter queue have are left. */
-  async #moveAll(action: Action, holder: DeadLetterQueue, tails: Tails): Promise<{ taken: number; left: number }> {
+  /** Takes the letters page by page, because the dead-letter queue must be asked about each, and must give each up. */
+  async #takePages(action: Action, holder: DeadLetterQueue, tails: Tails): Promise<TakenCounts> {
     let taken = 0;
     let left = 0;
+    if (isInPlace(action, holder)) for (const streamId of tails.keys()) await this.#withdrawRedriven(holder, streamId);
     for await (const page of this.deps.reader.pages(holder, tails)) {
-      if (action === "purge") await this.deps.intake.duplicates.dropOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
-      await this.#withdraw(action, holder, page.streamId, page.listed);
-      taken += this.#enter(action, true, page);
+      if (isInPlace(action, holder)) {
+        await this.#redriveInPlace(holder, page);
+        taken += page.listed.length;
+      } else {
+        if (action === "purge") await this.deps.intake.duplicates.dropOfLetters(page.listed.map((letter) => this.#jobOf(letter)));
+        await this.#moveOrDrop(action, holder, page);
+        taken += this.#endLetters(action, page);
+      }
       left += page.leased.length;
     }
-    // The repair after a restore takes a lower count in a record with marks for the change of a single letter.
+    // The caller lowers the count of letters. That must not share a record with new marks, or `lost-letters.ts` would conclude after a
+    // restore that only a single letter was taken.
     await this.context.store();
     return { taken, left };
   }
 
-  /** Takes the letters by moving the cursor over them, which costs the same for any number. */
-  async #passAll(action: "redrive" | "purge", holder: DeadLetterQueue | null, tails: Tails): Promise<{ taken: number; left: number }> {
+  /**
+   * The cursor makes a job of each letter that it passes, so it must stop at the first letter that a worker of the dead-letter queue has.
+   * Each letter after that one is redriven singly, which costs an entry and a mark.
+   */
+  async #redriveInPlace(holder: DeadLetterQueue, page: Letters): Promise<void> {
     const { state, ledger, nowMs } = this.context;
-    const taken = holder === null ? await this.deps.reader.count() : await this.#skipFinished(holder, tails);
+    const { intake } = this.deps;
+    const { streamId, from, next, listed, leased, finished } = page;
+    const hasCursorStopped = ledger.firstOffset(streamId) < from;
+    const stop = hasCursorStopped ? from : (leased[0] ?? next);
+    const passed = listed.filter(({ offset }) => offset < stop);
+    const single = listed.filter(({ offset }) => offset >= stop);
+    ledger.remove(streamId, finished, { from, to: passed[0]?.offset ?? stop });
+    if (!hasCursorStopped) ledger.redriveBelow(streamId, stop, nowMs());
+    intake.noteMove();
+    await this.#withdraw(holder, streamId, offsetsOf(passed));
+    if (single.length === 0) return;
+    // The earlier letters of a key must get their entries first.
+    if (state.config.settings.ordered) await intake.fill(() => !isRedriving(state.cursors.get(streamId)));
+    this.#requireRoom(streamId, single.length);
+    ledger.remove(streamId, offsetsOf(single));
+    for (const letter of single) intake.takeNow(streamId, letter);
+    await this.#withdraw(holder, streamId, offsetsOf(single));
+  }
+
+  #requireRoom(streamId: number, letterCount: number): void {
+    const { entries, entriesMax, marks } = this.context.state;
+    const markCount = marks.of(streamId)?.size ?? 0;
+    if (entries.size + letterCount <= entriesMax && markCount + letterCount <= MARKS_MAX) return;
+    const problem = "the queue cannot redrive more dead letters while a worker of its dead-letter queue has an earlier one";
+    throw new PicoError("conflict", `${problem}; pause the dead-letter queue, and repeat the redrive once its leases have ended`);
+  }
+
+  /** Withdraws the letters of the unfinished jobs that earlier redrives have made, in case one of them was interrupted before it did so. */
+  async #withdrawRedriven(holder: DeadLetterQueue, streamId: number): Promise<void> {
+    const { state } = this.context;
+    const cursor = state.cursors.get(streamId);
+    const taken = offsetsOf(state.entries.of(streamId));
+    const untaken = isRedriving(cursor) ? await this.deps.reader.index.offsetsIn(streamId, { from: cursor.position, to: cursor.end }) : [];
+    await this.#withdraw(holder, streamId, [...taken, ...untaken]);
+  }
+
+  /** Takes the letters by moving the cursor over them, which costs the same for any number. */
+  async #passAll(action: "redrive" | "purge", tails: Tails): Promise<TakenCounts> {
+    const { state, ledger, nowMs } = this.context;
+    const taken = await this.deps.reader.count();
     if (action === "redrive") {
       for (const [streamId, tail] of tails) ledger.redriveBelow(streamId, tail, nowMs());
       this.deps.intake.noteMove();
@@ -158,18 +222,6 @@ export class LetterTaker {
     for (const [streamId, tail] of tails) ledger.purgeBelow(streamId, tail);
     endJobs(state, jobs, CAUSES.purge, nowMs());
     return { taken, left: 0 };
-  }
-
-  /** Keeps the cursor from taking the letters that the dead-letter queue has settled. Returns the number of the others. */
-  async #skipFinished(holder: DeadLetterQueue, tails: Tails): Promise<number> {
-    const { ledger, store } = this.context;
-    let count = 0;
-    for await (const { streamId, from, next, listed, finished } of this.deps.reader.pages(holder, tails)) {
-      ledger.remove(streamId, finished, { from, to: listed[0]?.offset ?? next });
-      count += listed.length;
-      await store();
-    }
-    return count;
   }
 
   /** Reads only the letters whose end can matter: those that are young enough to still have their id, or to have an output stream. */
@@ -186,8 +238,16 @@ export class LetterTaker {
     return jobs;
   }
 
-  /** Takes the letters from the dead-letter queue. A redrive first copies them to the source. */
-  async #withdraw(action: Action, holder: DeadLetterQueue, streamId: number, letters: readonly StoredRecord[]): Promise<void> {
+  /** Stores the queue's state, and then takes the letters from the dead-letter queue. */
+  async #withdraw(holder: DeadLetterQueue, streamId: number, offsets: readonly number[]): Promise<void> {
+    await this.context.store();
+    for (let at = 0; at < offsets.length; at += PAGE_RECORDS) {
+      await this.deps.queues.discard(holder.id, [streamId, offsets.slice(at, at + PAGE_RECORDS)]);
+    }
+  }
+
+  /** Withdraws the page's listed letters from the dead-letter queue. A redrive first copies them to the source. */
+  async #moveOrDrop(action: Action, holder: DeadLetterQueue, { streamId, listed: letters }: Letters): Promise<void> {
     const { state, cluster, store } = this.context;
     // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
     await store();
@@ -196,22 +256,18 @@ export class LetterTaker {
       const batch = letters.slice(at, at + step);
       const copies = action === "redrive" ? batch.map((letter) => toRedriven(streamId, letter)) : [];
       if (copies.length > 0) await cluster.appendCopies(state.config.settings.source, this.#name, copies, null);
-      await this.deps.queues.discard(holder.id, [streamId, batch.map(({ offset }) => offset)]);
+      await this.deps.queues.discard(holder.id, [streamId, offsetsOf(batch)]);
     }
   }
 
-  /** Enters in the queue's state that the page's letters have left, and returns the number of the listed ones. It awaits nothing. */
-  #enter(action: Action, isMoved: boolean, { streamId, from, next, listed, leased, finished }: Letters): number {
+  /** Ends the jobs of the page's listed letters, and returns their number. */
+  #endLetters(action: Action, { streamId, from, next, listed, leased, finished }: Letters): number {
     const { state, ledger, nowMs } = this.context;
     // Another request may have taken a letter meanwhile.
     const letters = listed.filter(({ offset }) => !ledger.hasTaken(streamId, offset));
-    ledger.remove(streamId, [...finished, ...letters.map(({ offset }) => offset)], { from, to: leased[0] ?? next });
-    if (action === "redrive" && !isMoved) {
-      for (const letter of letters) this.deps.intake.takeNow(streamId, letter);
-    } else {
-      const jobs = letters.map((letter) => this.#jobOf(letter));
-      endJobs(state, jobs, CAUSES[action], nowMs());
-    }
+    ledger.remove(streamId, [...finished, ...offsetsOf(letters)], { from, to: leased[0] ?? next });
+    const jobs = letters.map((letter) => this.#jobOf(letter));
+    endJobs(state, jobs, CAUSES[action], nowMs());
     return letters.length;
   }
 
@@ -219,4 +275,12 @@ export class LetterTaker {
     const message = fromDeadLetter(letter);
     return jobOfMessage(this.context.queue, message, null, message.attempts);
   }
+}
+
+function isInPlace(action: Action, holder: DeadLetterQueue | null): boolean {
+  return action === "redrive" && holder?.allowsMoves !== true;
+}
+
+function offsetsOf(items: Iterable<{ readonly offset: number }>): number[] {
+  return Array.from(items, ({ offset }) => offset);
 }

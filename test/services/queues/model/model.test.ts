@@ -36,6 +36,14 @@ const SEQUENCES = {
     { source: "own", letters: "late" },
     [...die("a"), { do: "createLetterQueue" }, ...die("b"), ...finishInLetterQueue("b"), { do: "check" }, { do: "redrive" }],
   ],
+  "with a second queue on the source, a redrive withdraws the letter from the dead-letter queue": [
+    { source: "own", twin: "own letters", letters: "trims" },
+    [...die("a"), ...die("b"), ...on("b", "runNow"), { do: "check", queue: "letters" }, { do: "redrive" }, { do: "idle" }, CRASH],
+  ],
+  "with a second queue on the source, a cancel or a purge withdraws the letter too": [
+    { source: "own", twin: "own letters", letters: "trims" },
+    [...die("a"), ...die("b"), ...on("b", "cancel"), { do: "check", queue: "letters" }, { do: "purgeDead" }],
+  ],
   "the count of dead letters leaves out those that a dead-letter queue has settled": [
     { source: "stream", letters: "trims" },
     [...die("a"), ...die("b"), ...finishInLetterQueue("b")],

@@ -283,7 +283,7 @@ export class QueueModel {
     if (job.letter === null) return true;
     if (job.letter.stream.name !== this.settings.deadLetters) return false;
     const copy = this.copyOf(job);
-    return copy === undefined || (!copy.isFinished && (copy.state === "waiting" || !this.movesLetters));
+    return copy === undefined || (!copy.isFinished && copy.state === "waiting");
   }
 
   /** Until a redrive or a purge, a letter that the dead-letter queue has finished is only hidden. */
@@ -293,12 +293,12 @@ export class QueueModel {
 
   #takeFromDeadLetterQueue(job) {
     const copy = this.copyOf(job);
-    if (copy !== undefined && this.movesLetters) this.deadLetterQueue.#end(copy, "withdrawn");
+    if (copy !== undefined) this.deadLetterQueue.#end(copy, "withdrawn");
   }
 
   #redrive(job) {
+    this.#takeFromDeadLetterQueue(job);
     if (this.movesLetters) {
-      this.#takeFromDeadLetterQueue(job);
       this.world.expectRecord(this.settings.source, job.origin.body);
       this.#end(job, "moved");
       return;

@@ -45,7 +45,7 @@ export class Session {
     const leased = [...world.queues.values()].flatMap((each) => each.inState("leased"));
     if (leased.some(({ record }) => record.isRemoved)) await this.readWhatDependsOnReading();
     // Two queues cannot change in one write. If the dead-letter queue has given a letter up, a repeat takes that for its own doing.
-    const changesTwoQueues = queue.movesLetters && ["cancel", "purgeDead", "runNow"].includes(step.do);
+    const changesTwoQueues = queue.deadLetterQueue !== null && ["cancel", "purgeDead", "runNow"].includes(step.do);
     // The copy of an invalid job dies again, so a repeated redrive would move it twice.
     const isRepeatable = !(queue.movesLetters && step.do === "redrive" && queue.inState("dead").some(({ isInvalid }) => isInvalid));
     this.#crashAt = changesTwoQueues || !isRepeatable ? undefined : step.crashAt;
