@@ -58,7 +58,7 @@ export function testContext(
     files: fakeService("files", { status: async () => null, columnsOf: () => [] }),
     subscriptions: fakeService("subscriptions", { isNameTaken: () => false }),
     payloads: fakeService("payloads"),
-    groups: fakeService("groups"),
+    groups: fakeService("groups", { forClient: () => fakeService("groups") }),
     queues: fakeService("queues"),
     router: { route: () => ({ kind: "here" }), isLost: () => false },
     committed: NOTHING_COMMITTED,

@@ -10,6 +10,7 @@ import { assert } from "../../lib/assert.ts";
 import { isPicoError, unavailable } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import { requireClient } from "../ownership/client-gone.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import type { BaseCoordinator } from "./base-coordinator.ts";
 import { isLossNotice } from "./history-break.ts";
@@ -82,9 +83,20 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     return load;
   }
 
-  /** Like `get`, but resolves with null if there is no such stream. */
-  find(streamName: string): Promise<Coordinator | null> {
-    return this.get(streamName).catch((error: unknown) => (isPicoError(error, "not_found") ? null : Promise.reject(error)));
+  /**
+   * Like `get`, but resolves with null if there is no such stream. A load can take long, so a request that has waited for one is rejected
+   * if its client has gone by then. Other requests are not, because a client may send a last commit and close its connection at once.
+   */
+  find(streamName: string, clientGone?: AbortSignal): Promise<Coordinator | null> {
+    const entry = this.deps.metadata.view.streamByName(streamName);
+    const waitsForLoad = entry !== null && !this.#running.has(entry.streamId);
+    return this.get(streamName).then(
+      (coordinator) => {
+        if (waitsForLoad) requireClient(clientGone);
+        return coordinator;
+      },
+      (error: unknown) => (isPicoError(error, "not_found") ? null : Promise.reject(error)),
+    );
   }
 
   async #load(streamName: string): Promise<Coordinator> {

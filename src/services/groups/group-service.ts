@@ -286,6 +286,8 @@ export interface GroupService {
   readonly transactional: TransactionalOffsetService;
   /** Returns the same service, except that each request for an existing group must pass `guard` first, and again after a wait. */
   guardedBy(guard: GroupGuard): GroupService;
+  /** Returns the same service for one request, which throws `unavailable` if `clientGone` aborts while its group is being loaded. */
+  forClient(clientGone: AbortSignal): GroupService;
   /** Creates the group if needed. Resolves when the rebalance is complete. Rejects with `unavailable` if `signal` aborts first. */
   join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment>;
   assignment(group: string, claim: MemberClaim): Promise<Assignment>;

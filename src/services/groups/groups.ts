@@ -59,6 +59,10 @@ export class Groups implements GroupService {
     return new Groups(this.deps, this.lookup.guardedBy(guard));
   }
 
+  forClient(clientGone: AbortSignal): GroupService {
+    return new Groups(this.deps, this.lookup.forClient(clientGone));
+  }
+
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {
     // The first assignment should include a stream that was just created on another node.
     await refreshView(this.deps.metadata);

@@ -20,10 +20,15 @@ export class GroupLookup {
     private readonly deps: LookupDeps,
     private readonly host: CoordinatorHost<Coordinator>,
     private readonly guard: GroupGuard | null = null,
+    private readonly clientGone?: AbortSignal,
   ) {}
 
   guardedBy(guard: GroupGuard): GroupLookup {
-    return new GroupLookup(this.deps, this.host, guard);
+    return new GroupLookup(this.deps, this.host, guard, this.clientGone);
+  }
+
+  forClient(clientGone: AbortSignal | undefined): GroupLookup {
+    return new GroupLookup(this.deps, this.host, this.guard, clientGone);
   }
 
   /**
@@ -45,7 +50,7 @@ export class GroupLookup {
   }
 
   async find(group: string): Promise<Coordinator | null> {
-    const coordinator = await this.host.find(groupStreamName(group));
+    const coordinator = await this.host.find(groupStreamName(group), this.clientGone);
     if (coordinator !== null) this.checkGuard(coordinator);
     return coordinator;
   }
@@ -69,7 +74,8 @@ export class GroupLookup {
     // An older node could be given the group's stream, and would not coordinate it.
     requireFeature(metadata.view, "groups");
     await streams.create({ ...STATE_STREAM, records: [], name: groupStreamName(group) });
-    const created = await this.find(group);
+    // The request has had its first effect, so it goes on even if its client leaves now.
+    const created = await this.forClient(undefined).find(group);
     if (created === null) throw unavailable(`group ${JSON.stringify(group)} was deleted while it was being created`);
     return created;
   }

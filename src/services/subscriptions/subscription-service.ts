@@ -131,14 +131,17 @@ export interface SubscriptionService {
     page?: LinkPageRequest,
   ): Promise<SubscriptionDescription & { readonly isNew: boolean }>;
   describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription>;
-  /** Keeps the cursors and any lease. A wake that has not been delivered goes to the new URL at once. */
-  setWebhookUrl(name: SubscriptionName, url: string): Promise<void>;
+  /**
+   * Keeps the cursors and any lease. A wake that has not been delivered goes to the new URL at once. Like each call with `clientGone`, it
+   * throws `unavailable` if that aborts while the subscription is being loaded.
+   */
+  setWebhookUrl(name: SubscriptionName, url: string, clientGone?: AbortSignal): Promise<void>;
   /** Returns false if the subscription does not exist. */
   delete(name: SubscriptionName): Promise<boolean>;
   /** Links streams at their current tails. They need not exist yet. */
-  addStreams(name: SubscriptionName, streams: readonly string[]): Promise<void>;
-  removeStream(name: SubscriptionName, stream: string): Promise<void>;
-  claim(name: SubscriptionName, worker: string): Promise<Offer>;
+  addStreams(name: SubscriptionName, streams: readonly string[], clientGone?: AbortSignal): Promise<void>;
+  removeStream(name: SubscriptionName, stream: string, clientGone?: AbortSignal): Promise<void>;
+  claim(name: SubscriptionName, worker: string, clientGone?: AbortSignal): Promise<Offer>;
   /** Stores all of the acks or none, and extends the lease or, if `isDone`, ends it. Returns whether another wake follows. */
   acknowledge(name: SubscriptionName, claim: WakeClaim, acks: readonly Ack[], isDone: boolean): Promise<boolean>;
   /** Lists the ids under a root, on any node. */

@@ -9,6 +9,7 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { encodeStateRecord } from "../coordination/state-log.ts";
+import { requireClient } from "../ownership/client-gone.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
@@ -171,9 +172,9 @@ export class Subscriptions implements SubscriptionService {
     return runner.describe(page);
   }
 
-  async setWebhookUrl(name: SubscriptionName, url: string): Promise<void> {
+  async setWebhookUrl(name: SubscriptionName, url: string, clientGone?: AbortSignal): Promise<void> {
     const { clock, metadata } = this.deps;
-    const runner = await this.#require(name);
+    const runner = await this.#require(name, clientGone);
     if (runner.config.delivery.type !== "webhook") {
       throw new PicoError("bad_request", `subscription ${JSON.stringify(name.id)} has a wake stream, so it has no webhook to change`);
     }
@@ -192,10 +193,10 @@ export class Subscriptions implements SubscriptionService {
     }
   }
 
-  async addStreams(name: SubscriptionName, streams: readonly string[]): Promise<void> {
+  async addStreams(name: SubscriptionName, streams: readonly string[], clientGone?: AbortSignal): Promise<void> {
     const { metadata } = this.deps;
     checkExplicitCount(streams.length);
-    const runner = await this.#require(name);
+    const runner = await this.#require(name, clientGone);
     await requireCurrentView(metadata);
     const idsByName = new Map(streams.map((stream) => [stream, streamIdsOfName(metadata.view, stream)]));
     const tails = new Map(await this.#cursorsAtTails([...idsByName.values()].flat()));
@@ -206,18 +207,20 @@ export class Subscriptions implements SubscriptionService {
     runner.lookup.request(streams.flatMap((stream) => streamIdsOfName(metadata.view, stream)));
   }
 
-  async removeStream(name: SubscriptionName, stream: string): Promise<void> {
-    const runner = await this.#require(name);
+  async removeStream(name: SubscriptionName, stream: string, clientGone?: AbortSignal): Promise<void> {
+    const runner = await this.#require(name, clientGone);
     await runner.unlink(stream);
     this.#table.reindex(runner);
   }
 
-  async claim(name: SubscriptionName, worker: string): Promise<Offer> {
-    const runner = await this.#require(name);
+  async claim(name: SubscriptionName, worker: string, clientGone?: AbortSignal): Promise<Offer> {
+    const runner = await this.#require(name, clientGone);
     if (runner.config.delivery.type !== "pull-wake") {
       throw new PicoError("bad_request", `subscription ${JSON.stringify(name.id)} has a webhook; only a pull-wake subscription is claimed`);
     }
     if (!runner.isLeased && !runner.links.hasWork) await settlesWithin(this.deps.clock, this.#catchUp(runner), CLAIM_CATCH_UP_MS);
+    // A lease for a worker that has gone would hold up the others until it expires.
+    requireClient(clientGone);
     return runner.claim(worker);
   }
 
@@ -277,12 +280,12 @@ export class Subscriptions implements SubscriptionService {
     return streamIdsOfName(this.deps.metadata.view, streamName).length > 0;
   }
 
-  #find(name: SubscriptionName): Promise<Runner | null> {
-    return this.#table.host.find(subscriptionStreamName(name));
+  #find(name: SubscriptionName, clientGone?: AbortSignal): Promise<Runner | null> {
+    return this.#table.host.find(subscriptionStreamName(name), clientGone);
   }
 
-  async #require(name: SubscriptionName): Promise<Runner> {
-    const runner = await this.#find(name);
+  async #require(name: SubscriptionName, clientGone?: AbortSignal): Promise<Runner> {
+    const runner = await this.#find(name, clientGone);
     if (runner === null) throw rejection("SUBSCRIPTION_NOT_FOUND", `there is no subscription ${JSON.stringify(name.id)}`);
     return runner;
   }

@@ -97,7 +97,7 @@ interface Scope {
 function scopeOf({ context, exchange }: Pick<Call<unknown>, "context" | "exchange">): Scope {
   const access = new GroupAccess(exchange.grant);
   const unitName = (given: string) => access.unitName(given, (name) => context.subscriptions.isNameTaken(name));
-  return { access, groups: access.restrict(context.groups), unitName };
+  return { access, groups: access.restrict(context.groups.forClient(exchange.request.signal)), unitName };
 }
 
 const list = route({

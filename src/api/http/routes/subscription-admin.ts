@@ -181,7 +181,7 @@ const change = route({
   responses: { ...ON_OWNER, 204: { description: "The change is durable" }, 404: NOT_FOUND },
   async handle(call) {
     const { webhook } = await call.body();
-    await call.context.subscriptions.setWebhookUrl(nameOf(call), readWebhookUrl(webhook.url));
+    await call.context.subscriptions.setWebhookUrl(nameOf(call), readWebhookUrl(webhook.url), call.exchange.request.signal);
   },
 });
 

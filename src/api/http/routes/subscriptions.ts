@@ -244,7 +244,7 @@ const link = route({
   responses: { ...OF_SUBSCRIPTION, 204: { description: "Linked" }, 429: AT_LIMIT },
   async handle(call) {
     const { streams } = await call.body();
-    await call.context.subscriptions.addStreams(nameOf(call), readStreamPaths(call.root, streams));
+    await call.context.subscriptions.addStreams(nameOf(call), readStreamPaths(call.root, streams), call.exchange.request.signal);
   },
 });
 
@@ -258,7 +258,11 @@ const unlink = route({
   description: "Removes an explicit link. A stream that matches the pattern stays linked.",
   responses: { ...OF_SUBSCRIPTION, 204: { description: "The stream has no explicit link now" } },
   handle: (call) =>
-    call.context.subscriptions.removeStream(nameOf(call), readStreamPath(call.root, "the path after /streams/", call.params.path)),
+    call.context.subscriptions.removeStream(
+      nameOf(call),
+      readStreamPath(call.root, "the path after /streams/", call.params.path),
+      call.exchange.request.signal,
+    ),
 });
 
 const claim = route({
@@ -284,7 +288,11 @@ const claim = route({
   },
   async handle(call) {
     const { worker } = await call.body();
-    const { config, wakeId, generation, token, links } = await call.context.subscriptions.claim(nameOf(call), worker);
+    const { config, wakeId, generation, token, links } = await call.context.subscriptions.claim(
+      nameOf(call),
+      worker,
+      call.exchange.request.signal,
+    );
     const streams = links.map((each) => linkDocument(config.root, each));
     return { wake_id: wakeId, generation, token, streams, lease_ttl_ms: config.leaseTtlMs };
   },

@@ -53,7 +53,7 @@ export class GroupCall {
     readonly client: Call,
   ) {
     this.access = new GroupAccess(client.grant);
-    this.groups = this.access.restrict(context.groups);
+    this.groups = this.access.restrict(context.groups.forClient(client.signal));
     const namePrefix = client.grant?.namePrefix ?? null;
     this.#root = namePrefix === null ? "" : kafkaRootOf(namePrefix);
   }
