@@ -8,7 +8,7 @@
 
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { assert } from "../../../lib/assert.ts";
-import { PicoError } from "../../../lib/errors.ts";
+import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { MIB } from "../../../lib/units.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
@@ -38,7 +38,7 @@ const RECEIVE_BYTES = 4 * MIB;
 interface DeliveryDeps {
   readonly versions: RecordVersions;
   readonly random: Random;
-  readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail" | "isDurableBefore">;
+  readonly log: Pick<StateLog<QueueRecord>, "streamId" | "tail" | "isDurableBefore" | "whenDurable">;
   readonly intake: Intake;
   readonly limiter: Limiter;
   readonly receivers: Receivers;
@@ -68,9 +68,24 @@ export class Delivery {
     return stale;
   }
 
-  async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+  receive(request: ReceiveRequest, signal: AbortSignal): Promise<Received> {
+    if (request.settle === undefined) return this.#receive(request, [], signal);
+    const { log } = this.deps;
+    const stale = this.#settle(request.settle);
+    // The settlement is in the next record that the coordinator writes.
+    const settlementEnd = log.tail + 1;
+    return this.#receive(request, stale, signal).catch(async (error: unknown) => {
+      if (!isPicoError(error, "unavailable")) throw error;
+      // The queue may have moved during the wait. This error claims that nothing was done, so the receive would be repeated, and the
+      // receipts that it has settled would be reported as stale. If the settlement is stored, the receive ends without messages instead.
+      await Promise.allSettled([log.whenDurable()]);
+      if (!log.isDurableBefore(settlementEnd)) throw error;
+      return { messages: [], stale };
+    });
+  }
+
+  async #receive(request: ReceiveRequest, stale: readonly string[], signal: AbortSignal): Promise<Received> {
     const { clock, state } = this.context;
-    const stale = request.settle === undefined ? [] : this.#settle(request.settle);
     const startedMs = clock.monotonicMs();
     const untilMs = startedMs + Math.min(request.waitMs, QUEUE_WAIT_MS_MAX);
     const isOver = () => signal.aborted || this.context.ended.aborted || this.deps.receivers.isInterrupted(request);
