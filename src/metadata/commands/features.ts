@@ -78,6 +78,7 @@ const FEATURES = {
   outputExpiry: { version: 12, label: "keeping the output of a job until it has ended" },
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
   retryTags: { version: 13, label: "a retry with a tag" },
+  letterListEnds: { version: 13, label: "a list of dead letters that leaves out the later ones" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
   rehearsal: { version: 13, label: "a rehearsal of a restore" },

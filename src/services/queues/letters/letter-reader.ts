@@ -6,6 +6,7 @@ import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
 import { QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -130,18 +131,24 @@ export class LetterReader {
     }
   }
 
+  /**
+   * The cursor keeps the tail that its stream had when the list reached it, and the list stops there. Otherwise a loop that retries each
+   * letter would never end, if the jobs die again.
+   */
   async #listPage(cursor: string | null, limit: number): Promise<DeadLetterPage> {
-    const { cluster, ledger } = this.context;
-    const [firstId, firstOffset] = parsePageCursor(cursor);
+    const { cluster, ledger, view } = this.context;
+    const { firstId, firstOffset, firstEnd } = parseListCursor(cursor);
     const holder = await this.findDeadLetterQueue();
     const messages: DeadLetter[] = [];
     let sizeBytes = 0;
     let readCount = 0;
-    for (const [streamId, tail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
+    for (const [streamId, currentTail] of [...(await cluster.requireTails(this.#name))].sort(([left], [right]) => left - right)) {
+      const tail = streamId === firstId ? Math.min(currentTail, firstEnd) : currentTail;
       let from = streamId < firstId ? tail : Math.max(ledger.firstOffset(streamId), streamId === firstId ? firstOffset : 0);
       while (from < tail) {
-        if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX)
-          return { messages, next: `${streamId}-${from}` };
+        if (messages.length >= limit || sizeBytes >= PAGE_BYTES || ++readCount > PAGE_READS_MAX) {
+          return { messages, next: hasFeature(view, "letterListEnds") ? `${streamId}-${from}-${tail}` : `${streamId}-${from}` };
+        }
         const page = await this.#read(holder, streamId, from, Math.min(tail, from + limit - messages.length));
         for (const record of page.listed) {
           messages.push(fromDeadLetter(record));
@@ -216,4 +223,11 @@ export class LetterReader {
     }
     return null;
   }
+}
+
+/** A cursor is `STREAM-OFFSET-END`. A node of 0.6.0 writes and reads only the first two parts. */
+function parseListCursor(cursor: string | null): { readonly firstId: number; readonly firstOffset: number; readonly firstEnd: number } {
+  const parts = /^(?<position>\d+-\d+)-(?<end>\d{1,15})$/.exec(cursor ?? "")?.groups;
+  const [firstId, firstOffset] = parsePageCursor(parts?.position ?? cursor);
+  return { firstId, firstOffset, firstEnd: parts === undefined ? Number.POSITIVE_INFINITY : Number(parts.end) };
 }
