@@ -129,11 +129,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     };
     this.#versions = versions;
     this.scheduler = new Scheduler(this.#context, metadata, deps.scheduleLimits);
-    const ticks = new TickAppender(this.#context, () => versions.enable(), deps.scheduleLimits);
+    const ticks = new TickAppender(this.#context, () => versions.enable(), deps.scheduleLimits, deps.log);
     this.#limiter = new Limiter(this.#context);
     this.#intake = new Intake(this.#context);
     this.#receivers = new Receivers(clock, state.entries);
-    this.#deadLetters = openDeadLetters(this.#context, metadata, deps.queues, this.#intake);
+    this.#deadLetters = openDeadLetters(this.#context, deps, this.#intake);
     const parts = { intake: this.#intake, limiter: this.#limiter, receivers: this.#receivers, appender: this.#deadLetters.appender };
     this.#delivery = new Delivery(this.#context, { ...parts, log, versions, random: deps.random, write: () => this.#write() });
     this.jobs = new Jobs(this.#context, metadata, this.#intake, this.#deadLetters);

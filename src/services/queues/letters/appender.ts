@@ -3,11 +3,12 @@
  * letter is stored.
  */
 
-import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
+import { BATCH_PAYLOADS_MAX, RECORD_HEADERS_MAX } from "../../../domain/limits.ts";
 import type { NewRecord, StoredRecord } from "../../../engine/records/record.ts";
 import { isDiskFull } from "../../../io/disk/disk-space.ts";
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import { MIB } from "../../../lib/units.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import type { Producer } from "../../cluster/cluster-streams.ts";
@@ -43,10 +44,12 @@ interface LetterBatch extends BatchStamp {
 export class LetterAppender extends BatchAppender<LetterBatch> {
   /** The entries of the latest batch. Null until they have been looked for among those that were stored. */
   #batch: readonly Entry[] | null = null;
+  #hasLoggedDroppedHeaders = false;
 
   constructor(
     context: QueueContext,
     private readonly mark: SenderMark,
+    private readonly log: Logger,
   ) {
     super(context, { producerId: deadLetterProducerId(context.queueId), retryMs: RETRY_MS });
   }
@@ -118,7 +121,17 @@ export class LetterAppender extends BatchAppender<LetterBatch> {
     const { state, queue, queueId } = this.context;
     const origin = { queue, queueId, source: state.config.settings.source };
     const letter = toDeadLetter(origin, messageOfEntry(this.context, entry, record), entry.attempts, entry.error ?? "");
+    if (letter.headers.length === RECORD_HEADERS_MAX) this.#logDroppedHeaders(record, letter);
     return record.isReference === true ? { ...letter, isReference: record.isReference } : letter;
+  }
+
+  #logDroppedHeaders(job: StoredRecord, letter: NewRecord): void {
+    const countUserHeaders = ({ headers }: NewRecord): number => headers.filter(({ name }) => !name.startsWith("pico-")).length;
+    const count = countUserHeaders(job) - countUserHeaders(letter);
+    if (count === 0 || this.#hasLoggedDroppedHeaders) return;
+    this.#hasLoggedDroppedHeaders = true;
+    const fields = { queue: this.context.queue, seq: job.offset, count };
+    this.log.warn("a dead letter has no room for the last headers of its job; send jobs with fewer headers", fields);
   }
 
   async #resumeBatch(begun: readonly Entry[]): Promise<Map<Entry, StoredRecord>> {

@@ -1,4 +1,5 @@
 /** The parts that look after a queue's dead letters. What they change is kept in the queue's `LetterLedger`. */
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
@@ -14,9 +15,15 @@ export interface DeadLetters {
   readonly mark: SenderMark;
 }
 
-export function openDeadLetters(context: QueueContext, metadata: Metadata, queues: OtherQueues, intake: Intake): DeadLetters {
+interface DeadLettersDeps {
+  readonly metadata: Metadata;
+  readonly queues: OtherQueues;
+  readonly log: Logger;
+}
+
+export function openDeadLetters(context: QueueContext, { metadata, queues, log }: DeadLettersDeps, intake: Intake): DeadLetters {
   const mark = new SenderMark(context, metadata);
-  const appender = new LetterAppender(context, mark);
+  const appender = new LetterAppender(context, mark, log);
   const reader = new LetterReader(context, queues);
   return { appender, reader, mark, taker: new LetterTaker(context, { queues, intake, appender, reader, mark }) };
 }

@@ -1,4 +1,5 @@
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
 import { toRejection } from "../../../wire/error-table.ts";
 import type { Producer } from "../../cluster/cluster-streams.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
@@ -13,10 +14,14 @@ const BATCH_TICKS = 100;
 const RETRY_MS = 500;
 
 export class TickAppender extends BatchAppender<TickBatch> {
+  /** A schedule that is faster than the WAL skips ticks all the time, so each coordinator logs only the first skip. */
+  #hasLoggedSkip = false;
+
   constructor(
     context: QueueContext,
     private readonly enableVersions: () => Promise<void> | null,
     private readonly limits: ScheduleLimits,
+    private readonly log: Logger,
   ) {
     super(context, { producerId: `pico-schedules-${context.queueId}`, retryMs: RETRY_MS });
   }
@@ -46,11 +51,19 @@ export class TickAppender extends BatchAppender<TickBatch> {
     due.sort((left, right) => left.nextAtMs - right.nextAtMs);
     const ticks = due.slice(0, BATCH_TICKS).map(({ name, timing, nextAtMs }) => {
       const lastAtMs = latestTick(timing, nextAtMs, nowMs);
+      if (lastAtMs > nextAtMs) this.#logSkip(name, nextAtMs, lastAtMs);
       schedules.change({ advance: { name, lastAtMs, nextAtMs: tickAfter(timing, lastAtMs) } });
       return { name, atMs: lastAtMs };
     });
     const { epoch, partitionCount } = this.newStamp(schedules.batch.epoch, config.settings.source);
     schedules.change({ batch: { epoch, ticks, ...(partitionCount !== undefined && { partitionCount }) } });
+  }
+
+  #logSkip(schedule: string, firstMissedAtMs: number, latestAtMs: number): void {
+    if (this.#hasLoggedSkip) return;
+    this.#hasLoggedSkip = true;
+    const fields = { queue: this.context.queue, schedule, firstMissedAtMs, latestAtMs };
+    this.log.info("a schedule missed several ticks, and sends only the latest; send the others yourself if they must run", fields);
   }
 
   /** Leaves out the ticks of schedules that have been deleted. */
