@@ -245,6 +245,18 @@ describe("with a second queue on the source", () => {
     expect(await cluster.during((await queue.restart()).describe())).toMatchObject({ ready: 2100 - leased, dead: 0 });
   });
 
+  test("a redrive that has no room to pass a leased letter stops, and takes the rest once the lease has ended", async () => {
+    await using cluster = new PayloadCluster();
+    cluster.budgets = { ...cluster.budgets, queueEntries: 5 };
+    const { queue, failed } = await arrange(cluster);
+    await kill(queue, ..."abcdefg");
+    const { receipt } = await failed.receiveOne();
+    expect(await queue.errorOf("POST", "/redrive")).toMatch(/^409 .*pause the dead-letter queue/);
+    await failed.settle({ ack: [receipt] });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 6 });
+    expect(bodiesOf(await queue.receive())).toEqual([..."bcdefg"]);
+  });
+
   test("an interrupted redrive loses no job, and its repeat withdraws the letters", async () => {
     await using cluster = new PayloadCluster();
     const { queue } = await arrange(cluster);
