@@ -94,7 +94,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #delivery: Delivery;
   readonly #upkeep: Upkeep;
   readonly #driver: Driver;
-  /** A delete of the queue asks for its streams, and deletes them first. */
+  /** A delete of the queue calls `ownedStreams`, and then deletes those streams. The jobs that this removes are not logged as lost. */
   #isDeleteExpected = false;
   #loggedLost: number;
 
@@ -221,7 +221,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     });
   }
 
-  /** This and `receive` respond through `Delivery`, which stops the time of their leases during the write. */
+  /**
+   * This and `receive` do not use `respond`. `Delivery` stores their changes itself, so that it can pause their leases during the write.
+   */
   async settle(settlement: Settlement): Promise<readonly string[]> {
     await this.#begin();
     return this.#delivery.settle(settlement);
@@ -252,7 +254,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     });
   }
 
-  /** One record holds only so many. */
+  /** One record holds a limited number of freed ids. A purge may free many more, so this writes records until all of them are stored. */
   async #storeFreedIds(): Promise<void> {
     while (this.state.ids.hasRemovals) await this.#store();
   }
@@ -265,7 +267,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     });
   }
 
-  /** Runs a request about single jobs. Looking ahead drops the duplicates among them. */
+  /**
+   * Runs a request about single jobs. With `looksAhead`, the queue first reads on in its source, so that a duplicate is not shown as a
+   * waiting job.
+   */
   withJobs<Result>(request: (context: QueueContext) => Promise<Result>, looksAhead = true): Promise<Result> {
     return this.#respondAfter(async () => {
       if (looksAhead) await this.#intake.lookAhead();
@@ -275,7 +280,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     });
   }
 
-  /** This and `discard` serve the queues whose dead-letter queue this one is. */
+  /** If this queue is a dead-letter queue, the queues whose letters it reads call this and `discard`. */
   statuses(streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
     return this.#respondAfter(() => statusesOf(this.#context, streamId, offsets));
   }
@@ -284,13 +289,18 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     return this.#respondAfter(() => withdrawMessages(this.#context, this.#intake, streamId, offsets));
   }
 
-  /** Another queue of the source asks for these before each of its trims. This and the next two do not count as use of the queue. */
+  /**
+   * Returns the lowest offsets that this queue still needs. Another queue of the source asks before each of its trims. This and the next
+   * two calls do not count as use, or the queues would keep each other in memory.
+   */
   async floors(): Promise<Floors> {
     this.#intake.followView();
     return durableFloors(this.#context);
   }
 
-  /** The same for a queue that reads this queue's dead letters. */
+  /**
+   * Returns the lowest offsets that this queue still needs of its dead letters, for a queue that reads that stream and wants to trim it.
+   */
   letterFloors(starts: Floors): Promise<Floors> {
     this.#intake.followView();
     return this.#deadLetters.taker.floors(starts);
@@ -338,7 +348,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       const result = await request();
       outcome = () => result;
     } catch (error) {
-      // These say nothing about the state, and `respond` could turn an unknown outcome into a claim that nothing was done.
+      // Other rejections may reveal the state, so they wait until it is durable. These do not. Besides, a failed wait would replace
+      // `unknown_outcome` with `unavailable`, which claims that nothing was done.
       if (!isPicoError(error) || error.code === "unknown_outcome" || error.code === "unavailable") throw error;
       outcome = () => {
         throw error;
@@ -347,7 +358,10 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     return this.#respondNow(outcome);
   }
 
-  /** The first request after an upgrade waits for the newest record version, so that even its jobs are remembered. */
+  /**
+   * Prepares for a request. The first one after an upgrade waits until the newest record version is enabled, because the older versions
+   * cannot store everything about its jobs, such as their outcomes.
+   */
   async #begin(): Promise<void> {
     const enabling = this.#versions.enable();
     if (enabling !== null) await enabling;

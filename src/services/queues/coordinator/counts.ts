@@ -13,7 +13,7 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
   const { state, ledger, cluster, view, nowMs } = context;
   await deadLetters.appender.catchUp();
   intake.followView();
-  // Letters may be appended while the others are counted, so these two are read together.
+  // A dead entry may become a stored letter during the awaits below. Reading both numbers now keeps it from being counted twice.
   const storedMax = ledger.count;
   const unstored = state.entries.dead.size;
   const sealedEndOf = (streamId: number): number | undefined => view.streamById(streamId)?.segment?.seal?.finalOffset;

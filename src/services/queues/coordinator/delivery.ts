@@ -28,7 +28,9 @@ import type { Limiter } from "./limiter.ts";
 import type { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
 
-/** A receive without a wait gives up after this long, if all that it finds is delayed. */
+/**
+ * A receive searches the source for this long even if its wait is shorter, because many delayed jobs may lie before the first ready one.
+ */
 const SEARCH_MS_MAX = 10_000;
 /** A message whose record cannot be read is tried again after this long. */
 const UNREADABLE_MS = 1000;
@@ -92,7 +94,8 @@ export class Delivery {
     const isSearchOver = () => isOver() || clock.monotonicMs() >= Math.max(untilMs, startedMs + SEARCH_MS_MAX);
     // The cache may still have messages that a trim or a delete has just removed.
     this.deps.intake.followView();
-    // The worker that has settled one suspect is idle, so it gets the next before those that wait.
+    // A suspect is a job that may have crashed its worker, so its last attempt runs alone, on an idle worker. A worker that has just
+    // settled one is idle, so it gets the next one ahead of the receives that wait.
     const suspect = state.entries.reserveSuspect(request);
     let leased = suspect === null ? new Map<Entry, Message>() : await this.#lease(suspect, request.leaseMs, isOver);
     while (leased.size === 0 && !isSearchOver()) {
@@ -126,7 +129,10 @@ export class Delivery {
     return { messages: [], stale };
   }
 
-  /** Whether a receive that has `waitMs` left may wait without reading the source first. */
+  /**
+   * Whether a receive that has `waitMs` left may skip its read of the source, and rely on the watch: the long poll by which the queue
+   * learns of new records.
+   */
   #mayRelyOnWatch(waitMs: number): boolean {
     // If others wait, the source is being watched for them, and they come first.
     if (this.deps.receivers.size > 0) return waitMs >= 1;

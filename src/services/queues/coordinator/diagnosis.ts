@@ -1,4 +1,7 @@
-/** Finds the causes of two problems that a queue's counts do not explain. */
+/**
+ * Explains two problems in a queue's description: which job keeps the source from being trimmed, and which key has filled the queue's
+ * memory.
+ */
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { BusiestKey, Held } from "../queue-service.ts";
@@ -48,7 +51,10 @@ export async function findBusiestKey(
     const key = entry.keyHash || entry.slotKey;
     const seen = key === 0 ? 0 : (counts.get(key) ?? 0) + 1;
     counts.set(key, seen);
-    if (seen > count) [busiest, count] = [entry, seen];
+    if (seen > count) {
+      busiest = entry;
+      count = seen;
+    }
   }
   // An entry has only the hash of its key.
   const record = busiest === null ? undefined : (await records.load([busiest], 1)).get(busiest);

@@ -11,7 +11,10 @@ import { keyHashOf } from "../state/key-slots.ts";
 import type { RateBucket } from "../state/record.ts";
 
 const BUCKETS_PER_PERIOD = 25;
-/** A bucket counts for its own width beyond the period, up to this long, because deliveries take varying times to reach their handlers. */
+/**
+ * A bucket stays in the window a little longer than the period: by the time that a bucket spans, and by this much at most. Deliveries take
+ * varying times to reach their handlers, which could otherwise see more than the rate.
+ */
 const MARGIN_MS_MAX = 250;
 const PAGE_ENTRIES = 1000;
 
@@ -25,7 +28,7 @@ export class Limiter {
     return this.#allowance() === 0;
   }
 
-  /** When the rate next allows more. */
+  /** The time at which the oldest bucket leaves the window, so that more leases are allowed. */
   get nextDueAtMs(): number {
     return Math.min(...this.#window().map((bucket) => this.#endOf(bucket)));
   }
@@ -43,7 +46,10 @@ export class Limiter {
     state.setTotals({ rate });
   }
 
-  /** Leases count from the end of their write, or else a slow write and a fast one would bring two periods' messages close together. */
+  /**
+   * Dates the leases of `leasedAtMs` to now, when they are durable and their workers get them. Otherwise a slow write and then a fast one
+   * would deliver the messages of two periods close together.
+   */
   noteStored(leasedAtMs: number): void {
     const bucket = this.context.state.totals.rate?.findLast(({ firstMs }) => firstMs <= leasedAtMs);
     if (bucket !== undefined) bucket.lastMs = this.context.nowMs();

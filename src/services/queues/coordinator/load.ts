@@ -1,4 +1,6 @@
-/** Reads a queue's state from its hidden stream, and makes it fit to go on from. */
+/**
+ * Reads a queue's state from its hidden stream, and adjusts it for what has happened since: an outage, a step of the clock, or a restore.
+ */
 
 import type { MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
 import type { Clock } from "../../../lib/clock.ts";
@@ -20,7 +22,10 @@ import { streamLookupsOf } from "./stream-lookups.ts";
 
 /** Workers could not extend their leases while the queue had no coordinator, so a new one gives them this long. */
 const LEASE_GRACE_MS = 3000;
-/** Each snapshot costs a trim, and a busy queue writes this much in about a second. */
+/**
+ * Higher than for other coordinators, because each snapshot costs a trim in the command log, and a busy queue writes this much in about a
+ * second.
+ */
 const SNAPSHOT_AFTER_BYTES = 2 * MIB;
 
 export type LoadDeps = RestoreRepairDeps & {

@@ -10,7 +10,10 @@ import { isRedriving } from "../state/cursors.ts";
 import type { Entry } from "../state/entries.ts";
 
 const PAGE_RECORDS = 2000;
-/** Records get their times from several nodes. So a purge goes by time only if it is this late, and then allows this much. */
+/**
+ * A purge that is delayed by this long spares the jobs that were sent this long after its request, or later. A smaller margin could spare
+ * earlier jobs too, because the nodes' clocks differ.
+ */
 const LATE_MS = 500;
 
 /** Discards the messages that have been sent or redriven, and returns their number. The caller must store the change. */
@@ -19,13 +22,14 @@ export async function purgeMessages(context: QueueContext, intake: Intake, reque
   intake.followView();
   const tails = await tailsAsOf(context, requestedAtMs);
   const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));
-  // A reference from before the oldest unsettled message names another job, which once had the same offset.
+  // The history stores these times with the purged offsets. A reference with an earlier time names another job, which had the same offset
+  // before the source was created again.
   const oldestSentAtMs = await cluster.timestampsAt(floors);
   await intake.lookAhead();
   let count = await purgeUntakenLetters(context);
   await learnResults(context, state.entries.all());
   intake.followView();
-  // These include the ids of jobs that have ended. Freeing them first also spares the search for each job's id.
+  // A purge frees all ids, even those of jobs that ended earlier. Doing that first spares `endJobs` the search for each job's id.
   freeIds(state, () => true);
   const reporting: Entry[] = [];
   for (const [streamId, { kind, position }] of state.cursors) {
@@ -60,7 +64,10 @@ async function purgeAfterReports(context: QueueContext, entries: readonly Entry[
   return endJobs(state, jobs, "purged", nowMs()) + (await purgeAfterReports(context, undecided));
 }
 
-/** If the database or an owner has stalled, the purge's client may have given up meanwhile, and sent jobs that it wants to keep. */
+/**
+ * Returns the offsets up to which the source is purged. If the database or an owner has stalled, these are the tails at the time of the
+ * request, because the client may have given up since, and sent jobs that it wants to keep.
+ */
 async function tailsAsOf({ state, cluster, nowMs }: QueueContext, requestedAtMs: number): Promise<Map<number, number>> {
   const { source } = state.config.settings;
   const tails = await cluster.requireTails(source);

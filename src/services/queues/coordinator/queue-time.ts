@@ -23,7 +23,10 @@ export class QueueTime {
     this.#offsetMs = metadata.databaseNowMs() - clock.monotonicMs();
   }
 
-  /** Applies any step first, so that a caller never compares or stores times of two scales. */
+  /**
+   * Returns the time. If the clock has been stepped, it first moves the leases, so that no caller compares times from before and after the
+   * step.
+   */
   nowMs(): number {
     const beforeMs = this.clock.monotonicMs();
     const nowMs = Math.floor(this.metadata.databaseNowMs());
@@ -48,7 +51,8 @@ export class QueueTime {
     state.entries.shiftTimers(stepMs);
     const rate = state.totals.rate?.map(({ firstMs, lastMs, count }) => ({ firstMs: firstMs + stepMs, lastMs: lastMs + stepMs, count }));
     if (rate !== undefined) state.setTotals({ rate });
-    // Records from after the step would look as if they had been sent before these deliveries.
+    // A job is a duplicate if it was sent before the holder of its unique name was delivered. After a step back, new jobs would seem to be,
+    // so the delivered holders are forgotten.
     if (stepMs < 0) state.uniques.forget(({ leasedAtMs }) => leasedAtMs !== 0);
   }
 }

@@ -4,7 +4,7 @@ import { LruMap } from "../../../lib/collections/lru-map.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
 import type { Entry, EntryTable } from "../state/entries.ts";
 
-/** An interrupt may overtake its receive, so the latest ones are remembered. */
+/** A worker that stops sends an interrupt to end its waiting receive. That may arrive before the receive, so this many are remembered. */
 const INTERRUPTS_MAX = 1000;
 
 interface Waiter {

@@ -25,7 +25,7 @@ export class RecordVersions {
     state.canStoreVersion4 ||= supports(metadata.view, "creationTimes");
   }
 
-  /** Returns null if there is nothing to wait for. */
+  /** Starts to enable the newest version that all live nodes can read. Returns null if there is nothing to wait for. */
   enable(): Promise<void> | null {
     const { state } = this;
     this.followView();

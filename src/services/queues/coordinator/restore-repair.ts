@@ -43,7 +43,7 @@ export async function repairAfterRestore(
   const missing = await findLostLetters(deps, { log, state, ledger, readRecords });
   if (rewinds.size === 0 && missing.length === 0) return;
   const { lost } = state.totals;
-  // They are appended again, unless the source has lost them too.
+  // The jobs of the lost letters become dead entries again. So they get new letters, unless the source has lost their records too.
   for (const entry of missing) {
     entry.batchNumber = 0;
     state.entries.add(entry, "dead", 0);
@@ -75,7 +75,10 @@ function rewind(state: QueueState, ledger: LetterLedger, streamId: number, to: n
   if (segmentId !== null) state.history.forget({ segmentId, offset: to, count: Number.POSITIVE_INFINITY });
 }
 
-/** An id is stored with the move of the cursor that took its message. The surviving records of such a move show which ids are not lost. */
+/**
+ * Returns the digests of the ids whose jobs the restore has lost. An id is stored in the record that moves the cursor past its job. So this
+ * collects the ids of each record that moves a cursor into lost offsets, and then leaves out those whose jobs are still in the source.
+ */
 async function findLostIds(cluster: ClusterStreams, records: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
   const lostIds = new Set<string>();
   const positions = new Map<number, number>();

@@ -27,12 +27,13 @@ export async function changeSettings(context: QueueContext, deps: SettingsChange
   const isFifo = isFifoQueue(queue, before);
   const wanted = changedSettings(queue, before, input);
   const changesStream = wanted.deadLetters !== before.deadLetters;
-  // The messages that have been sent keep the old deduplication, and invalid ones the old stream, as far as the queue reads ahead.
+  // The queue applies these settings when it takes a job. So it first takes the jobs that have been sent, as far as it reads ahead. They
+  // then get the old window for ids, and the letters of invalid ones go to the old stream.
   if (input.deduplicationMs !== undefined || changesStream) await deps.intake.lookAhead();
   if (!isFifo && input.delayMs !== undefined && input.delayMs !== before.delayMs) await keepOldDelay(context, deps);
   if (input.keyConcurrencyMax && !before.keyConcurrencyMax) await deps.limiter.learnKeys();
   const letters = changesStream ? await countLetters(deps.deadLetters, wanted.deadLetters) : null;
-  // Another change may have come between.
+  // Another request may have changed the settings during the awaits, so `wanted` may be outdated.
   const settings = changedSettings(queue, state.config.settings, input);
   if (letters !== null && settings.deadLetters !== state.config.settings.deadLetters) leaveStream(context, deps, letters);
   const windowMs = state.config.settings.deduplicationMs;
@@ -63,7 +64,10 @@ function leaveStream({ state, view, ledger, queue }: QueueContext, { log }: Sett
   if (letters.before > 0) log.warn(message, { queue, stream, count: letters.before });
 }
 
-/** While an older node is live, only the messages that the queue reads ahead can keep it. */
+/**
+ * Lets the jobs that have been sent keep the old `delayMs`, by storing it with the source's tails. While a live node cannot read that, only
+ * the jobs that the queue reads ahead keep it.
+ */
 async function keepOldDelay({ state, cluster, view, clock }: QueueContext, { metadata, intake }: SettingsChangeDeps): Promise<void> {
   if (!hasFeature(view, "secondQueueRecord")) return intake.lookAhead();
   await enableFeature(metadata, "secondQueueRecord", clock);

@@ -28,7 +28,7 @@ const BATCH_BYTES = MIB;
 const RETRY_MS = 2000;
 /** How long a description or an empty receive waits for the dead entries to be appended. */
 const CATCH_UP_MS = 2000;
-/** How long other requests wait for each batch. */
+/** How long `flush` waits for each batch. */
 const BATCH_WAIT_MS = 10_000;
 
 export function deadLetterProducerId(queueId: number): string {
@@ -42,7 +42,9 @@ interface LetterBatch extends BatchStamp {
 }
 
 export class LetterAppender extends BatchAppender<LetterBatch> {
-  /** The entries of the latest batch. Null until they have been looked for among those that were stored. */
+  /**
+   * The entries of the last batch that this coordinator has begun. While it is null, any dead entry may be in a batch of its predecessor.
+   */
   #batch: readonly Entry[] | null = null;
   #hasLoggedDroppedHeaders = false;
 
@@ -178,7 +180,8 @@ export class LetterAppender extends BatchAppender<LetterBatch> {
     for (const [entry, record] of found) {
       if (record !== "missing" && !(record instanceof PicoError)) noteOrigin(context, entry, record);
     }
-    // A batch that has begun may be stored already, so it is too late for its results.
+    // A job whose result is stored succeeds instead of getting a letter. Once its entry is in a batch, it is too late for that, because the
+    // letter may have been appended already.
     const mayHaveResult = (entry: Entry) => entry.batchNumber === 0;
     await learnResults(context, read.filter(mayHaveResult));
     const kept = new Map<Entry, Exclude<Found, "missing">>();

@@ -16,7 +16,10 @@ import type { MessageStatus } from "../state/state.ts";
 
 export interface DeadLetterQueue {
   readonly id: number;
-  /** A move appends to the source. Without a redrive policy, it is allowed only if no one else is expected to read that. */
+  /**
+   * Whether a redrive appends copies of the letters to the source. Any other reader of the source would see those jobs twice. So this is
+   * true only if an SQS redrive policy asks for it, or if the queue trims its source and no other queue reads it.
+   */
   readonly allowsMoves: boolean;
 }
 
@@ -59,7 +62,10 @@ export async function statusesOf(context: QueueContext, streamId: number, offset
   return offsets.map((offset) => (offset < start ? "waiting" : context.state.statusOf(streamId, offset)));
 }
 
-/** Settles messages without receipts. The queue can settle only what it has taken, so it first takes the stream that far. */
+/**
+ * Ends messages of a dead-letter queue, because the queue whose letters they are has redriven or dropped them. A queue can end only the
+ * messages that it has taken, so it first takes its source that far.
+ */
 export async function withdrawMessages(
   { state, queue, nowMs }: QueueContext,
   intake: Intake,

@@ -1,6 +1,7 @@
 /**
  * Finds a job's latest dead letter. The index is not stored: the first lookup reads the dead letters, and later ones read only what is new.
- * It keeps two hashes of four bytes for each: of its origin, and of where it was first sent, which differ only after a move.
+ * It keeps two hashes of four bytes for each letter. One is of the job's origin, which is its position and time in the source. The other is
+ * of its first origin, which differs only if a redrive has moved the job, by appending a copy to the source.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";

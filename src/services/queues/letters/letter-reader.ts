@@ -21,7 +21,7 @@ export const PAGE_RECORDS = 2000;
 const PAGE_BYTES = 4 * MIB;
 /** The reads for one page of the list. The page may be empty if they find only the dead letters of other queues. */
 const PAGE_READS_MAX = 64;
-/** A letter's time may come from another node than that of its job. */
+/** A letter and its job may get their timestamps from different nodes, so a search by the job's time starts this much earlier. */
 const CLOCK_MARGIN_MS = 1000;
 /** How long a description waits for the exact count, before it makes do with an estimate. */
 const COUNT_WAIT_MS = 2000;
@@ -75,7 +75,8 @@ export class LetterReader {
 
   async #statusesOf(holder: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
     if (holder === null || offsets.length === 0) return offsets.map(() => "listed");
-    // If that queue has just been deleted, its letters are left for the next request.
+    // If the dead-letter queue has just been deleted, it cannot say what it has finished. Its letters count as leased, so this request
+    // leaves them alone.
     const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
     return statuses.map((status) => {
       if (status === "settled") return "finished";
@@ -182,13 +183,13 @@ export class LetterReader {
     return Math.min(ledger.count, offsetCount);
   }
 
-  /** Looks at as many offsets as the queue reads ahead in its source. Those beyond them count as letters. */
+  /** Counts exactly within the first `QUEUE_LOOKAHEAD` offsets. To bound the cost, each later offset is assumed to be a letter. */
   async #countListed(tails: Tails): Promise<number> {
     const { state, ledger } = this.context;
     const holder = await this.findDeadLetterQueue();
     const streamIds = [...tails.keys()];
     const isShared = tails.values().reduce((sum, tail) => sum + tail, 0) > ledger.appendedTo(streamIds[0] ?? 0);
-    // The ledger cannot tell whose records a trim has removed.
+    // If other writers share the stream, the ledger cannot tell how many of the trimmed records were this queue's letters.
     const mayHaveLostOwn = isShared && streamIds.some((streamId) => state.lookups.startOffsetOf(streamId) > 0);
     if (holder === null && !mayHaveLostOwn) return this.#estimate(tails);
     let count = 0;

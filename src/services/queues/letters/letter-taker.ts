@@ -26,7 +26,7 @@ import type { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
 import type { SenderMark } from "./sender-mark.ts";
 
-/** What each action makes of a letter that leaves the queue. One that is redriven without a move does not leave it. */
+/** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;
 
 type Action = keyof typeof CAUSES;
@@ -74,7 +74,7 @@ export class LetterTaker {
     });
     this.#takingAll = taking;
     const count = await taking;
-    // The queue knows the ids and the followers of redriven jobs only once it has taken them.
+    // Until the queue has read a redriven job, it knows neither its id nor whether it has output, and needs both if the job is lost.
     if (action === "redrive") await intake.lookAhead();
     return count;
   }
@@ -95,7 +95,7 @@ export class LetterTaker {
     const { ledger, store } = this.context;
     const firstLetters = await Promise.all(starts.map(([streamId, start]) => this.deps.reader.firstBelow(streamId, start)));
     const floors = starts.flatMap(([streamId], at): Floors => {
-      // A redrive in progress may have found letters waiting that the other queue has settled since.
+      // A redrive in progress may be about to make a job of a letter that the other queue has just settled, so nothing may be trimmed now.
       const needed = this.isBusy ? [0] : [firstLetters[at] ?? null, ledger.redrivenFloor(streamId)].filter((offset) => offset !== null);
       return needed.length === 0 ? [] : [[streamId, Math.min(...needed)]];
     });
@@ -249,7 +249,7 @@ export class LetterTaker {
   /** Withdraws the page's listed letters from the dead-letter queue. A redrive first copies them to the source. */
   async #moveOrDrop(action: Action, holder: DeadLetterQueue, { streamId, listed: letters }: Letters): Promise<void> {
     const { state, cluster, store } = this.context;
-    // This ends the work of a coordinator that has been replaced, or whose queue has been deleted.
+    // This throws if the coordinator has been replaced or its queue deleted, so that it does not go on changing other streams.
     await store();
     const step = letters.some(({ isReference }) => isReference) ? BATCH_PAYLOADS_MAX : letters.length;
     for (let at = 0; at < letters.length; at += step) {

@@ -24,7 +24,10 @@ import type { QueueRecord } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import { deadLetterProducerId } from "./appender.ts";
 
-/** A batch's number is its time. No WAL holds records for this long, and a stream remembers a producer for much longer. */
+/**
+ * How far back letters are looked for, by their batch's number, which is its time. A lost WAL holds no records that are this old, and a
+ * stream remembers a producer's epoch for much longer.
+ */
 const RECENT_MS = 3_600_000;
 
 export interface LoadedState {
@@ -69,7 +72,8 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   }
   if (storedBatch >= state.totals.lastBatch && recent.gaps.length === 0) return [];
 
-  // A message that is trimmed has usually had its letter deleted with the stream. If the stream is the same, a part of its WAL is lost.
+  // If a job has been trimmed from the source and its letter is missing, the user has usually deleted the stream of letters, and nothing is
+  // lost. But if that stream is still the same one, the letter was in a lost part of a WAL.
   const isSameStream = ledger.appendedTo(streams[0]?.streamId ?? 0) > 0;
   return deathsIn(await readRecords()).filter((entry) => {
     const { streamId, offset, batchNumber } = entry;
@@ -126,7 +130,7 @@ function deathsIn(records: readonly QueueRecord[]): Entry[] {
   for (const { config, totals, entries = [], marks = [] } of records) {
     if (config !== undefined && config.settings.deadLetters !== stream) deaths.clear();
     stream = config?.settings.deadLetters ?? stream;
-    // A new mark means that only one letter was taken.
+    // A lower count means that all letters were redriven or purged, unless the record also adds a mark, as it does for a single letter.
     if (totals !== undefined && totals.dead < deadCount && marks.every(({ mark }) => mark === null)) deaths.clear();
     deadCount = totals?.dead ?? deadCount;
     for (const row of entries) {

@@ -21,7 +21,10 @@ export class SenderMark {
     private readonly metadata: Metadata,
   ) {}
 
-  /** Dead letters must be stored even while the database is down, so they do not wait for this. The upkeep repeats it. */
+  /**
+   * Starts to set the marks that are missing. That needs the database, and dead letters must be stored even while it is down, so nothing
+   * waits for this. The upkeep repeats it.
+   */
   setInBackground(): void {
     const stream = this.#unmarkedStream();
     const unnotedId = this.#unnotedStreamId();

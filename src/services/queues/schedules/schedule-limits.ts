@@ -66,13 +66,13 @@ export class ScheduleLimits {
     });
   }
 
-  /** Counts a tick for the nearest of its tokens that still exists, and so for that one's issuers too. */
+  /** Adds a tick to the usage of the token that set its schedule, or else of that token's nearest issuer that still exists. */
   countTick({ accounts }: ScheduleCost, bytes: number): void {
     const [token] = accounts.flatMap((account) => this.#tokenOf(account) ?? []);
     if (token !== undefined) this.deps.onTickStored?.(token, bytes);
   }
 
-  /** Whether the stored token that set the schedule, or that signed the one which did, has been revoked. */
+  /** Whether the token that set the schedule has been revoked. For a signed token, this looks at the stored token that signed it. */
   isOrphaned({ accounts }: ScheduleCost): boolean {
     const nearest = accounts.find((account) => tokenIdOfAccount(account) !== null);
     return nearest === undefined || this.#tokenOf(nearest) === null;

@@ -57,7 +57,7 @@ export class Scheduler {
     const { byName } = state.schedules;
     const definition = toDefinition({ name, timing, record });
     const cost = await this.#admit(definition, payers);
-    // Even if the view has the mark, because its removal may be in flight.
+    // The first schedule sets the mark `hasSchedules` even if the view shows it, because a command that removes it may be in flight.
     if (byName.size === 0) await this.#mark(true);
     this.#checkCapacity(definition);
     const before = byName.get(name);
@@ -76,7 +76,8 @@ export class Scheduler {
     const accounts = payers.map(({ account }) => account);
     const before = state.schedules.byName.get(definition.name);
     const costBefore = before === undefined ? undefined : this.#costBefore(before, accounts);
-    // It keeps its accounts. Otherwise two tokens could gain room by passing their schedules to each other.
+    // An unchanged schedule still counts against the token that set it. Otherwise two tokens could gain room by passing their schedules to
+    // each other.
     if (before !== undefined && isSameDefinition(before, definition)) return costBefore;
     const cost = this.#costOf(definition, accounts);
     if (cost === undefined) return undefined;
@@ -88,7 +89,10 @@ export class Scheduler {
     return cost;
   }
 
-  /** A schedule that has no token, or only a revoked one, counts as the caller's already. So it can be set again even above the limit. */
+  /**
+   * Returns what an existing schedule costs, and whom. If it has no token, or a revoked one, it is treated as the caller's. Setting it
+   * again then raises nothing, and works even if the caller is above its limit.
+   */
   #costBefore(schedule: StoredSchedule, accounts: readonly string[]): ScheduleCost | undefined {
     const hasToken = schedule.cost !== undefined && !this.limits.isOrphaned(schedule.cost);
     return hasToken ? schedule.cost : (this.#costOf(schedule, accounts) ?? schedule.cost);
@@ -115,7 +119,7 @@ export class Scheduler {
     throw new PicoError("conflict", `a queue can have ${SCHEDULES_MAX} schedules with ${TOTAL_BYTES_MAX} bytes of messages; delete some`);
   }
 
-  /** A message that the source rejects would hold up the other schedules. */
+  /** Throws if the source would reject the message. Ticks are appended in batches, so it would hold up the other schedules too. */
   #checkMessage(record: NewRecord): void {
     const { view, state } = this.context;
     const { key, headers } = record;

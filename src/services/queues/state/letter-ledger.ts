@@ -15,7 +15,10 @@ export interface Range {
 }
 
 export class LetterLedger {
-  /** When the letters that are still to be taken were redriven. After a load, the latest entries of that redrive tell. */
+  /**
+   * The time of the redrive whose letters the cursor is still passing. It is not stored, so a load takes it from the entries that this
+   * redrive has made.
+   */
   #redrivenAtMs: number | null = null;
 
   constructor(private readonly state: QueueState) {
@@ -64,7 +67,10 @@ export class LetterLedger {
     return floor;
   }
 
-  /** Returns how many letters the queue has ever appended to the stream, or to the topic with this first segment, if it used that last. */
+  /**
+   * Returns how many letters the queue has appended to a stream, or to the topic with this first segment. It keeps that count only for the
+   * stream that it used last, and returns 0 for any other.
+   */
   appendedTo(firstStreamId: number): number {
     const { appended } = this.state.totals;
     return appended?.streamId === firstStreamId ? appended.count : 0;
@@ -93,15 +99,18 @@ export class LetterLedger {
     this.state.setTotals({ dead: count });
   }
 
-  /** Call it for a stream that the queue stops using. With a cursor, its letters can still be told from jobs that are gone. */
+  /**
+   * Call it for a stream that the queue stops using. Lookups search the streams that have a cursor, so this lets them still find its
+   * letters.
+   */
   keepTrackOf(streamId: number): void {
     const first = this.firstOffset(streamId);
     if (!this.state.cursors.has(streamId)) this.state.moveLetterCursor(streamId, first, first);
   }
 
   /**
-   * Enters that single letters have left. If no other letter lies in `cleared`, the cursor may pass it. The other offsets need a mark each,
-   * and those beyond the limit of marks are left out.
+   * Notes that the records at `offsets` are no longer letters. `cleared` is a range in which no letter is left, so the cursor can pass it
+   * if no letter comes before it. Each offset beyond the cursor gets the mark `skip`, unless the stream has reached its limit of marks.
    */
   remove(streamId: number, offsets: readonly number[], cleared: Range | null = null): void {
     const { state } = this;
@@ -129,7 +138,7 @@ export class LetterLedger {
     this.state.moveLetterCursor(streamId, isRedriving(cursor) ? cursor.position : first, tail);
   }
 
-  /** One cursor cannot skip the purged letters and still take the earlier ones that were redriven. */
+  /** Returns false while the cursor is still passing redriven letters. A purge moves the same cursor, which would drop those jobs too. */
   canPurgeBelow(streamId: number, tail: number): boolean {
     return tail <= this.firstOffset(streamId) || !isRedriving(this.#cursorOf(streamId));
   }

@@ -6,11 +6,11 @@ const SNAPSHOT_ROWS = 50;
 
 export class ScheduleTable {
   readonly byName = new Map<string, StoredSchedule>();
-  /** By name. They are separate from the schedules, so that one outlasts a replacement of its schedule. */
+  /** The last run of each schedule, by name. It is kept apart from the schedule, so that replacing a schedule does not lose it. */
   readonly lastRuns = new Map<string, LastRun>();
   batch: TickBatch = { epoch: 0, ticks: [] };
   #changes: ScheduleChange[] = [];
-  /** Null after a change. */
+  /** Caches the earliest next time of all schedules. It is null after a change. */
   #nextDueAtMs: number | null = null;
 
   get nextDueAtMs(): number {
@@ -47,7 +47,10 @@ export class ScheduleTable {
   *snapshot(): Generator<ScheduleChange[]> {
     if (this.batch.epoch > 0) yield [{ batch: this.batch }];
     const rows: ScheduleChange[] = [];
-    for (const put of this.byName.values()) if (rows.push({ put }) === SNAPSHOT_ROWS) yield rows.splice(0);
+    for (const put of this.byName.values()) {
+      rows.push({ put });
+      if (rows.length === SNAPSHOT_ROWS) yield rows.splice(0);
+    }
     if (rows.length > 0) yield rows;
     if (this.lastRuns.size > 0) yield Array.from(this.lastRuns, ([name, run]) => ({ ran: { name, run } }));
   }
