@@ -65,7 +65,7 @@ const SIZES = {
   largeReadsBytes: mebibytes(8, 24, 128),
   /** The approximate total of the pages that one listener is sending. Pages shrink as requests are added. */
   pagesBytes: mebibytes(8, 24, 256),
-  /** One listener's responses that are larger than their share of that, such as large records and long lists. One always fits. */
+  /** One listener's responses that are larger than their share of that, such as large records and long lists. Two always fit. */
   largeResponsesBytes: mebibytes(8, 32, 256),
 
   /** One Produce request. The ample size is Kafka's default: kafkajs and sarama put the batches of all partitions into one request. */

@@ -6,6 +6,10 @@
  * sent, and is rejected if that budget is exhausted. The idle timeout closes the connection of a stalled client, which releases
  * its reservation.
  *
+ * On a small node, one response can be as large as that whole budget, and a single stalled client would then block all others. So the
+ * oldest *oversized* response is not charged. A stalled one soon is the oldest, and the others then have the budget to themselves. The
+ * price is that the listener may hold one response more than its budget.
+ *
  * Known limit: data that was read for a request that is then rejected stays in memory until it is garbage collected: 48 concurrent
  * requests for 30 MiB records take 1.4 GB for a second.
  */
@@ -21,10 +25,22 @@ export type Release = (() => void) | null;
 
 export type ResponseSizes = Pick<MemoryBudgets, "pagesBytes" | "largeResponsesBytes">;
 
+/** A response above this fraction of the budget is oversized. Two that are not fit together even into the smallest fair share, a half. */
+const OVERSIZED_FRACTION = 1 / 4;
+
+interface Reservation {
+  readonly bytes: number;
+  readonly holder: Holder | null;
+  isCharged: boolean;
+}
+
 /** What all views of one budget share. */
 interface Reservations {
+  /** The total of those that are charged. */
   bytes: number;
   readonly shares: FairShares;
+  /** Oldest first. */
+  readonly oversized: Set<Reservation>;
   /** Those that have no completion event and must be polled. */
   readonly polled: Set<{ readonly release: () => void; readonly isSent: () => boolean }>;
 }
@@ -38,7 +54,7 @@ export class ResponseBudget {
   constructor(
     server: Pick<Server<unknown>, "pendingRequests">,
     sizes: ResponseSizes = AMPLE_BUDGETS,
-    reserved: Reservations = { bytes: 0, shares: new FairShares(), polled: new Set() },
+    reserved: Reservations = { bytes: 0, shares: new FairShares(), oversized: new Set(), polled: new Set() },
   ) {
     this.#reserved = reserved;
     this.#server = server;
@@ -63,7 +79,9 @@ export class ResponseBudget {
   check(bytes: number): void {
     if (this.#fitsShare(bytes)) return;
     this.#releaseSent();
-    const { bytes: reservedBytes, shares } = this.#reserved;
+    const { bytes: reservedBytes, shares, oversized } = this.#reserved;
+    // This response would not be charged, so one stalled reader of a smaller response must not keep it out.
+    if (this.#isOversized(bytes) && oversized.size === 0 && !this.#isOversized(reservedBytes)) return;
     const bytesMax = this.#sizes.largeResponsesBytes;
     if (reservedBytes === 0 || reservedBytes + bytes <= bytesMax) {
       if (shares.allows(this.#holder, bytes, bytesMax - reservedBytes)) return;
@@ -76,7 +94,7 @@ export class ResponseBudget {
     );
   }
 
-  /** Reserves `bytes`, or throws `unavailable`. Any size fits if nothing else is reserved. */
+  /** Reserves `bytes`, or throws `unavailable`. Any size fits if at most one other response is reserved. */
   reserve(bytes: number): Release {
     this.check(bytes);
     return this.reserveRegardless(bytes);
@@ -85,11 +103,15 @@ export class ResponseBudget {
   /** Like `reserve`, but never rejects. For a page that fit its share when it was read, in a response that has already begun. */
   reserveRegardless(bytes: number): Release {
     if (this.#fitsShare(bytes)) return null;
-    this.#add(bytes);
-    let isReserved = true;
+    const { oversized } = this.#reserved;
+    const reservation: Reservation = { bytes, holder: this.#holder, isCharged: false };
+    this.#charge(reservation);
+    if (this.#isOversized(bytes)) oversized.add(reservation);
+    this.#refundOldestOversized();
     return () => {
-      if (isReserved) this.#add(-bytes);
-      isReserved = false;
+      this.#refund(reservation);
+      oversized.delete(reservation);
+      this.#refundOldestOversized();
     };
   }
 
@@ -99,9 +121,26 @@ export class ResponseBudget {
     if (release !== null) this.#reserved.polled.add({ release, isSent });
   }
 
-  #add(bytes: number): void {
-    this.#reserved.bytes += bytes;
-    this.#reserved.shares.add(this.#holder, bytes);
+  #charge(reservation: Reservation): void {
+    reservation.isCharged = true;
+    this.#reserved.bytes += reservation.bytes;
+    this.#reserved.shares.add(reservation.holder, reservation.bytes);
+  }
+
+  #refund(reservation: Reservation): void {
+    if (!reservation.isCharged) return;
+    reservation.isCharged = false;
+    this.#reserved.bytes -= reservation.bytes;
+    this.#reserved.shares.add(reservation.holder, -reservation.bytes);
+  }
+
+  #refundOldestOversized(): void {
+    const [oldest] = this.#reserved.oversized;
+    if (oldest !== undefined) this.#refund(oldest);
+  }
+
+  #isOversized(bytes: number): boolean {
+    return bytes > this.#sizes.largeResponsesBytes * OVERSIZED_FRACTION;
   }
 
   #releaseSent(): void {

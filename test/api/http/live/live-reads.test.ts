@@ -9,8 +9,7 @@ import {
   type ReserveBytes,
 } from "../../../../src/api/http/live/live-reads.ts";
 import { PAGE_BYTES_MAX, SSE_HEARTBEAT_MS } from "../../../../src/domain/limits.ts";
-import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
+import type { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { READS_PER_TURN_MIN } from "../../../../src/lib/async/turn-queue.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import type { Clock } from "../../../../src/lib/clock.ts";
@@ -19,6 +18,7 @@ import { MIB } from "../../../../src/lib/units.ts";
 import type { ReadRequest } from "../../../../src/services/streams/stream-service.ts";
 import { codeOf } from "../../../support/code-of.ts";
 import { ManualClock, quiet } from "../../../support/manual-clock.ts";
+import { strictBudget } from "../../../support/response-budgets.ts";
 import { FakeStream } from "../fake-streams.ts";
 
 /** A clock that runs timers only on `fire`, and queued callbacks only on `turn`. */
@@ -129,7 +129,7 @@ describe("event streams", () => {
   });
 
   test.each(["reads them all", "leaves"])("pieces keep their reservation until the client %s", async (what) => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
+    const budget = strictBudget(MIB);
     const { body, clock } = open(sourceInPieces(["a", "b"]).source, undefined, budget);
     const reader = body.getReader();
     await reader.read();
@@ -147,7 +147,7 @@ describe("event streams", () => {
   });
 
   test.each(["reads it", "leaves"])("a large chunk keeps its reservation after the time limit until the client %s", async (what) => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
+    const budget = strictBudget(MIB);
     const source: EventSource = {
       lineName: 1,
       next(_, reserveBytes) {
@@ -171,7 +171,7 @@ describe("event streams", () => {
 
   test("a record that exceeds the budget is not re-encoded while it waits, heartbeats continue, and it is sent once it fits", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * MIB });
+    const budget = strictBudget(3 * MIB);
     const release = budget.reserve(MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
@@ -206,7 +206,7 @@ describe("event streams", () => {
 
   test("a reader that waits for budget polls the tail, and ends when the stream is deleted", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * MIB });
+    const budget = strictBudget(3 * MIB);
     const release = budget.reserve(3 * MIB);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(MIB));
@@ -235,7 +235,7 @@ describe("event streams", () => {
 
   test("a large record is encoded only once what it holds fits the budget", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 3 * PAGE_BYTES_MAX });
+    const budget = strictBudget(3 * PAGE_BYTES_MAX);
     const release = budget.reserve(PAGE_BYTES_MAX);
     const stream = new FakeStream("/s");
     stream.push("x".repeat(PAGE_BYTES_MAX + 1));
@@ -264,7 +264,7 @@ describe("event streams", () => {
 
   test("a retry leaves no reservation if the record no longer exists", async () => {
     const clock = new ManualClock();
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
+    const budget = strictBudget(MIB);
     const release = budget.reserve(MIB);
     const chunks: NextChunk[] = ["wait", new Uint8Array(1), null];
     let calls = 0;
@@ -373,7 +373,7 @@ describe("event streams", () => {
   });
 
   test("after a disconnect, a chunk being produced keeps its reservation until it completes and cannot reserve more", async () => {
-    const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
+    const budget = strictBudget(MIB);
     const produced = Promise.withResolvers<NextChunk>();
     let reserveBytes: ReserveBytes = () => {};
     let isWaiting = true;

@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
 import { denseSpanOf, picoPartEncoder, recordsMaxOf } from "../../../../src/api/http/pico/unbounded-read.ts";
 import { streamPages } from "../../../../src/api/http/server/streamed-pages.ts";
-import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
 import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { WorkQueue } from "../../../../src/lib/async/work-queue.ts";
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { withGaps } from "../../../engine/records/record-fixtures.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { strictBudget } from "../../../support/response-budgets.ts";
 import { FakeStream } from "../fake-streams.ts";
 
 /** Opens a two-page response. Only the response holds a strong reference to the first page. */
@@ -52,7 +52,7 @@ test("a response that has begun is not aborted when other responses exhaust the 
   service.push("x".repeat(100_000), "y".repeat(100_000));
   service.push("z");
   const page = service.read({ name: "/a", from: 0, recordsMax: 0, bytesMax: 200_000 });
-  const budget = new ResponseBudget({ pendingRequests: 100_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: 100_000 });
+  const budget = strictBudget(100_000);
   budget.reserve(100_000);
   const sources = { service, committed: service, work: new WorkQueue(systemClock) };
   const body = streamPages(sources, { page, last: 3 }, picoPartEncoder("raw", denseSpanOf(page, 3)), budget);

@@ -2,15 +2,14 @@ import { expect, test } from "bun:test";
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { RelayedBody } from "../../../../src/api/http/proxy/relayed-body.ts";
-import { AMPLE_BUDGETS } from "../../../../src/domain/memory/memory-budgets.ts";
-import { ResponseBudget } from "../../../../src/domain/memory/response-budget.ts";
 import { KIB, MIB } from "../../../../src/lib/units.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { strictBudget } from "../../../support/response-budgets.ts";
 
 const SIZE = 200 * KIB;
 
 test.each(["read", "cancel"])("bodies that clients do not read are bounded, and release their budget on %s", async (end) => {
-  const budget = new ResponseBudget({ pendingRequests: 10_000 }, { ...AMPLE_BUDGETS, largeResponsesBytes: MIB });
+  const budget = strictBudget(MIB);
   let ended = 0;
   const bodies = Array.from({ length: 8 }, () => {
     const source = Object.assign(new Readable({ read() {} }), { headers: {} });
