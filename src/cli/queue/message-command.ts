@@ -5,7 +5,7 @@
  */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
-import type { Readable, Writable } from "node:stream";
+import { PassThrough, type Readable, type Writable } from "node:stream";
 import type { PicoClient } from "../../client/pico-client.ts";
 import { errorWithoutStack } from "../../client/queue/core/error-text.ts";
 import { PermanentError, type QueueMessage, SnoozeError } from "../../client/queue/core/message.ts";
@@ -52,11 +52,7 @@ export class MessageCommand {
   /** Returns the job's result. Rejects unless the command exits with 0 by itself, and with a `PicoError` if it cannot be started. */
   async run(message: QueueMessage, queue: string, client: PicoClient): Promise<string | null> {
     const child = await this.#start(message, queue);
-    let lastLine: string | null = null;
-    (child.stdout && createInterface(child.stdout))?.on("line", (line) => {
-      lastLine = line;
-      void message.report(line);
-    });
+    const endReports = child.stdout === null ? null : reportLines(child.stdout, message);
     let errorTail = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
       this.self.errors.write(text);
@@ -72,6 +68,7 @@ export class MessageCommand {
       this.#signal(child, "SIGKILL");
     });
     const exit = await exited;
+    const lastLine = (await endReports?.()) ?? null;
     if (exit === 0 && this.#interrupted.has(child)) throw errorWithoutStack("exit code 0 after SIGTERM, so the work may be incomplete");
     if (exit === 0) return lastLine;
     if (exit === EXIT_CODE_SNOOZE && this.snoozeMs !== null) throw new SnoozeError(this.snoozeMs);
@@ -165,4 +162,25 @@ export class MessageCommand {
       return signal !== 0 && child.kill(signal);
     }
   }
+}
+
+/**
+ * Reports each line of `stdout`. The returned function ends that, and resolves with the last line. It does not wait for the end of `stdout`,
+ * which a process in the background may keep open, but it does count a last line that has no line break.
+ */
+function reportLines(stdout: Readable, message: QueueMessage): () => Promise<string | null> {
+  const input = stdout.pipe(new PassThrough(), { end: false });
+  const lines = createInterface(input);
+  const closed = new Promise((resolve) => lines.once("close", resolve));
+  let lastLine: string | null = null;
+  lines.on("line", (line) => {
+    lastLine = line;
+    void message.report(line);
+  });
+  return async () => {
+    stdout.unpipe(input).resume();
+    input.end();
+    await closed;
+    return lastLine;
+  };
 }

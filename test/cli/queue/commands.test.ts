@@ -366,3 +366,11 @@ test("signal refuses a very deep value, and steps prints one that 0.6.0 has stor
   expect((await start(command)).output).toBe(`1970-01-01T00:00:00.005Z\tsignal\ta\t-\t${deep}\n`);
   expect((await start(`${command} --json`)).output).toBe(`${record}\n`);
 });
+
+test("a last line without a line break is the result, even if a process in the background keeps stdout open", async () => {
+  await start("create unterminated");
+  const ref = (await start("send unterminated a --output")).output.trim();
+  await start("work unterminated --until-empty", shell('sleep 60 & echo $! > "$OUT/background"; printf "half\\ndone"'));
+  process.kill(Number(readFileSync(pathOf("background"), "utf8")));
+  expect((await start(`result unterminated ${ref}`)).output).toBe('"done"\n');
+});
