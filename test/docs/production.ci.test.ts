@@ -139,10 +139,6 @@ const ROLES: Readonly<Record<string, (own: PicoClient, root: PicoClient) => Prom
     expect(await own.queue("emails").job(ref).result<string>()).toBe("result");
   },
   async worker(own, root) {
-    await root.queue("emails").send("job");
-    await own.queue("emails").work(() => {}, { untilEmpty: true });
-  },
-  async "result-worker"(own, root) {
     const ref = await root.queue("emails").send("job", { output: true });
     const warnings: unknown[] = [];
     await own.queue("emails").work(() => "result", { untilEmpty: true, onError: (error) => warnings.push(error) });

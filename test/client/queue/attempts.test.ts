@@ -103,12 +103,30 @@ describe("a result", () => {
     expect([runs, server.outcomes]).toEqual([2, ["retry 0.1", "ack 0.2"]]);
   });
 
-  const NOT_STORED = expect.stringContaining("the job succeeded, but its output cannot be written");
+  test("that is rejected is reported, even if a report was rejected for the same reason", async () => {
+    const server = new ScriptedQueue().work((message) => message.report(1));
+    server.outputReply = 403;
+    await server.deliver("0.1", WITH_OUTPUT);
+    expect(server.errors).toEqual([expect.stringContaining("the job goes on"), expect.stringContaining("the job succeeded, but")]);
+  });
+
+  test("that is given up does not acknowledge a later delivery that has waited for it", async () => {
+    const server = new ScriptedQueue().work(() => 7);
+    server.outputReply = 503;
+    await server.deliver("0.1", WITH_OUTPUT);
+    await server.clock.advance(1000);
+    await server.deliver("0.2", WITH_OUTPUT);
+    await server.stop();
+    await server.clock.advance(20_000);
+    expect(server.outcomes.sort()).toEqual(["release 0.1", "release 0.2"]);
+  });
+
+  const NOT_STORED = expect.stringContaining("the job is not acknowledged");
 
   test.each([
     [5000, false],
     [15_000, true],
-  ])("is retried for 10 s after a stop, and its job is then acknowledged: an outage of %d ms", async (outageMs, isGivenUp) => {
+  ])("is retried for 10 s after a stop, and its job is released if that fails: an outage of %d ms", async (outageMs, isGivenUp) => {
     const server = new ScriptedQueue().work(() => 7);
     server.outputReply = 503;
     await server.deliver("0.1", WITH_OUTPUT);
@@ -118,16 +136,16 @@ describe("a result", () => {
     await server.clock.advance(outageMs - 4000);
     server.outputReply = null;
     await server.clock.advance(2000);
-    expect([server.outcomes, server.end]).toEqual([["ack 0.1"], "resolved"]);
-    expect(server.errors.some((error) => error.includes("the job succeeded"))).toBe(isGivenUp);
+    expect([server.outcomes, server.end]).toEqual([[isGivenUp ? "release 0.1" : "ack 0.1"], "resolved"]);
+    expect(server.errors.some((error) => error.includes("the job is not acknowledged"))).toBe(isGivenUp);
   });
 
-  test("is given up at the retry limits, and its job is still acknowledged, because it has succeeded", async () => {
+  test("is given up at the retry limits, which fails the attempt", async () => {
     const server = new ScriptedQueue().work(() => 7, { retry: { totalMs: 3000 } });
     server.outputReply = 503;
     await server.deliver("0.1", WITH_OUTPUT);
     await server.clock.advance(10_000);
-    expect([server.outcomes, server.errors.at(-1)]).toEqual([["ack 0.1"], NOT_STORED]);
+    expect([server.outcomes, server.errors.at(-1)]).toEqual([["retry 0.1"], NOT_STORED]);
   });
 
   test("is awaited through an outage, until the signal aborts", async () => {

@@ -66,6 +66,8 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
   const job = queue.job(await queue.send(1, { output: true }));
   const injector = new Injector(failure, expected.worker !== "throws");
   const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
+  const leaving = new AbortController();
+  const caller = awaitResult(job, leaving.signal);
   try {
     const hasTokenFunction = failure?.times === "token";
     const working = worker.work({ url: failure === undefined ? url : proxy.url, queue: name, hasTokenFunction, handler });
@@ -76,27 +78,37 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
       if (failure === undefined && (await job.describe()).isSnoozed) await job.retry();
     }
     if (failure !== undefined && injector.injectedCount === 0) return ["the worker has sent no such request"];
-    return compare(await readEnding(job, await working), expected);
+    return compare(await readEnding(job, await working, caller), expected);
   } finally {
+    leaving.abort();
     await proxy.close();
   }
 }
 
-async function readEnding(job: PicoJob, report: WorkerReport): Promise<Ending> {
-  const { state, outcome, error } = await job.describe();
+type Heard = Pick<Ending, "reports" | "hasResult" | "callerError">;
+
+async function awaitResult(job: PicoJob, signal: AbortSignal): Promise<Heard> {
   const reports: unknown[] = [];
-  let hasResult = false;
   try {
-    if (outcome === "succeeded") hasResult = (await job.result({ onProgress: (value) => reports.push(value) })) === "done";
+    const result = await job.result({ signal, onProgress: (value) => reports.push(value) });
+    return { reports: reports.length, hasResult: result === "done", callerError: "" };
   } catch (failure) {
-    if (!(failure instanceof JobError)) throw failure;
+    if (!(failure instanceof JobError) && !signal.aborted) throw failure;
+    return { reports: reports.length, hasResult: false, callerError: String(failure) };
   }
-  return { ...report, job: outcome ?? state, error: error ?? "", reports: reports.length, hasResult };
+}
+
+async function readEnding(job: PicoJob, report: WorkerReport, caller: Promise<Heard>): Promise<Ending> {
+  const { state, outcome, error } = await job.describe();
+  const heard = outcome === "succeeded" ? await caller : { reports: 0, hasResult: false, callerError: "" };
+  return { ...report, ...heard, job: outcome ?? state, error: error ?? "" };
 }
 
 function compare(ending: Ending, expected: Partial<Ending>): string[] {
+  const matches = (name: keyof Ending): boolean =>
+    name === "error" || name === "callerError" ? ending[name].includes(expected[name] ?? "") : ending[name] === expected[name];
   return (Object.keys(expected) as (keyof Ending)[])
-    .filter((name) => (name === "error" ? !ending.error.includes(expected.error ?? "") : ending[name] !== expected[name]))
+    .filter((name) => !matches(name))
     .map((name) => `${name}: expected ${JSON.stringify(expected[name])}, got ${JSON.stringify(ending[name])}`);
 }
 

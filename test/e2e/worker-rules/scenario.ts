@@ -24,6 +24,9 @@ export type Action =
   | { readonly do: "throw" }
   | { readonly do: "snooze once" }
   | { readonly do: "cancel the job" }
+  | { readonly do: "stop the worker" }
+  /** Makes the handler return this instead of "done". */
+  | { readonly do: "set the result"; readonly value: Value }
   /** Waits until the worker has sent the extensions that the scenario expects. */
   | { readonly do: "await extensions" }
   /** Catches everything. */
@@ -43,6 +46,8 @@ export interface Ending {
   /** The number of stored reports. */
   readonly reports: number;
   readonly hasResult: boolean;
+  /** The error of a caller that has waited since the send, if the job has succeeded without a result. A scenario gives a part of it. */
+  readonly callerError: string;
   /** The job's last error. A scenario gives a part of it. */
   readonly error: string;
 }

@@ -41,6 +41,7 @@ const BAD_TOKEN: FailureName = "401 with a fixed token";
 
 const UNHARMED = { worker: "returns", job: "succeeded", deliveries: 1, effects: 1, reports: 1, hasResult: true } as const;
 const UNHARMED_AFTER_SNOOZE = { ...UNHARMED, deliveries: 2 };
+const CALLER_IS_TOLD = { job: "succeeded", deliveries: 1, hasResult: false, callerError: "succeeded, but without a result" };
 const WORKER_THROWS = { worker: "throws" } as const;
 const DEAD_AT_ONCE = { worker: "returns", job: "dead", deliveries: 1 } as const;
 const EACH_ATTEMPT_FAILS = { worker: "returns", job: "dead", deliveries: 2 } as const;
@@ -69,7 +70,7 @@ const RETRY_RULES: readonly RetryRule[] = [
   // The work has been done, so only a rejection of the request itself gives it up.
   { requests: ["step", "report", "result"], failures: [...OUTAGES, ...UNEXPLAINED, BAD_TOKEN], expected: UNHARMED },
   { requests: ["report"], failures: REJECTIONS, expected: { ...UNHARMED, reports: 0 } },
-  { requests: ["result"], failures: REJECTIONS, expected: { ...UNHARMED, hasResult: false } },
+  { requests: ["result"], failures: REJECTIONS, expected: { ...UNHARMED, ...CALLER_IS_TOLD } },
   { requests: ["step"], failures: ["409", "413"], expected: { ...DEAD_AT_ONCE, effects: 1, error: "cannot be stored" } },
   { requests: ["step"], failures: ["403"], expected: EACH_ATTEMPT_FAILS },
   {
@@ -204,4 +205,39 @@ const LIMITS: readonly Scenario[] = [
   },
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...RETRIES, ...HALTS, ...LIMITS];
+const STOP: Action = { do: "stop the worker" };
+
+const RESULTS: readonly Scenario[] = [
+  ...(["503", "a reset", BAD_TOKEN] as const).map(
+    (failure): Scenario => ({
+      name: `a stopped worker leaves its job unfinished if the result always gets ${failure}`,
+      handler: [STOP],
+      failure: { request: "result", fault: FAILURES[failure].fault, times: ALWAYS },
+      expected: { worker: "returns", job: "ready", deliveries: 1 },
+    }),
+  ),
+  {
+    name: "a stopped worker stores its result after a short outage",
+    handler: [STOP],
+    failure: { request: "result", fault: FAILURES["503"].fault, times: 1 },
+    expected: { job: "succeeded", hasResult: true },
+  },
+  {
+    name: "the caller is told if a stopped worker's result is rejected",
+    handler: [STOP],
+    failure: { request: "result", ...FAILURES["403"] },
+    expected: CALLER_IS_TOLD,
+  },
+  {
+    name: "the caller is told if a result has a cycle",
+    handler: [{ do: "set the result", value: { kind: "cycle" } }],
+    expected: CALLER_IS_TOLD,
+  },
+  {
+    name: "the caller is told if a result is too large",
+    handler: [{ do: "set the result", value: { kind: "text", bytes: 4 * MIB } }],
+    expected: CALLER_IS_TOLD,
+  },
+];
+
+export const SCENARIOS: readonly Scenario[] = [...RESULTS, ...RETRIES, ...HALTS, ...LIMITS];

@@ -21,13 +21,15 @@ class ScenarioWorker:
         token = (lambda: uuid.uuid4().hex) if assignment["hasTokenFunction"] else "fixed"
         self.assignment = assignment
         self.queue = Client(assignment["url"], token=token).queue(assignment["queue"])
+        self.stop = threading.Event()
+        self.result = "done"
         self.deliveries = 0
         self.effects = 0
 
     def run(self):
         ending = "returns"
         try:
-            self.queue.work(self.handle, until_empty=True)
+            self.queue.work(self.handle, until_empty=True, stop=self.stop)
         except PicoError:
             ending = "throws"
         report = {"queue": self.queue.name, "worker": ending, "deliveries": self.deliveries, "effects": self.effects}
@@ -37,7 +39,7 @@ class ScenarioWorker:
     def handle(self, job):
         self.deliveries += 1
         self.perform_all(job, self.assignment["handler"])
-        return "done"
+        return self.result
 
     def perform_all(self, job, actions):
         for action in actions:
@@ -60,6 +62,10 @@ class ScenarioWorker:
                     raise Snooze(0.1)
             case "cancel the job":
                 self.queue.job(job.ref).cancel()
+            case "stop the worker":
+                self.stop.set()
+            case "set the result":
+                self.result = build(action["value"])
             case "await extensions":
                 urllib3.request("GET", f"{self.assignment['url']}/extensions", timeout=None)
             case "swallow":

@@ -4,6 +4,8 @@ import type { Action, Assignment, Value, WorkerReport } from "./scenario.ts";
 
 class ScenarioWorker {
   readonly #queue: PicoQueue;
+  readonly #stopping = new AbortController();
+  #result: unknown = "done";
   #deliveries = 0;
   #effects = 0;
 
@@ -13,15 +15,16 @@ class ScenarioWorker {
   }
 
   async run(): Promise<WorkerReport> {
-    const [outcome] = await Promise.allSettled([this.#queue.work((job) => this.#handle(job), { untilEmpty: true, onError: () => {} })]);
+    const options = { untilEmpty: true, signal: this.#stopping.signal, onError: () => {} };
+    const [outcome] = await Promise.allSettled([this.#queue.work((job) => this.#handle(job), options)]);
     const worker = outcome.status === "fulfilled" ? "returns" : "throws";
     return { queue: this.assignment.queue, worker, deliveries: this.#deliveries, effects: this.#effects };
   }
 
-  async #handle(job: QueueMessage): Promise<string> {
+  async #handle(job: QueueMessage): Promise<unknown> {
     this.#deliveries += 1;
     await this.#performAll(job, this.assignment.handler);
-    return "done";
+    return this.#result;
   }
 
   async #performAll(job: QueueMessage, actions: readonly Action[]): Promise<void> {
@@ -49,6 +52,11 @@ class ScenarioWorker {
         return;
       case "cancel the job":
         return this.#queue.job(job.ref).cancel();
+      case "stop the worker":
+        return this.#stopping.abort();
+      case "set the result":
+        this.#result = build(action.value);
+        return;
       case "await extensions":
         return fetch(`${this.assignment.url}/extensions`);
       case "swallow":

@@ -382,7 +382,7 @@ describe("output", () => {
     expect([await report({ receipt, progress: [1] }), await report({ receipt, result: 7 })]).toEqual(["stale", "finished"]);
   });
 
-  test("never fails a job if the worker may only read, and such a token changes no job", async () => {
+  test("is stored by a worker that may only read, but such a token changes no job", async () => {
     await using node = await MemoryNode.start({ auth: AUTH });
     const queue = new PicoClient({ url: node.pico, token: ROOT }).queue("jobs");
     const token = await issue(node, { audiences: ["pico"], ops: ["read"], streams: [{ prefix: "/jobs" }] });
@@ -391,7 +391,7 @@ describe("output", () => {
     const job = reader.job(await queue.send("a", { output: true }));
     for (const call of ["cancel", "retry", "outputStream"] as const)
       await expect(job[call]()).rejects.toMatchObject({ code: "permission_denied" });
-    expect(await workOnce(reader, (message) => message.report(1))).toEqual([expect.stringContaining("output cannot be written")]);
-    await expect(job.result()).rejects.toThrow("without a result");
+    expect(await workOnce(reader, (message) => message.report(1))).toEqual([]);
+    expect(await job.result()).toBeNull();
   });
 });

@@ -7,7 +7,7 @@
  *   stopped halfway. A handler that never read the signal cannot have stopped for it, so its return counts.
  * - A delivery *halts* when no more steps may start, for example because the job goes to sleep. If that happens before the handler has
  *   ended, the halt's reason decides the outcome, whatever the handler catches or returns.
- * - A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
+ * - A job with output is acknowledged only after its result is stored, or if it never can be. Its lease is kept until then.
  * - A handler that has timed out gives up its slot, although it may still run. Otherwise a few hung handlers would stop the worker.
  * - Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
  */
@@ -86,7 +86,8 @@ export class Attempt {
   /** Settles a job that was delivered again while this worker is still storing the result of its earlier delivery. */
   async #settleAfter(earlierResult: Promise<Written>): Promise<void> {
     this.delivery.moveTo("writing");
-    if ((await earlierResult).status === "stale") this.#release();
+    const { status } = await earlierResult;
+    if (status === "stale" || status === "abandoned") this.#release();
     else this.#acknowledge();
     this.deps.worker.schedulePump();
   }
@@ -197,8 +198,8 @@ export class Attempt {
   }
 
   async #succeedWith(result: unknown, output: JobOutput): Promise<void> {
-    const { clock, worker, outcomes, waitingResults } = this.deps;
-    const { ref, receipt, body } = this.#message;
+    const { clock, worker, waitingResults } = this.deps;
+    const { ref, body } = this.#message;
     this.delivery.moveTo("writing");
     const writing = output.finish(result);
     // If earlier results are still waiting for the server, this one will be slow too, so free the slot at once.
@@ -207,11 +208,19 @@ export class Attempt {
       worker.freeSlot();
       await waitingResults.keep(ref, writing, output.unwrittenBytes + (body?.length ?? 0));
     }
-    if ((await writing).status === "stale") {
-      this.delivery.moveTo("settling");
-      outcomes.retry(receipt, "the lease was lost before the result was stored");
-    } else this.#acknowledge();
+    this.#settleByResult(await writing);
     if (isPrompt) worker.freeSlot();
+  }
+
+  /**
+   * A job whose result was rejected is acknowledged, since its work is done, and the queue tells its readers that there is no result. After
+   * an outage, another delivery can still store one. That costs an attempt, so that it cannot go on forever, unless the worker was stopped.
+   */
+  #settleByResult(written: Written): void {
+    if (written.status === "stale") this.#retry("the lease was lost before the result was stored");
+    else if (written.status !== "abandoned") this.#acknowledge();
+    else if (this.deps.worker.isStopped) this.#release();
+    else this.#retry(`the handler succeeded, but its result could not be stored: ${written.problem}`);
   }
 
   async #fail(error: unknown, output: JobOutput | null): Promise<void> {
@@ -264,6 +273,11 @@ export class Attempt {
     this.delivery.moveTo("settling");
     this.deps.leases.noteSuccess(this.delivery);
     this.deps.outcomes.ack(this.#message.receipt);
+  }
+
+  #retry(error: string): void {
+    this.delivery.moveTo("settling");
+    this.deps.outcomes.retry(this.#message.receipt, error);
   }
 
   #release(): void {

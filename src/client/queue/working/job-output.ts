@@ -33,10 +33,20 @@ const STALL_MS = 2000;
 /** Beyond this many unwritten bytes, a report waits even then, so that the handler cannot fill the memory. */
 const UNWRITTEN_BYTES_MAX = 8 * MIB;
 
-/** `rejected` means that it can never be stored, or that the retries have ended. */
-export interface Written {
-  readonly status: ReportStatus | "rejected";
-}
+export type Written =
+  /** `rejected` means that the value can never be stored, so running the job again would not help. */
+  | { readonly status: ReportStatus | "rejected" }
+  /** The retries have ended during an outage. The value may or may not be stored. */
+  | { readonly status: "abandoned"; readonly problem: string };
+
+/** What a failed write means for the job, as the start of a warning. */
+const CONSEQUENCES = {
+  reportLost: "the job goes on, but its output cannot be written",
+  resultLost: "the job succeeded, but its output cannot be written",
+  unfinished: "the job is not acknowledged, and may run again, because its result cannot be written",
+} as const;
+
+type Consequence = keyof typeof CONSEQUENCES;
 
 /** The values are JSON text. */
 interface Batch {
@@ -68,7 +78,7 @@ export class JobOutput {
   #isStartStored = false;
   #isStalled = false;
   #takesReports = true;
-  #lastProblem = "";
+  #lastWarning = "";
 
   constructor(
     private readonly deps: JobOutputDeps,
@@ -100,7 +110,7 @@ export class JobOutput {
     const { transport } = this.deps;
     const signal = checkSignal(options);
     if (signal?.aborted) throw transport.abortReason(signal, false);
-    const text = this.#takesReports ? this.#encode(value, "goes on") : null;
+    const text = this.#takesReports ? this.#encode(value, "reportLost") : null;
     if (text === null) return;
     this.#batchFor(text.bytes).progress.push(text.json);
     const waited: Promise<unknown> = this.#unwrittenBytes > UNWRITTEN_BYTES_MAX ? this.#written : this.flush();
@@ -115,7 +125,7 @@ export class JobOutput {
 
   async #writeResult(result: unknown): Promise<Written> {
     this.#takesReports = false;
-    const text = this.#encode(result, "succeeded");
+    const text = this.#encode(result, "resultLost");
     if (text === null) {
       this.start();
       await this.flush();
@@ -145,7 +155,7 @@ export class JobOutput {
   }
 
   /** Returns null, after a warning, if the value cannot be stored. */
-  #encode(value: unknown, job: "goes on" | "succeeded"): { readonly json: string; readonly bytes: number } | null {
+  #encode(value: unknown, consequence: Consequence): { readonly json: string; readonly bytes: number } | null {
     try {
       const json = JSON.stringify(value, withBigInts) ?? "null";
       const bytes = utf8Encoder.encode(json).length;
@@ -155,7 +165,7 @@ export class JobOutput {
         `the value has ${bytes} bytes, and the limit is ${VALUE_BYTES_MAX}; store it as a payload instead`,
       );
     } catch (error) {
-      this.#warn(job, error);
+      this.#warn(consequence, error);
       return null;
     }
   }
@@ -192,8 +202,10 @@ export class JobOutput {
       if (status === "stale") this.delivery.noteStale();
       return { status };
     } catch (error) {
-      if (!signal.aborted) this.#warn(batch.result === null ? "goes on" : "succeeded", error);
-      return { status: "rejected" };
+      const isRejected = isRejection(error);
+      const ofResult = isRejected ? "resultLost" : "unfinished";
+      if (!signal.aborted) this.#warn(batch.result === null ? "reportLost" : ofResult, error);
+      return isRejected ? { status: "rejected" } : { status: "abandoned", problem: errorText(error) };
     } finally {
       stallTimer.cancel();
       this.#isStalled = false;
@@ -222,11 +234,11 @@ export class JobOutput {
     this.#flushes.clear();
   }
 
-  /** The same problem is reported once, however many requests it fails. */
-  #warn(job: "goes on" | "succeeded", cause: unknown): void {
-    const problem = errorText(cause);
-    if (problem === this.#lastProblem) return;
-    this.#lastProblem = problem;
-    this.delivery.warn(`the job ${job}, but its output cannot be written: ${problem}`, { cause });
+  /** The same problem is reported once, however many reports it fails, and once more if it also fails the result. */
+  #warn(consequence: Consequence, cause: unknown): void {
+    const warning = `${CONSEQUENCES[consequence]}: ${errorText(cause)}`;
+    if (warning === this.#lastWarning) return;
+    this.#lastWarning = warning;
+    this.delivery.warn(warning, { cause });
   }
 }

@@ -157,14 +157,14 @@ export class QueueJobs implements JobService {
   }
 
   async openOutput(ref: string): Promise<string> {
-    await this.#checkOutput(ref, "inspect", ["create"]);
+    await this.#checkOutput(ref, "inspect", "create");
     const name = await this.#call("inspect", this.calls.open, [this.#parse(ref)]);
     this.access.require("create", name);
     return name;
   }
 
+  /** The token needs no right on the output stream. As for a step, the receipt authorizes the write, and the coordinator checks it. */
   async report(ref: string, report: Report): Promise<ReportStatus> {
-    await this.#checkOutput(ref, "consume", ["create", "append"]);
     return this.#call("consume", this.calls.write, [this.#parse(ref), encodeReport(report)]);
   }
 
@@ -174,7 +174,7 @@ export class QueueJobs implements JobService {
    * readers on this node then share a second call, which fetches the large page.
    */
   async readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string> {
-    await this.#checkOutput(ref, "view", ["view"]);
+    await this.#checkOutput(ref, "view", "view");
     const origin = this.#parse(ref);
     const first = decodeNamedPage(await this.#call("view", this.calls.read, [origin, from, waitMs, PAGE_BYTES_DEFAULT], signal));
     this.access.require("view", first.name);
@@ -262,10 +262,10 @@ export class QueueJobs implements JobService {
     return { origins: origins.reverse(), partitions: streams.length };
   }
 
-  async #checkOutput(ref: string, action: QueueAction, permissions: readonly Permission[]): Promise<void> {
+  async #checkOutput(ref: string, action: QueueAction, permission: Permission): Promise<void> {
     const entry = await this.findQueue(action);
     const name = outputName(sourceOfQueue(entry), entry.streamId, this.#parse(ref));
-    for (const permission of permissions) this.access.require(permission, name);
+    this.access.require(permission, name);
   }
 
   #parse(ref: string): JobOrigin {

@@ -3,7 +3,7 @@
 Invariants:
 - A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - A coroutine is run to its end before its job succeeds.
-- A job with output is acknowledged only after its result is stored, or the worker has given up on that. Its lease is kept until then.
+- A job with output is acknowledged only after its result is stored, or if it never can be. Its lease is kept until then.
 - An attempt with steps lasts until those that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
 """
 
@@ -84,9 +84,19 @@ class Attempt:
             raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
         if self.output is not None and not self._is_result_stored:
             self._deps.leases.end_handler(self.lease)
-            if self.output.finish(result) == "stale":
-                return Outcome("retry", self.lease, "the lease was lost before the result was stored")
+            return self._outcome_of_result(self.output.finish(result))
         return Outcome("ack", self.lease)
+
+    def _outcome_of_result(self, status: str | None) -> Outcome:
+        """A job whose result was rejected is acknowledged, since its work is done. The queue tells its readers that there is no result."""
+        if status == "stale":
+            return Outcome("retry", self.lease, "the lease was lost before the result was stored")
+        if status != "abandoned":
+            return Outcome("ack", self.lease)
+        # Another delivery can still store a result. A stop is not the job's fault, and so costs no attempt.
+        if self._deps.routes.stopped_at is not None:
+            return Outcome("release", self.lease)
+        return Outcome("retry", self.lease, "the handler succeeded, but its result could not be stored")
 
     def _has_stored_result(self) -> bool:
         """An earlier delivery may have stored a result, and died before its acknowledgement."""

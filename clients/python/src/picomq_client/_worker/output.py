@@ -2,6 +2,7 @@
 
 - One request is in flight at a time, and what arrives meanwhile shares the next. So events keep their order.
 - A request is retried through any outage. If the server rejects it, that is logged, and the job goes on.
+- A worker that is stopping ends its retries after a while. A result is then *abandoned*, and its job must not be acknowledged.
 - The first request also reports the start, so a short job needs only one.
 """
 
@@ -15,7 +16,7 @@ from .._concurrency.threads import start_in_thread
 from .._json import encode_json, json_object
 from .._log import log
 from .leases import Lease, Leases
-from .routes import Routes
+from .routes import Routes, is_rejection
 
 MIB = 1024 * 1024
 BATCH_REPORTS_MAX = 1000
@@ -81,7 +82,10 @@ class Output:
         return self.flush(None)
 
     def flush(self, timeout: float | None) -> str | None:
-        """Waits until everything is written. Returns the status of the last response, or None if there was none in time, or an error."""
+        """Waits until everything is written, and returns the status of the last response.
+
+        Returns `abandoned` if the retries of a result have ended, and None after any other error, or after the timeout.
+        """
         with self._changed:
             return self._status if self._changed.wait_for(lambda: not self._is_writing, timeout) else None
 
@@ -148,6 +152,10 @@ class Output:
                 is_wanted=lambda _: not self._is_closed,
             )
         except Exception as error:
+            if batch.result is not None and not is_rejection(error):
+                text = "queue %s: job %s is not acknowledged, and may run again, because its result cannot be stored: %s"
+                log.warning(text, self._routes.queue, self._lease.ref, error)
+                return "abandoned"
             if not self._is_closed:
                 self._warn("the output" if batch.result is None else "the result", str(error))
             return None
