@@ -14,7 +14,7 @@ describe("a result", () => {
   test.each([
     [[undefined, undefined], "[null,null]"],
     [{ mean: Number.NaN, absent: undefined, method() {} }, '{"mean":null}'],
-    [{ at: new Date(0), map: new Map([[1, 2]]) }, '{"at":"1970-01-01T00:00:00.000Z","map":{}}'],
+    [{ at: new Date(0), map: new Map() }, '{"at":"1970-01-01T00:00:00.000Z","map":{}}'],
     [{ id: 1234567890123456789n }, '{"id":"1234567890123456789"}'],
     [() => {}, "null"],
   ])("and a report are encoded as by JSON.stringify: %#", async (value, json) => {
@@ -25,6 +25,13 @@ describe("a result", () => {
       `{"receipt":"0.1","seq":1,"result":${json}}`,
     ]);
     expect([server.outcomes, server.errors]).toEqual([["ack 0.1"], []]);
+  });
+
+  test.each([new Map([[1, 2]]), new Set([1])])("that loses the entries of a collection is stored, with one warning: %#", async (tags) => {
+    const server = new ScriptedQueue().work(() => ({ tags }));
+    await server.deliver(["0.1", "1.1"], WITH_OUTPUT);
+    expect(server.written[0]).toContain('"result":{"tags":{}}');
+    expect([server.outcomes, server.errors]).toEqual([["ack 0.1", "ack 1.1"], [expect.stringContaining("is stored as {}")]]);
   });
 
   const cycle: unknown[] = [];

@@ -62,6 +62,9 @@ export interface JobOutputDeps {
   readonly outages: Outages;
 }
 
+/** A worker's jobs in one queue share their dependencies, so this limits the warning about a `Map` or a `Set` to one for all of them. */
+const warnedOfCollections = new WeakSet<JobOutputDeps>();
+
 export class JobOutput {
   readonly #closing = new AbortController();
   /** The calls of `flush` that a stall resolves. */
@@ -157,7 +160,7 @@ export class JobOutput {
   /** Returns null, after a warning, if the value cannot be stored. */
   #encode(value: unknown, consequence: Consequence): { readonly json: string; readonly bytes: number } | null {
     try {
-      const json = JSON.stringify(value, withBigInts) ?? "null";
+      const json = JSON.stringify(value, (name, member) => this.#encodeMember(name, member)) ?? "null";
       const bytes = utf8Encoder.encode(json).length;
       if (bytes <= VALUE_BYTES_MAX) return { json, bytes };
       throw new StreamError(
@@ -168,6 +171,15 @@ export class JobOutput {
       this.#warn(consequence, error);
       return null;
     }
+  }
+
+  #encodeMember(name: string, member: unknown): unknown {
+    const losesEntries = (member instanceof Map || member instanceof Set) && member.size > 0;
+    if (losesEntries && !warnedOfCollections.has(this.deps)) {
+      warnedOfCollections.add(this.deps);
+      this.delivery.warn("a Map or a Set in a report or a result is stored as {}; convert it with Object.fromEntries or Array.from");
+    }
+    return withBigInts(name, member);
   }
 
   /** Returns the batch that takes a value of this size, and counts the value. */
