@@ -27,6 +27,7 @@ import { notFound, STATE_STREAM } from "../streams/stream-service.ts";
 import type { Dispatcher } from "../topics/segments/dispatcher.ts";
 import type { PartResult, ReadPart, SegmentPart, SegmentRequests, SegmentValues } from "../topics/segments/messages.ts";
 import type { TopicAppendRequest, TopicService } from "../topics/topic-service.ts";
+import { followMoves } from "./follow-moves.ts";
 import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps, withHold } from "./owner-calls.ts";
 import { streamsOf } from "./units.ts";
 
@@ -200,7 +201,9 @@ export class ClusterStreams {
     const { clock, topics } = this.deps;
     const summaries = new Map<number, TailSummary>();
     const peekAtOwner = async (parts: readonly SegmentPart[]): Promise<void> => {
-      const results = await topics.dispatcher.send("peek", { parts }, this.#listenerOf(parts));
+      const results = await followMoves(this.deps, parts, (asked) =>
+        topics.dispatcher.send("peek", { parts: asked }, this.#listenerOf(asked)),
+      );
       for (const [at, { streamId }] of parts.entries()) {
         const result = results[at];
         if (result?.kind === "done") summaries.set(streamId, result.value);
@@ -265,8 +268,10 @@ export class ClusterStreams {
   }
 
   async #locate(all: SegmentRequests["locate"]["parts"], { sinceMs = null, isUncommitted = false }: TailOptions): Promise<Located[]> {
+    const ask = (parts: typeof all) =>
+      this.deps.topics.dispatcher.send("locate", { parts, sinceMs, isUncommitted }, this.#listenerOf(parts));
     const locate = async (parts: typeof all): Promise<Located[]> => {
-      const results = await this.deps.topics.dispatcher.send("locate", { parts, sinceMs, isUncommitted }, this.#listenerOf(parts));
+      const results = await followMoves(this.deps, parts, ask);
       return parts.map(({ streamId }, at) => [streamId, valueOrError(results[at])]);
     };
     const found: Located[] = [];
