@@ -12,6 +12,22 @@ async function createTopic(client: RawKafkaClient, numPartitions = 2): Promise<v
   await client.request("CreateTopics", 7, { topics: [{ name: TOPIC, numPartitions, replicationFactor: 1 }] });
 }
 
+/** The errors for a coordinator on another node that is late, with its heartbeat or with the markers of the previous transaction. */
+const ERRORS_OF_LATE_PEER = ["COORDINATOR_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "CONCURRENT_TRANSACTIONS"];
+
+/** Repeats a request after those errors, as real clients do. On a busy machine, a node can be late at any moment. */
+async function withRetries(request: () => Promise<string>): Promise<string> {
+  let errorName = "";
+  await eventually(
+    () => `a request no longer gets ${errorName}`,
+    async () => {
+      errorName = await request();
+      return !ERRORS_OF_LATE_PEER.includes(errorName);
+    },
+  );
+  return errorName;
+}
+
 async function begin(node: KafkaNode, protocol: 1 | 2, timeoutMs?: number) {
   const client = await node.connect();
   await createTopic(client);
@@ -234,21 +250,24 @@ test("a transaction spans nodes, and only its coordinator takes the producer's r
   while ((await groupCoordinator.request("OffsetCommit", 8, firstOffset)).topics[0]?.partitions[0]?.errorCode !== 0);
   // One id for each node, so that the partition and the group each have a remote coordinator once.
   const ids = new Map<RawKafkaClient, string>();
-  for (let count = 0; ids.size < 2; count++) {
-    const id = `t${count}`;
+  let idCount = 0;
+  await eventually("each node coordinates an id", async () => {
+    const id = `t${idCount++}`;
     const coordinator = await find(id, 1);
-    if ((await new RawProducer(coordinator, 2, id).init()) === "NONE") ids.set(coordinator, id);
-  }
+    // All ids share a few streams. If a node got more ids while its peer is silent, it would soon own all of those for good.
+    if (!ids.has(coordinator) && (await new RawProducer(coordinator, 2, id).init()) === "NONE") ids.set(coordinator, id);
+    return ids.size === 2;
+  });
   for (const [position, [coordinator, id]] of [...ids].entries()) {
     expect(await new RawProducer(clients[coordinator === clients[0] ? 1 : 0], 2, id).init()).toBe("NOT_COORDINATOR");
     const producer = new RawProducer(coordinator, 2, id);
     expect(await producer.init()).toBe("NONE");
-    expect(await producer.send(id, 0, leader)).toBe("NONE");
-    expect(await producer.sendOffset(position, {}, groupCoordinator)).toBe("NONE");
+    expect(await withRetries(() => producer.send(id, 0, leader))).toBe("NONE");
+    expect(await withRetries(() => producer.sendOffset(position, {}, groupCoordinator))).toBe("NONE");
     const stale = producer.copy();
     expect(await producer.end("commit")).toBe("NONE");
     expect(await settledOffset(groupCoordinator)).toBe(position);
-    expect(await stale.sendOffset(9, {}, groupCoordinator)).toBe("INVALID_PRODUCER_EPOCH");
+    expect(await withRetries(() => stale.sendOffset(9, {}, groupCoordinator))).toBe("INVALID_PRODUCER_EPOCH");
   }
   expect(await readSettled(leader)).toEqual([...ids.values()]);
 }, 120_000);
