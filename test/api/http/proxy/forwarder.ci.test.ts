@@ -38,6 +38,17 @@ const LISTENERS = [
 ] as const;
 
 const cleanups: (() => unknown)[] = [];
+/**
+ * Returns a response that stalls until the test reads it. The kernel may reset such a connection minutes later. That error is emitted on
+ * the request, and without a listener there it fails whichever test is running by then.
+ */
+function getUnread(url: string): Promise<http.IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    const request = http.get(url, resolve).on("error", reject);
+    cleanups.push(() => void request.destroy());
+  });
+}
+
 afterEach(async () => {
   for (const close of cleanups.splice(0).reverse()) await close();
 });
@@ -298,7 +309,7 @@ describe.each(LISTENERS)("over the %s listener", (kind, create) => {
     const body = "a line\n".repeat(150_000);
     for (let page = 0; page < 12; page++) await fetch(`${owner.address}/s`, { method: "POST", headers: TEXT, body });
     const from = kind === "pico" ? "&seq=0" : "&offset=-1";
-    const events = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s?live=sse${from}`, resolve));
+    const events = await getUnread(`${edge.address}/s?live=sse${from}`);
     // Let all buffers along the path fill up, so that the edge holds part of a page.
     await Bun.sleep(200);
     edge.stopping.abort();
@@ -608,10 +619,8 @@ describe("a client that stalls on a large response", () => {
     const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response(new Uint8Array(size)) });
     cleanups.push(() => server.stop(true));
     const edge = startEdge(createPicoListener, `http://127.0.0.1:${server.port}`, options);
-    const response = await new Promise<http.IncomingMessage>((resolve) => http.get(`${edge.address}/s`, resolve));
+    const response = await getUnread(`${edge.address}/s`);
     response.on("error", () => undefined);
-    // Otherwise the kernel resets a stalled connection minutes later, and the error fails whichever test is running.
-    cleanups.push(() => void response.destroy());
     // Let all buffers along the path fill up.
     await Bun.sleep(300);
     return { response, forwarder: edge.forwarder };
