@@ -33,6 +33,10 @@ export const SERVER_PRODUCERS_RESERVED = 1000;
 export const PRODUCER_RETRY_MS = 10 * 60_000;
 /** After this long, any producer may be evicted. */
 export const PRODUCER_IDLE_MS = 7 * 24 * 3600 * 1000;
+/** How long a stream recognizes the retry of a queue's sender whose producer id another has taken. Clients retry for half as long. */
+export const DISPLACED_SENDER_MS = 2 * 60_000;
+/** Such senders per stream. Beyond that, the oldest are forgotten early. */
+export const DISPLACED_SENDERS_MAX = 10_000;
 /** Kafka's idempotent producers per stream. A new one evicts those that have been idle this long, and at the limit the longest idle. */
 export const KAFKA_PRODUCERS_MAX = 10_000;
 export const KAFKA_PRODUCER_IDLE_MS = 24 * 3600 * 1000;

@@ -21,7 +21,7 @@ export type ErrorCode =
   | "illegal_generation" // a group member's request names another generation than its own
   | "rebalance_in_progress" // a group member must join again
   | "inconsistent_protocol" // a consumer group has members of another protocol
-  | "match_failed" // the condition of an append does not hold; detail `tail`
+  | "match_failed" // the condition of an append does not hold; detail `tail` or `partitions`
   | "stream_seq_conflict" // Durable Streams `Stream-Seq` did not increase
   | "content_type_mismatch" // Durable Streams append with a different content type
   | "offset_gone" // read below the trim point; details `start`, `tail`

@@ -40,9 +40,12 @@ export function readShape(headers: Headers, names: ShapeHeaderNames): Shape | nu
 
 export function readPartitionCount(headers: Headers, names: ShapeHeaderNames): number | null {
   const text = headers[names.partitions];
-  if (!text) return null;
+  return text ? parsePartitionCount("header", names.partitions, text) : null;
+}
+
+export function parsePartitionCount(place: "header" | "parameter", name: string, text: string): number {
   if (NUMBER.test(text) && Number(text) >= 1 && Number(text) <= PARTITIONS_MAX) return Number(text);
-  throw invalidField("header", names.partitions, `a whole number from 1 to ${PARTITIONS_MAX}`, text);
+  throw invalidField(place, name, `a whole number from 1 to ${PARTITIONS_MAX}`, text);
 }
 
 /** Returns null if the query names no segment. */

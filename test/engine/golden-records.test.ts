@@ -15,6 +15,7 @@ import {
   GOLDEN_FULL,
   GOLDEN_KAFKA_ENTRIES,
   GOLDEN_PLAIN,
+  GOLDEN_SENDER_HEADS,
   GOLDEN_STREAMS,
   GOLDEN_TAIL,
   GOLDEN_TAIL_PARTS,
@@ -45,6 +46,10 @@ test("encoding reproduces every golden file byte for byte", () => {
   for (const [name, bytes] of Object.entries(files)) expect({ name, hex: golden(name).toHex() }).toEqual({ name, hex: bytes.toHex() });
   const present = readdirSync(directory).filter((name) => /^(record-batch|tail-state|wal-entries|data-object)-.*\.bin$/.test(name));
   expect(present.sort()).toEqual([...Object.keys(files), "data-object-compressed"].map((name) => `${name}.bin`).sort());
+});
+
+test("the golden entries of queue senders, with a tail state of version 5, decode to what was written", () => {
+  expect([...decodeWalEntries(golden("wal-entries-senders"), "golden")]).toMatchObject([...GOLDEN_SENDER_HEADS]);
 });
 
 test("golden record batches decode to what was written, and malformed ones are corrupt", async () => {

@@ -193,12 +193,40 @@ def test_a_lost_response_stores_nothing_twice_and_still_gives_the_references(nod
     proxy = start_proxy(first(2, LOSE_RESPONSE, is_append))
     queue = Client(proxy.url).queue(name)
     queue.create(deduplication=0)
-    # The lengths differ, so that the hashes of the records end in each possible way.
     sent = ["x" * length for length in range(8)]
     refs = queue.send_many([NewJob(value, key=f"key-{len(value)}") for value in sent])
     refs.append(queue.send("last"))
     assert sum(map(is_append, proxy.requests)) == 4
     assert sorted((job.ref, job.json()) for job in drain(queue)) == sorted(zip(refs, [*sent, "last"], strict=True))
+
+
+def keyed_jobs(count):
+    return [NewJob(number, key=f"key-{number}") for number in range(count)]
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+@pytest.mark.parametrize("first_fault", [LOSE_RESPONSE, DROP])
+def test_a_retry_after_the_source_has_gained_partitions_stores_nothing_twice(node, start_proxy, name, partitions, first_fault):
+    node.request("PUT", f"/{name}", headers={"pico-partitions": str(partitions)})
+    appends = []
+
+    def grow_before_the_retry(request):
+        if not is_append(request):
+            return PASS
+        appends.append(request)
+        if len(appends) == 2:
+            node.request("PATCH", f"/_streams/{name}", {"partitions": 7})
+        return first_fault if len(appends) == 1 else PASS
+
+    proxy = start_proxy(grow_before_the_retry)
+    queue = Client(proxy.url).queue(name)
+    queue.create()
+    retried = queue.send_many(keyed_jobs(40))
+    later = queue.send_many(keyed_jobs(40))
+
+    assert {job.ref: job.json() for job in drain(queue)} == dict(zip(retried + later, [*range(40), *range(40)], strict=True))
+    assert [len({ref.split("-")[1] for ref in refs}) for refs in (retried, later)] == [partitions, 7]
+    assert not any(request.path.endswith("/locate") for request in proxy.requests)
 
 
 def test_an_error_says_that_the_job_may_be_stored_and_the_next_send_is_not_taken_for_it(start_proxy, queue):
@@ -238,8 +266,14 @@ def test_a_failed_send_many_says_which_jobs_are_stored(start_proxy, queue):
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
+def lose_first_like_an_older_server():
+    """Returns a rule that loses the first append's response, and responds to the retry without offsets, as a server up to 0.6.0 does."""
+    faults = [LOSE_RESPONSE, respond(200, pico_next_seq="1")]
+    return lambda request: faults.pop(0) if faults and is_append(request) else PASS
+
+
 def test_a_stored_job_is_not_reported_as_failed_if_its_reference_cannot_be_found(start_proxy, queue, caplog):
-    lose_first = first(1, LOSE_RESPONSE, is_append)
+    lose_first = lose_first_like_an_older_server()
     proxy = start_proxy(lambda request: respond(400) if request.path.endswith("/locate") else lose_first(request))
     ref = Client(proxy.url).queue(queue.name).send(1)
     assert "references cannot be found" in caplog.text
@@ -249,7 +283,7 @@ def test_a_stored_job_is_not_reported_as_failed_if_its_reference_cannot_be_found
 
 def test_a_send_that_overtakes_the_search_for_a_reference_does_not_spoil_it(start_proxy, queue):
     may_locate = threading.Event()
-    lose_first = first(1, LOSE_RESPONSE, is_append)
+    lose_first = lose_first_like_an_older_server()
     proxy = start_proxy(lambda request: DROP if request.path.endswith("/locate") and not may_locate.is_set() else lose_first(request))
     sender = Client(proxy.url, retry_for=None).queue(queue.name)
     with ThreadPoolExecutor() as pool:
@@ -258,6 +292,16 @@ def test_a_send_that_overtakes_the_search_for_a_reference_does_not_spoil_it(star
         quick = sender.send("quick")
         may_locate.set()
     assert [job.ref for job in drain(queue)] == [slow.result(), quick]
+
+
+def test_the_jobs_of_a_batch_are_found_by_their_digests_if_the_response_has_no_offsets(node, start_proxy, name):
+    node.request("PUT", f"/{name}", headers={"pico-partitions": "4"})
+    queue = Client(start_proxy(lose_first_like_an_older_server()).url).queue(name)
+    queue.create()
+    # The lengths differ, so that the hashes of the records end in each possible way.
+    sent = ["x" * length for length in range(8)]
+    refs = queue.send_many([NewJob(value, key=f"key-{len(value)}") for value in sent])
+    assert {job.ref: job.json() for job in drain(queue)} == dict(zip(refs, sent, strict=True))
 
 
 def test_the_stamps_of_one_process_have_different_ids():

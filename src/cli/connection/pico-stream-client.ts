@@ -21,7 +21,7 @@ import type { OutageNotice } from "./outage-notice.ts";
 import type { Decoding, LineOptions, LineProducer, LineTarget, ReadPage, ReadStart, StreamClient, StreamInfo } from "./stream-client.ts";
 import { isTopicError, requireTopic } from "./topic-detection.ts";
 import { openTopicLines } from "./topic-lines.ts";
-import { openWriteOnlyLines } from "./write-only-lines.ts";
+import { appenderOfPath, openWriteOnlyLines } from "./write-only-lines.ts";
 
 /** The page size of reads. */
 export const CLI_PAGE_BYTES = 1 * MIB;
@@ -102,7 +102,8 @@ export class PicoStreamClient implements StreamClient {
     if (contentType === null) return openTopicLines(topic, options);
     const isJson = isJsonType(contentType === UNKNOWN_TYPE ? (options.contentType ?? "") : contentType);
     if (contentType === UNKNOWN_TYPE && !this.#isPart) {
-      return { producer: openWriteOnlyLines(this.#transport, pathOf(topic.name), options, CLI_QUEUE_BYTES), isJson };
+      const appender = appenderOfPath(this.#transport, pathOf(topic.name));
+      return { producer: openWriteOnlyLines(this.#transport, appender, options, CLI_QUEUE_BYTES), isJson };
     }
     const records = this.#retrying.producer({
       id: options.producerId,

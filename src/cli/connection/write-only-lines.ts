@@ -7,6 +7,7 @@ import type { Transport } from "../../client/http/transport.ts";
 import { type PicoRecordInput, toNewRecord } from "../../client/pico/record-input.ts";
 import { generateEpoch } from "../../client/producer/epochs.ts";
 import { Producer, type ProducerLink } from "../../client/producer/producer.ts";
+import type { SourceAppender } from "../../client/queue/sending/source-appender.ts";
 import { appendHeaders, readTopicAppend, type TopicAppendResult } from "../../client/topic/append.ts";
 import { encodePicoNewRecord, joinPicoBinaryAppend } from "../../wire/pico-binary-batch.ts";
 import type { LineOptions, LineProducer } from "./stream-client.ts";
@@ -14,13 +15,26 @@ import { toAcks } from "./topic-lines.ts";
 
 type Result = TopicAppendResult & { readonly producerSeq: null };
 
-/** `path` is the target of each request. */
-export function openWriteOnlyLines(transport: Transport, path: string, options: LineOptions, queueBytesMax: number): LineProducer {
+/** Makes one attempt to append a batch. */
+type BatchAppender = Pick<SourceAppender, "attempt">;
+
+export function appenderOfPath(transport: Transport, path: string): BatchAppender {
+  return {
+    attempt: (stamp, body, signal) =>
+      transport.attempt({ method: "POST", path, headers: appendHeaders(stamp, null), body, isRepeatable: true, signal }),
+  };
+}
+
+export function openWriteOnlyLines(
+  transport: Transport,
+  appender: BatchAppender,
+  options: LineOptions,
+  queueBytesMax: number,
+): LineProducer {
   const link: ProducerLink<PicoRecordInput, Result, null> = {
     encode: (input) => encodePicoNewRecord(toNewRecord(input)),
     async send(bodies, stamp, _, signal) {
-      const content = { headers: appendHeaders(stamp, null), body: joinPicoBinaryAppend(bodies) };
-      const response = await transport.attempt({ method: "POST", path, ...content, isRepeatable: true, signal });
+      const response = await appender.attempt(stamp, joinPicoBinaryAppend(bodies), signal);
       return { ...readOutcome(() => readTopicAppend(response)), producerSeq: null };
     },
     ack: () => null,

@@ -2,8 +2,8 @@
 import { PRODUCER_QUEUE_BYTES } from "../../client/core/limits.ts";
 import { Transport } from "../../client/http/transport.ts";
 import { picoError } from "../../client/pico/errors.ts";
-import { sourcePathOf } from "../../client/queue/core/routes.ts";
 import { type SendOptions, steeringHeaders } from "../../client/queue/sending/send-options.ts";
+import { SourceAppender } from "../../client/queue/sending/source-appender.ts";
 import { BATCH_RECORDS_MAX, OFFSET_MAX } from "../../domain/limits.ts";
 import { utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
@@ -110,8 +110,8 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
   const format = values.choice("--format", FORMATS) ?? "auto";
   const encoding = values.choice("--encoding", INPUT_ENCODINGS);
   const fromLine = values.number("--from-line", 1, OFFSET_MAX) ?? 1;
-  const { source } = await queue.describe();
-  const path = sourcePathOf(source, queue.name);
+  const status = await queue.describe();
+  const transport = new Transport(toClientOptions(settings, notice), picoError);
   const stopping = new AbortController();
   const acks = { count: 0, next: null, recordRead: () => {} };
   const producerId = `pico-append-${randomBelow(self.random, CLI_PRODUCER_IDS)}`;
@@ -130,10 +130,10 @@ async function sendInput({ values, self }: CommandCall, { settings, queue }: Ope
     },
   };
   const open = async (firstLine: Uint8Array) => ({
-    producer: openWriteOnlyLines(new Transport(toClientOptions(settings, notice), picoError), path, options, PRODUCER_QUEUE_BYTES),
+    producer: openWriteOnlyLines(transport, new SourceAppender(transport, queue.name, status), options, PRODUCER_QUEUE_BYTES),
     isJson: format === "auto" ? isJsonInput(utf8Decoder.decode(firstLine)) : format === "json",
   });
-  const hints = new AppendHints(source, values, queue.name);
+  const hints = new AppendHints(status.source, values, queue.name);
   const run = new AppendRun({ input: self.input, encoding, fromLine, key, allowsEmptyRecords: true, hints, acks, open, cleanLine });
   const exitCode = await runUntilInterrupted(self, run, stopping, () => {});
   if (exitCode === 0) self.errors.write(`sent=${acks.count}\n`);

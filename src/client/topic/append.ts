@@ -85,10 +85,14 @@ function readOnlyPart(headers: Headers): TopicAppendPart {
   };
 }
 
-function readParts(body: Uint8Array): TopicAppendPart[] {
+function parseParts(body: Uint8Array): Record<string, unknown>[] {
   const items = parseJson(new TextDecoder().decode(body));
   if (!Array.isArray(items) || items.length === 0 || !items.every(isObject)) throw malformed("the response is not a list of parts");
-  return items.map((item) => {
+  return items;
+}
+
+function readParts(body: Uint8Array): TopicAppendPart[] {
+  return parseParts(body).map((item) => {
     const lo = readOptionalInteger(item, "lo");
     return {
       segment: readInteger(item, "segment"),
@@ -98,6 +102,23 @@ function readParts(body: Uint8Array): TopicAppendPart[] {
       range: lo === null ? null : { lo, hi: readInteger(item, "hi") },
     };
   });
+}
+
+/**
+ * Returns an acknowledgement for each record if the parts in the response list their records, as they do for a queue's sender. Returns
+ * null if they do not.
+ */
+export function readListedAcks(response: HttpResponse): TopicAck[] | null {
+  if (!hasSeveralParts(response)) return null;
+  const acks: TopicAck[] = [];
+  for (const item of parseParts(response.body)) {
+    if (!Array.isArray(item.indexes)) return null;
+    const segment = readInteger(item, "segment");
+    const start = readInteger(item, "start_seq");
+    const timestampMs = readInteger(item, "timestamp");
+    for (const [rank, index] of item.indexes.entries()) acks[Number(index)] = { segment, seq: start + rank, timestampMs };
+  }
+  return acks;
 }
 
 /** Returns an acknowledgement for each record of a batch, given their hashes in request order. Throws `malformed_answer`. */

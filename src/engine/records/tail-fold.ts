@@ -8,10 +8,11 @@
  * - States passed in or returned are never mutated. Each producer map is copied at most once between two `state` calls.
  */
 import { PicoError } from "../../lib/errors.ts";
+import { DisplacedSenders } from "./displaced-senders.ts";
 import { type KafkaProducer, type KafkaProducers, type KafkaStamp, NO_KAFKA_PRODUCERS, noteKafkaBatch } from "./kafka-producers.ts";
 import { evictionsFor, isFull, producerSlots } from "./producer-slots.ts";
 import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
-import { withKafkaState, withTransactions } from "./tail-state-format.ts";
+import { withDisplacedSenders, withKafkaState, withTransactions } from "./tail-state-format.ts";
 import {
   applyTransactionChange,
   type FinishedTransaction,
@@ -33,6 +34,8 @@ export interface TailChange {
   readonly nextOffset: number;
   readonly timestampMs: number;
   readonly producer: ProducerStamp | null;
+  /** If the producer is a queue's sender: the number of records in the whole append, which ends with this entry. */
+  readonly senderRecordCount?: number | undefined;
   readonly streamSeq: string | null;
   readonly closes: boolean;
   /** The highest create time of the entry's records, if they have their own. */
@@ -54,6 +57,8 @@ export class TailFold {
   /** Copy-on-write: the same map as `#producers` while it is private, null while it may be shared. */
   #ownProducers: Map<string, ProducerState> | null = null;
   #producerSlots: number;
+  /** Null if there are none. */
+  #displaced: DisplacedSenders | null;
   #maxCreateTimeMs: number;
   #kafkaProducers: KafkaProducers;
   /** Copy-on-write, like `#ownProducers`. */
@@ -72,6 +77,7 @@ export class TailFold {
     this.#closedBy = base.closedBy;
     this.#producers = base.producers;
     this.#producerSlots = producerSlots(base.producers.keys());
+    this.#displaced = base.displacedSenders === undefined ? null : new DisplacedSenders(base.displacedSenders);
     this.#maxCreateTimeMs = base.maxCreateTimeMs ?? base.lastTimestampMs;
     this.#kafkaProducers = base.kafkaProducers ?? NO_KAFKA_PRODUCERS;
     this.#transactions = base.transactions;
@@ -131,13 +137,19 @@ export class TailFold {
     return this.#producers.get(producerId);
   }
 
+  /** Returns the state of exactly this epoch of the producer id, even if a higher epoch has displaced it. */
+  sender(stamp: ProducerStamp): ProducerState | undefined {
+    const holder = this.#producers.get(stamp.producerId);
+    return holder?.producerEpoch === stamp.producerEpoch ? holder : this.#displaced?.get(stamp);
+  }
+
   get producers(): ReadonlyMap<string, ProducerState> {
     return this.#producers;
   }
 
-  /** A measure of memory: the slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer. */
+  /** A measure of memory: the slots in use out of `PRODUCERS_MAX`, and one for each Kafka producer and displaced sender. */
   get producerSlots(): number {
-    return this.#producerSlots + this.#kafkaProducers.size;
+    return this.#producerSlots + this.#kafkaProducers.size + (this.#displaced?.size ?? 0);
   }
 
   get isFullOfProducers(): boolean {
@@ -169,7 +181,9 @@ export class TailFold {
       this.#isClosed = true;
       this.#closedBy = change.producer;
     }
-    if (change.producer !== null) this.#applyProducer(change.producer, change.timestampMs);
+    if (change.producer !== null) this.#applyProducer(change.producer, change);
+    this.#displaced?.prune(change.timestampMs);
+    if (this.#displaced?.size === 0) this.#displaced = null;
     if (change.transaction !== undefined) this.#applyTransaction(change.transaction, change);
     if (change.kafkaStamp === undefined) return;
     this.#ownKafkaProducers ??= new Map(this.#kafkaProducers);
@@ -190,7 +204,8 @@ export class TailFold {
       closedBy: this.#closedBy,
       producers: this.#producers,
     };
-    return withTransactions(withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers), this.#transactions, this.#finished);
+    const kafkaState = withKafkaState(state, this.#maxCreateTimeMs, this.#kafkaProducers);
+    return withDisplacedSenders(withTransactions(kafkaState, this.#transactions, this.#finished), this.#displaced?.list());
   }
 
   /**
@@ -211,18 +226,45 @@ export class TailFold {
     noteFinished(this.#ownFinished, transaction.marker, change.timestampMs);
   }
 
-  #applyProducer(stamp: ProducerStamp, timestampMs: number): void {
+  #applyProducer(stamp: ProducerStamp, change: TailChange): void {
+    const { timestampMs } = change;
+    const state = this.#stateAfter(stamp, change);
+    const holder = this.#producers.get(stamp.producerId);
+    if (holder !== undefined && holder.producerEpoch > stamp.producerEpoch && state.positions !== undefined) {
+      this.#displace(stamp.producerId, state, timestampMs);
+      return;
+    }
+    if (holder?.positions !== undefined && holder.producerEpoch < stamp.producerEpoch)
+      this.#displace(stamp.producerId, holder, timestampMs);
     this.#ownProducers ??= new Map(this.#producers);
     this.#producers = this.#ownProducers;
-    if (!this.#ownProducers.has(stamp.producerId)) {
+    if (holder === undefined) {
       // The owner accepted this append, so track the producer even if the owner counted slots differently. Never evict early.
       const evicted = this.#evictionsFor(stamp.producerId, timestampMs) ?? [];
       for (const producerId of evicted) this.#ownProducers.delete(producerId);
       this.#producerSlots += producerSlots([stamp.producerId]) - producerSlots(evicted);
     }
-    const { partitionCount } = stamp;
-    const state = { producerEpoch: stamp.producerEpoch, lastSeq: stamp.seq, lastUsedMs: timestampMs };
-    this.#ownProducers.set(stamp.producerId, partitionCount === undefined ? state : { ...state, partitionCount });
+    this.#ownProducers.set(stamp.producerId, state);
+  }
+
+  #stateAfter(stamp: ProducerStamp, { senderRecordCount: recordCount, nextOffset, timestampMs }: TailChange): ProducerState {
+    const { producerEpoch, seq: lastSeq, partitionCount } = stamp;
+    let state: ProducerState;
+    if (recordCount === undefined) state = { producerEpoch, lastSeq, lastUsedMs: timestampMs };
+    else {
+      const position = { firstOffset: nextOffset - recordCount, recordCount, timestampMs };
+      const known = this.sender(stamp);
+      // After a merge, a retry adds the records that the segment's ancestors lack. Theirs stay where they are.
+      const positions = known?.lastSeq === lastSeq ? [...(known.positions ?? []), position] : [position];
+      const lastUsedMs = Math.max(timestampMs, known?.lastUsedMs ?? 0);
+      state = { producerEpoch, lastSeq, lastUsedMs, positions };
+    }
+    return partitionCount === undefined ? state : { ...state, partitionCount };
+  }
+
+  #displace(producerId: string, state: ProducerState, nowMs: number): void {
+    this.#displaced ??= new DisplacedSenders();
+    this.#displaced.add({ ...state, producerId, lastUsedMs: Math.max(nowMs, state.lastUsedMs) });
   }
 
   #evictionsFor(producerId: string, nowMs: number): Iterable<string> | null {

@@ -1,32 +1,31 @@
 /**
  * The stored form of a tail state, in WAL entries and in data objects:
  *
- *     u8      version: 4 if transactions need it, else 3 if Kafka producers do, else 2 if a producer in a topic needs it, else 1
+ *     u8      version, the lowest that can hold the state: 1; 2 for producers in a topic, 3 for Kafka producers, 4 for transactions,
+ *             5 for the senders of queues
  *     varint  change number
  *     varint  next offset
  *     varint  timestamp of the last record, ms since 1970
  *     u8      flags: 1 = closed, 2 = has a Stream-Seq, 4 = a producer append closed it
  *     text    Stream-Seq, if flag 2             (text: varint length in bytes, UTF-8)
  *     text    producer id, u64 epoch, u64 sequence of the closing append, if flag 4
- *     varint  count of producers; each:
- *             text producer id, u64 epoch, u64 last sequence, varint last used, ms since 1970
- *             and from version 2: varint partition count, or 0;
- *             varint count of written ranges + 1, or 0 for the whole range; each: varint lo, varint hi
+ *     varint  count of producers; each: text producer id, its state (`producer-format.ts`)
  *     from version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
- *     in version 4: the transaction state; the finished transactions (`transaction-format.ts`)
+ *     from version 4: the transaction state; the finished transactions (`transaction-format.ts`)
+ *     in version 5: varint count of displaced senders; each like a producer
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
 
-import type { HashRange } from "../../domain/key-hash.ts";
 import type { ByteReader, ByteWriter } from "../../lib/bytes.ts";
 import { PicoError } from "../../lib/errors.ts";
 import { decodeKafkaProducers, encodeKafkaProducers, NO_KAFKA_PRODUCERS } from "./kafka-producers.ts";
-import type { ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
+import { decodeProducerState, encodeProducerState, hasRouting } from "./producer-format.ts";
+import type { DisplacedSender, ProducerStamp, ProducerState, TailState } from "./tail-state.ts";
 import { decodeFinished, decodeTransactionState, encodeFinished, encodeTransactionState } from "./transaction-format.ts";
 import { type FinishedTransactions, NO_TRANSACTIONS, type TransactionState, unlessEmpty } from "./transactions.ts";
 
-const TAIL_STATE_VERSION_MAX = 4;
+const TAIL_STATE_VERSION_MAX = 5;
 
 const FLAG_CLOSED = 1;
 const FLAG_STREAM_SEQ = 2;
@@ -61,10 +60,7 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   out.varint(state.producers.size);
   for (const [producerId, producer] of state.producers) {
     out.text(producerId);
-    out.bigU64(producer.producerEpoch);
-    out.bigU64(producer.lastSeq);
-    out.varint(producer.lastUsedMs);
-    if (version >= 2) encodeRouting(out, producer);
+    encodeProducerState(out, producer, version);
   }
   if (version < 3) return;
   out.varint(state.maxCreateTimeMs ?? state.lastTimestampMs);
@@ -72,32 +68,25 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   if (version < 4) return;
   encodeTransactionState(out, state.transactions ?? NO_TRANSACTIONS);
   encodeFinished(out, state.finishedTransactions ?? new Map());
-}
-
-function lowestVersionOf({ producers, maxCreateTimeMs, kafkaProducers, transactions, finishedTransactions }: TailState): number {
-  if (transactions !== undefined || finishedTransactions !== undefined) return 4;
-  if (maxCreateTimeMs !== undefined || kafkaProducers !== undefined) return 3;
-  for (const { partitionCount, writtenRanges } of producers.values()) {
-    if (partitionCount !== undefined || writtenRanges !== undefined) return 2;
-  }
-  return 1;
-}
-
-function encodeRouting(out: ByteWriter, { partitionCount = 0, writtenRanges }: ProducerState): void {
-  out.varint(partitionCount);
-  out.varint(writtenRanges === undefined ? 0 : writtenRanges.length + 1);
-  for (const { lo, hi } of writtenRanges ?? []) {
-    out.varint(lo);
-    out.varint(hi);
+  if (version < 5) return;
+  const { displacedSenders = [] } = state;
+  out.varint(displacedSenders.length);
+  for (const sender of displacedSenders) {
+    out.text(sender.producerId);
+    encodeProducerState(out, sender, version);
   }
 }
 
-function decodeRouting(reader: ByteReader): Pick<ProducerState, "partitionCount" | "writtenRanges"> {
-  const partitionCount = reader.varint();
-  const rangeCount = reader.varint() - 1;
-  const writtenRanges: HashRange[] = [];
-  while (writtenRanges.length < rangeCount) writtenRanges.push({ lo: reader.varint(), hi: reader.varint() });
-  return { ...(partitionCount === 0 ? {} : { partitionCount }), ...(rangeCount < 0 ? {} : { writtenRanges }) };
+function lowestVersionOf(state: TailState): number {
+  if (state.displacedSenders !== undefined) return 5;
+  let isAnyRouted = false;
+  for (const producer of state.producers.values()) {
+    if (producer.positions !== undefined) return 5;
+    isAnyRouted ||= hasRouting(producer);
+  }
+  if (state.transactions !== undefined || state.finishedTransactions !== undefined) return 4;
+  if (state.maxCreateTimeMs !== undefined || state.kafkaProducers !== undefined) return 3;
+  return isAnyRouted ? 2 : 1;
 }
 
 /** Reads one tail state and advances the reader past it. */
@@ -118,7 +107,14 @@ export function decodeTailState(reader: ByteReader): TailState {
   const state = { changeNumber, nextOffset, lastTimestampMs, streamSeq, isClosed, closedBy, producers: decodeProducers(reader, version) };
   if (version < 3) return state;
   const kafkaState = withKafkaState(state, reader.varint(), decodeKafkaProducers(reader));
-  return version < 4 ? kafkaState : withTransactions(kafkaState, unlessEmpty(decodeTransactionState(reader)), decodeFinished(reader));
+  if (version < 4) return kafkaState;
+  const transactional = withTransactions(kafkaState, unlessEmpty(decodeTransactionState(reader)), decodeFinished(reader));
+  return version < 5 ? transactional : withDisplacedSenders(transactional, decodeDisplacedSenders(reader, version));
+}
+
+/** Like `withKafkaState`. */
+export function withDisplacedSenders(state: TailState, displacedSenders: readonly DisplacedSender[] | undefined): TailState {
+  return displacedSenders === undefined || displacedSenders.length === 0 ? state : { ...state, displacedSenders };
 }
 
 /** Like `withKafkaState`. */
@@ -154,10 +150,16 @@ function decodeProducers(reader: ByteReader, version: number): ReadonlyMap<strin
   const producers = new Map<string, ProducerState>();
   for (let i = 0; i < count; i++) {
     const producerId = reader.text();
-    const state = { producerEpoch: reader.bigU64(), lastSeq: reader.bigU64(), lastUsedMs: reader.varint() };
-    producers.set(producerId, version >= 2 ? { ...state, ...decodeRouting(reader) } : state);
+    producers.set(producerId, decodeProducerState(reader, version));
   }
   if (producers.size !== count)
     throw new PicoError("corrupt", `${reader.what}: a tail state names a producer twice`, { where: reader.what });
   return producers;
+}
+
+function decodeDisplacedSenders(reader: ByteReader, version: number): DisplacedSender[] {
+  const count = reader.varint();
+  const senders: DisplacedSender[] = [];
+  while (senders.length < count) senders.push({ producerId: reader.text(), ...decodeProducerState(reader, version) });
+  return senders;
 }

@@ -17,6 +17,26 @@ export interface ProducerState {
   readonly partitionCount?: number;
   /** In a topic segment that inherited this state: the parts of its range in which that append was written. Absent means all. */
   readonly writtenRanges?: readonly HashRange[];
+  /** Only for a queue's sender: where the records of that append are. There are several only after topic segments have merged. */
+  readonly positions?: readonly AppendPosition[];
+}
+
+/** The records of one append that one stream has stored. */
+export interface AppendPosition {
+  readonly firstOffset: number;
+  readonly recordCount: number;
+  /** Never after the producer's `lastUsedMs`. */
+  readonly timestampMs: number;
+  /** The topic segment that has the records, if this stream has inherited the position. */
+  readonly ancestor?: HashRange & { readonly segmentId: number };
+}
+
+/**
+ * A queue's sender whose producer id belongs to a higher epoch (`displaced-senders.ts`). Being displaced counts as a use for `lastUsedMs`.
+ * Otherwise, a long outage would use up the sender's time to retry.
+ */
+export interface DisplacedSender extends ProducerState {
+  readonly producerId: string;
 }
 
 /** A producer append, as named by its headers. */
@@ -26,6 +46,8 @@ export interface ProducerStamp {
   readonly seq: bigint;
   /** The number of partitions over which the append's records were routed by key. Absent for any other append. */
   readonly partitionCount?: number;
+  /** The producer is a queue's sender (`displaced-senders.ts`). Needs the feature `senderPositions`. */
+  readonly isSender?: true;
 }
 
 export interface TailState {
@@ -42,6 +64,8 @@ export interface TailState {
   readonly closedBy: ProducerStamp | null;
   /** Keyed by producer id. The map is replaced, never mutated. */
   readonly producers: ReadonlyMap<string, ProducerState>;
+  /** Least recently used first. Absent if there are none. */
+  readonly displacedSenders?: readonly DisplacedSender[];
   /** The highest create time of all records so far, and at least 0. Absent if it equals `lastTimestampMs`. */
   readonly maxCreateTimeMs?: number;
   /** Absent if there are none. The map is replaced, never mutated. */

@@ -63,6 +63,7 @@ export interface AppendRun {
 /** The lowest version of a WAL segment that can hold the append. */
 export function segmentVersionOf(append: StreamAppend, tail: TailFold): number {
   const { records } = append;
+  if (append.producer?.isSender === true) return 7;
   if (append.gapEnd !== undefined || append.runs !== undefined) return 6;
   if (append.transaction !== undefined || tail.isTransactional) return 5;
   if (records instanceof PackedRecords && records.batches.some((batch) => batch instanceof WrappedBatch)) return 5;
@@ -118,6 +119,7 @@ export function encodeAppend(out: ByteWriter, streamId: number, tail: TailFold, 
       timestampMs,
       base: index === 0 && needsBase ? tail.state() : null,
       producer: isLast ? append.producer : null,
+      senderRecordCount: isLast && append.producer?.isSender === true ? records.length : undefined,
       streamSeq: isLast ? append.streamSeq : null,
       closes: isLast && append.closes,
       maxCreateTimeMs: createTimes === null ? undefined : Math.max(0, createTimes.maxMs),

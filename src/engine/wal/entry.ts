@@ -12,7 +12,9 @@
  *     varint  next offset, after this entry's records
  *     varint  timestamp, ms since 1970
  *             base, if flag 1: the stream's whole tail state before this entry (`tail-state-format.ts`)
- *             producer, if flag 2: text id, u64 epoch, u64 sequence; then varint partition count, if flag 32
+ *             producer, if flag 2: text id, u64 epoch, u64 sequence; then varint partition count, if flag 32.
+ *               From version 7, a count of 0 marks a queue's sender, and is followed by:
+ *               varint count of the records in the whole append, varint partition count or 0
  *             text Stream-Seq, if flag 4
  *             varint highest create time of the entry's records, or 0 if that is negative, if flag 64
  *             Kafka producer's stamp, if flag 128 (`kafka-producers.ts`)
@@ -47,6 +49,9 @@ const FLAG_TRANSACTION = 32;
 const FLAG_CREATE_TIMES = 64;
 const FLAG_KAFKA_STAMP = 128;
 
+/** Stands in the place of the partition count, because the flags have no bit left. */
+const SENDER_MARK = 0;
+
 const LENGTH_BYTES = 4;
 /** Length and flags. */
 const ENTRY_PREFIX_BYTES = LENGTH_BYTES + 1;
@@ -63,6 +68,8 @@ export interface WalEntryHead {
   /** Tail state before this entry. Null if an earlier entry since the same upload cut carries one. */
   readonly base: TailState | null;
   readonly producer: ProducerStamp | null;
+  /** See `TailChange`. */
+  readonly senderRecordCount?: number | undefined;
   readonly streamSeq: string | null;
   readonly closes: boolean;
   /** The highest create time of the entry's records and at least 0, if they have their own. */
@@ -93,7 +100,7 @@ export type EntryRecords = readonly NewRecord[] | PackedBatch | Uint8Array | Rec
  * begins in `out`, or -1 without records.
  */
 export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: EntryRecords, earlierMaxMs = 0): number {
-  const { base, producer, streamSeq, maxCreateTimeMs, kafkaStamp, transaction, nextOffset, timestampMs } = head;
+  const { base, producer, senderRecordCount, streamSeq, maxCreateTimeMs, kafkaStamp, transaction, nextOffset, timestampMs } = head;
   assert(transaction === undefined || producer === null, "only Kafka's producers have transactions");
   const start = out.length;
   out.u32(0);
@@ -103,7 +110,7 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
       (streamSeq !== null ? FLAG_STREAM_SEQ : 0) |
       (head.closes ? FLAG_CLOSES : 0) |
       (records !== null ? FLAG_RECORDS : 0) |
-      (producer?.partitionCount !== undefined ? FLAG_PARTITION_COUNT : 0) |
+      (producer?.partitionCount !== undefined || senderRecordCount !== undefined ? FLAG_PARTITION_COUNT : 0) |
       (maxCreateTimeMs !== undefined ? FLAG_CREATE_TIMES : 0) |
       (kafkaStamp !== undefined ? FLAG_KAFKA_STAMP : 0) |
       (transaction !== undefined ? FLAG_TRANSACTION : 0),
@@ -117,7 +124,11 @@ export function encodeWalEntry(out: ByteWriter, head: WalEntryHead, records: Ent
     encodeTailState(out, base);
   }
   if (producer !== null) encodeProducerStamp(out, producer);
-  if (producer?.partitionCount !== undefined) out.varint(producer.partitionCount);
+  if (senderRecordCount !== undefined) {
+    out.varint(SENDER_MARK);
+    out.varint(senderRecordCount);
+    out.varint(producer?.partitionCount ?? 0);
+  } else if (producer?.partitionCount !== undefined) out.varint(producer.partitionCount);
   if (streamSeq !== null) out.text(streamSeq);
   if (maxCreateTimeMs !== undefined) out.varint(maxCreateTimeMs);
   if (kafkaStamp !== undefined) encodeKafkaStamp(out, kafkaStamp);
@@ -176,8 +187,10 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
   const timestampMs = reader.varint();
   const base = (flags & FLAG_BASE) !== 0 ? decodeTailState(reader) : null;
   const stamp = (flags & FLAG_PRODUCER) !== 0 ? decodeProducerStamp(reader) : null;
-  const isRouted = (flags & FLAG_PARTITION_COUNT) !== 0;
-  const producer = isRouted && stamp !== null ? { ...stamp, partitionCount: reader.varint() } : stamp;
+  const countOrMark = stamp !== null && (flags & FLAG_PARTITION_COUNT) !== 0 ? reader.varint() : null;
+  const senderRecordCount = countOrMark === SENDER_MARK ? reader.varint() : undefined;
+  const partitionCount = countOrMark === SENDER_MARK ? reader.varint() : (countOrMark ?? 0);
+  const producer = stamp !== null && partitionCount > 0 ? { ...stamp, partitionCount } : stamp;
   const streamSeq = (flags & FLAG_STREAM_SEQ) !== 0 ? reader.text() : null;
   const maxCreateTimeMs = (flags & FLAG_CREATE_TIMES) !== 0 ? reader.varint() : undefined;
   const kafkaStamp = (flags & FLAG_KAFKA_STAMP) !== 0 ? decodeKafkaStamp(reader) : undefined;
@@ -192,6 +205,7 @@ export function decodeWalEntry(body: Uint8Array, start: number, what: string): W
     timestampMs,
     base,
     producer,
+    senderRecordCount,
     streamSeq,
     closes: (flags & FLAG_CLOSES) !== 0,
     maxCreateTimeMs,

@@ -6,7 +6,7 @@
  *     0     8  checksum64 of the rest: bytes [8, end)
  *     8     4  magic "PICW"
  *    12     2  version: 1; 2 allows partition counts (`entry.ts`), 3 payload references, 4 create times and Kafka producers,
- *                5 wrapped batches and transactions, 6 gaps
+ *                5 wrapped batches and transactions, 6 gaps, 7 the senders of queues
  *    14     1  kind: 1 segment, 2 tombstone
  *    15     1  reserved, 0
  *    16     4  node id, signed
@@ -38,7 +38,7 @@ const TOMBSTONE_BODY_BYTES = 12;
 export const TOMBSTONE_BYTES = SEGMENT_HEADER_BYTES + TOMBSTONE_BODY_BYTES;
 
 const MAGIC = 0x50494357;
-const VERSION_MAX = 6;
+const VERSION_MAX = 7;
 const KIND_AT = 14;
 const KIND_SEGMENT = 1;
 const KIND_TOMBSTONE = 2;

@@ -80,6 +80,7 @@ const FEATURES = {
   retryTags: { version: 13, label: "a retry with a tag" },
   letterListEnds: { version: 13, label: "a list of dead letters that leaves out the later ones" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
+  senderPositions: { version: 13, label: "remembering where the jobs of a send are stored" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },
   rehearsal: { version: 13, label: "a rehearsal of a restore" },
   formerColumns: { version: 13, label: "keeping the values of a column whose type or field changes" },

@@ -6,7 +6,7 @@
 import { decodeClaimCheck, pathOfClaimCheck } from "../../domain/claim-check.ts";
 import { sameRegistration } from "../../domain/identity/registration.ts";
 import type { NewRecord, StoredRecord } from "../../engine/records/record.ts";
-import type { ProducerStamp, ProducerState } from "../../engine/records/tail-state.ts";
+import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import { assert } from "../../lib/assert.ts";
 import { OCTET_STREAM } from "../../lib/encoding/mime.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
@@ -55,7 +55,7 @@ export interface TailOptions {
 
 export interface ClusterStreamsDeps extends OwnerCallsDeps {
   readonly metadata: Metadata;
-  readonly streams: Pick<StreamService, "create" | "append" | "head" | "trimWithoutPause"> & Pick<Streams, "inspect">;
+  readonly streams: Pick<StreamService, "create" | "append" | "head" | "trimWithoutPause"> & Pick<Streams, "inspect" | "findAppend">;
   readonly topics: Pick<TopicService, "append" | "delete" | "changeStream"> & { readonly dispatcher: Pick<Dispatcher, "send"> };
   readonly payloads: Pick<PayloadService, "locate" | "reserve" | "upload" | "check">;
 }
@@ -105,18 +105,15 @@ export class ClusterStreams {
   readonly #timeAtOwner: OwnerCall<SentStamp, number | null>;
 
   constructor(private readonly deps: ClusterStreamsDeps) {
-    const producerOf = async ({ name, streamId }: StreamEntry, producerId: string): Promise<ProducerState | undefined> => {
+    this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async ({ name, streamId }, id: string) => {
       await deps.streams.head(name);
       const session = deps.streams.inspect(streamId);
       if (session === null) throw unavailable(`${name} is moving to another node`);
-      return session.producers.get(producerId);
-    };
-    this.#epochAtOwner = defineOwnerCall(deps, "producer epoch", async (entry, id: string) =>
-      Number((await producerOf(entry, id))?.producerEpoch ?? 0),
-    );
+      return Number(session.producers.get(id)?.producerEpoch ?? 0);
+    });
     this.#timeAtOwner = defineOwnerCall(deps, "producer time", async (entry, { id, epoch, seq }: SentStamp) => {
-      const known = await producerOf(entry, id);
-      return known?.producerEpoch === BigInt(epoch) && known.lastSeq === BigInt(seq) ? known.lastUsedMs : null;
+      const known = await deps.streams.findAppend(entry.name, { producerId: id, producerEpoch: BigInt(epoch), seq: BigInt(seq) });
+      return known?.positions?.at(-1)?.timestampMs ?? known?.lastUsedMs ?? null;
     });
     const appendAtOwner = defineOwnerCall(deps, "queue append", (entry, append: Append) => this.#appendHere(entry, append));
     this.#appendAtOwner = withHold(deps.holds, appendAtOwner);

@@ -92,6 +92,8 @@ export interface BusiestKey {
 }
 
 export interface QueueDescription extends QueueInfo, QueueCounts {
+  /** Of the source, if it has several. */
+  readonly partitions?: number;
   /** The key with the most waiting messages. It is separate from the text in `stalled`, because not every token may see keys. */
   readonly busiestKey?: BusiestKey | null;
 }
@@ -338,6 +340,8 @@ export interface QueueService {
   messageHeaders(delayMs: number | null, messageId: Uint8Array | null): RecordHeader[];
   /** Rejects with `not_found` unless the queue exists and has this source. If it does, only the view is read. */
   requireSource(queue: string, source: string): Promise<void>;
+  /** Returns whether a stamp may have `isSender`. If not, it enables that in the background, since an append never waits for the database. */
+  tryEnableSenderPositions(): boolean;
   /** Appends to the queue's source, wherever that is. */
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */

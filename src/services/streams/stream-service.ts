@@ -15,7 +15,7 @@ import type { PageSlice } from "../../engine/read/page-builder.ts";
 import type { PageBounds } from "../../engine/read/stream-reader.ts";
 import type { KafkaStamp } from "../../engine/records/kafka-producers.ts";
 import type { NewRecords } from "../../engine/records/packed-records.ts";
-import type { ProducerStamp } from "../../engine/records/tail-state.ts";
+import type { AppendPosition, ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../engine/search/create-time-search.ts";
 import type { AppendRun } from "../../engine/wal/append-entries.ts";
 import type { MaybePromise } from "../../lib/async/maybe-promise.ts";
@@ -194,6 +194,8 @@ export interface AppendResult {
   readonly isClosed: boolean;
   /** Last accepted sequence of the producer in the request's epoch; null without a producer. */
   readonly producerSeq: bigint | null;
+  /** Where all attempts at a queue sender's request have stored its records. Given for a duplicate, and for an append by key. */
+  readonly positions?: readonly AppendPosition[] | undefined;
 }
 
 export interface ReadRequest {

@@ -61,6 +61,11 @@ export interface TopicAppendRequest {
   readonly isGapless?: boolean;
   /** The number of partitions to route over. Null means all. */
   readonly partitionCount: number | null;
+  /**
+   * Rejects the append with `match_failed` if the topic has another number of partitions, unless it repeats an append that was routed over
+   * this number. Ignored with `partitionCount`, and by an elastic topic.
+   */
+  readonly expectedPartitions?: number | undefined;
   /** See `AppendRequest`. */
   readonly mimeType: string | null;
   readonly payloads?: PayloadTerms | undefined;
@@ -75,6 +80,8 @@ export interface TopicAppendRequest {
 export interface StoredPart extends HashRange {
   readonly segmentId: number;
   readonly result: AppendResult;
+  /** Only for a queue's sender: which of the request's records these are. `result` then has their offsets even for a duplicate. */
+  readonly indexes?: readonly number[];
 }
 
 export type TopicAppendResult =

@@ -171,6 +171,7 @@ const statusFields = {
     "if there are few",
   ),
   nodeId: t.Integer({ description: "The node that coordinates the queue" }),
+  partitions: t.Optional(Count("The partitions of the source, if it has several")),
   refPrefix: Text("A job's reference is this, its segment or 0, its sequence and its timestamp, joined by hyphens"),
   createdAtMs: Timestamp("When the queue was created"),
   updatedAtMs: Timestamp("When its settings last changed"),

@@ -144,6 +144,24 @@ function newerObject(bytes: Uint8Array): Uint8Array {
   return copy;
 }
 
+const SENDER = { producerEpoch: 2n ** 50n, lastSeq: 3n, lastUsedMs: GOLDEN_TIMESTAMP_MS };
+const POSITION = { firstOffset: 200, recordCount: 2, timestampMs: GOLDEN_TIMESTAMP_MS };
+const INHERITED_POSITION = { firstOffset: 7, recordCount: 1, timestampMs: GOLDEN_TIMESTAMP_MS - 5, ancestor: { segmentId: 0, lo: 0, hi: 9 } };
+const SENDERS_TAIL: TailState = {
+  ...OPEN_TAIL,
+  producers: new Map([
+    ["ordinary", { ...SENDER, lastSeq: 2n ** 64n - 1n }],
+    ["queue-sender-1", { ...SENDER, partitionCount: 4, positions: [POSITION] }],
+    ["queue-sender-2", { ...SENDER, writtenRanges: [{ lo: 0, hi: 9 }], positions: [INHERITED_POSITION] }],
+  ]),
+  displacedSenders: [{ ...SENDER, producerId: "queue-sender-1", producerEpoch: 5n, positions: [INHERITED_POSITION, POSITION] }],
+};
+const SENDER_STAMP = { producerId: "queue-sender-1", producerEpoch: 6n, seq: 0n };
+export const GOLDEN_SENDER_HEADS: readonly WalEntryHead[] = [
+  { ...KAFKA_HEAD, changeNumber: 42, nextOffset: 303, base: SENDERS_TAIL, producer: SENDER_STAMP, senderRecordCount: 3 },
+  { ...KAFKA_HEAD, changeNumber: 43, nextOffset: 306, base: null, producer: { ...SENDER_STAMP, partitionCount: 4 }, senderRecordCount: 3 },
+];
+
 export function goldenFiles(): Record<string, Uint8Array> {
   const tail = written((out) => encodeTailState(out, GOLDEN_TAIL));
   const entries = written((out) => {
@@ -166,6 +184,9 @@ export function goldenFiles(): Record<string, Uint8Array> {
     "record-batch-cut-in-header": plain.slice(0, 28),
     "record-batch-cut-in-body": plain.slice(0, plain.length - 1),
     "record-batch-unknown-flag": plain.with(4, 0x41),
+    "wal-entries-senders": written((out) => {
+      for (const head of GOLDEN_SENDER_HEADS) encodeWalEntry(out, head, GOLDEN_PLAIN);
+    }),
     "tail-state-whole": tail,
     "tail-state-each-part-alone": tailParts,
     "tail-state-cut": tail.slice(0, tail.length - 1),

@@ -73,7 +73,7 @@ describe("a tail state", () => {
     for (let length = 0; length < bytes.length; length++) {
       expect(() => decodeTailState(new ByteReader(bytes.slice(0, length)))).toThrow(expect.objectContaining({ code: "corrupt" }));
     }
-    bytes[0] = 5;
+    bytes[0] = 6;
     expect(() => decodeTailState(new ByteReader(bytes))).toThrow(expect.objectContaining({ code: "incompatible" }));
     expect(() => decodeTailState(new ByteReader(Uint8Array.of(1, 0, 0, 0, 8, 0)))).toThrow(expect.objectContaining({ code: "corrupt" }));
   });

@@ -149,8 +149,9 @@ test("a job's own attempts survive a restart before its first delivery, and do n
   expect(await client.queue("failed").describe()).toMatchObject({ delayed: 1, dead: 0 });
 });
 
-test.each([[{}], [{ "pico-partitions": "5" }]])("a send learns its references although a response is lost, with %j", async (headers) => {
+test.each([[{}], [{ "pico-partitions": "5" }]])("beside an older node, a retried send finds its references, with %j", async (headers) => {
   await using cluster = new PayloadCluster();
+  await cluster.start(2, 12);
   const { queue, http, network } = await start(cluster);
   await http.node.create("/jobs", headers);
   await queue.create();
@@ -165,8 +166,9 @@ test.each([[{}], [{ "pico-partitions": "5" }]])("a send learns its references al
   expect(network.locates).toBeLessThan(3);
 });
 
-test("a job that is trimmed before its sender learns its reference says so, and a send with the same id gets its result", async () => {
+test("beside an older node, a job that is trimmed before its sender learns its reference says so, and its id gets its result", async () => {
   await using cluster = new PayloadCluster();
+  await cluster.start(2, 12);
   const { queue, client, network } = await create(cluster);
   const send = () => queue.send("a", { id: "a", output: true });
   network.losesNext = /\/jobs\?/;

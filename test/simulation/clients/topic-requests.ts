@@ -72,6 +72,7 @@ export class TopicRequests {
     const result = response.value;
     if (result.kind === "elsewhere") return this.#appendByKey(batch, { ...subject, address: result.address }, false, timeoutMs);
     if (result.parts.length > 1) this.deps.world.trace.count("topic append to several segments");
+    if (producer?.isSender) this.deps.model.sawSenderParts(batch, this.deps.model.history.topic(result.topic.topicId), result.parts);
     return { kind: "value", value: result.topic.topicId };
   }
 

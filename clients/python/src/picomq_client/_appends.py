@@ -47,6 +47,22 @@ class Stamp:
 
 
 @dataclass(frozen=True)
+class Position:
+    """Where one record is stored."""
+
+    segment: int
+    seq: int
+    timestamp_ms: int
+
+
+@dataclass
+class KnownPartitions:
+    """How many partitions a queue's source had when the server last said so. A plain stream has one, and an elastic topic ignores it."""
+
+    count: int
+
+
+@dataclass(frozen=True)
 class Appended:
     """Where a batch went. `first_seq` is None if the response does not say: after a retry, or if the batch went to several segments."""
 
@@ -54,6 +70,8 @@ class Appended:
     segment: int
     first_seq: int | None
     timestamp_ms: int | None
+    #: The position of each record of a batch that went to several segments. The server lists them only for the jobs of a queue.
+    positions: Sequence[Position] | None = None
 
 
 class _Stamps:
@@ -99,11 +117,14 @@ class Appender:
         *,
         headers: Mapping[str, str] | None = None,
         may_duplicate: bool = False,
+        partitions: KnownPartitions | None = None,
     ) -> T:
         """Returns what `read` makes of the append, once that is durable. Until then, the append stays the last one of its stamp.
 
         If a response is lost, and the stamp is rejected in the retry, it is unknown whether the records are stored. With `may_duplicate`
         they are then sent under a new stamp, and otherwise the call fails.
+
+        With `partitions`, every attempt goes to the same partitions. `path` must then have a query.
         """
         stamps = self._stamps.get()
         stamp = stamps.take(path)
@@ -112,7 +133,10 @@ class Appender:
         may_be_stored = False
         while True:
             try:
-                appended = self._append_with(stamp, path, body, headers or {})
+                if partitions is None:
+                    appended = self._append_with(stamp, path, body, headers or {})
+                else:
+                    appended = self._append_over(partitions, stamp, path, body, headers or {})
                 break
             except PicoError as error:
                 may_be_stored = may_be_stored or error.outcome_unknown
@@ -126,6 +150,32 @@ class Appender:
         stamps.put(path, replace(stamp, seq=stamp.seq + 1))
         return result
 
+    def _append_over(self, partitions: KnownPartitions, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
+        """States the number of partitions, because one that is added after the first attempt would store a retry's records again.
+
+        If the number is outdated, the server stores nothing and reports the current one. A new batch then takes that number, and a batch
+        that may already be stored insists on the old one.
+        """
+        count = partitions.count
+        while True:
+            try:
+                return self._append_with(stamp, f"{path}&expectedPartitions={count}", body, headers)
+            except PicoError as error:
+                reported = error.response_headers.get("pico-partitions", "")
+                if error.code != "match_failed" or not reported.isdecimal() or int(reported) == count:
+                    raise
+                current = int(reported)
+                partitions.count = current
+                # A topic with fewer partitions has been created again, so it has none of the batch.
+                if error.outcome_unknown and current > count:
+                    break
+                count = current
+        try:
+            return self._append_with(stamp, path, body, {**headers, "pico-partitions": str(count)})
+        except PicoError as error:
+            error.outcome_unknown = True
+            raise
+
     def _append_with(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}
         request = Request("POST", path, body, {**headers, **stamp_headers, "content-type": BATCH_TYPE})
@@ -135,11 +185,23 @@ class Appender:
 def _read_appended(stamp: Stamp, response: Response) -> Appended:
     has_several_parts = len(response.body) > 0 and "pico-topic-version" in response.headers
     if has_several_parts:
-        return Appended(stamp, 0, None, None)
+        return Appended(stamp, 0, None, None, _read_positions(response))
     if "pico-next-seq" not in response.headers:
         raise response.malformed("is not that of an append")
     segment = response.number("pico-segment") or response.number("pico-partition") or 0
     return Appended(stamp, segment, response.number("pico-start-seq"), response.number("pico-timestamp"))
+
+
+def _read_positions(response: Response) -> list[Position] | None:
+    parts = response.json()
+    if not isinstance(parts, list) or not all(isinstance(part, dict) and "indexes" in part for part in parts):
+        return None
+    by_index = {
+        index: Position(part["segment"], seq, part["timestamp"])
+        for part in parts
+        for seq, index in enumerate(part["indexes"], part["start_seq"])
+    }
+    return [by_index[index] for index in sorted(by_index)]
 
 
 def _is_stamp_rejected(error: PicoError) -> bool:

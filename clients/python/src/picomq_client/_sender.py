@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
-from ._appends import Appended, Appender
+from ._appends import Appended, Appender, KnownPartitions
 from ._errors import PicoError
 from ._http.messages import JSON_HEADERS, Request
 from ._http.transport import Transport
@@ -23,6 +23,7 @@ class _Source:
     #: It names the queue too, so the server rejects an append if the queue no longer has this source.
     path: str
     ref_prefix: str
+    partitions: KnownPartitions
 
 
 class Sender:
@@ -57,24 +58,27 @@ class Sender:
 
     def _append(self, queue: str, source: _Source, batch: Sequence[bytes]) -> list[str]:
         def find_refs(appended: Appended) -> list[str]:
+            if appended.positions is not None:
+                return [f"{source.ref_prefix}-{each.segment}-{each.seq}-{each.timestamp_ms}" for each in appended.positions]
             if appended.first_seq is None:
                 return self._locate(queue, source, appended, batch)
             seqs = range(appended.first_seq, appended.first_seq + len(batch))
             return [f"{source.ref_prefix}-{appended.segment}-{seq}-{appended.timestamp_ms}" for seq in seqs]
 
         # A handler must be able to run twice anyway, so a queue prefers a rare duplicate to a failed send.
-        return self._appender.append(source.path, batch, find_refs, may_duplicate=True)
+        return self._appender.append(source.path, batch, find_refs, may_duplicate=True, partitions=source.partitions)
 
     def _look_up_source(self, queue: str) -> _Source:
         status = self._transport.call(Request("GET", queue_path(queue)), lambda response: response.document("source", "refPrefix"))
-        source = _Source(stream_path(status["source"]) + query({"queue": queue}), status["refPrefix"])
+        path = stream_path(status["source"]) + query({"queue": queue})
+        source = _Source(path, status["refPrefix"], KnownPartitions(status.get("partitions", 1)))
         if len(self._sources) >= QUEUES_MAX:
             self._sources.clear()
         self._sources[queue] = source
         return source
 
     def _locate(self, queue: str, source: _Source, appended: Appended, batch: Sequence[bytes]) -> list[str]:
-        """The server can find only the last append of a stamp."""
+        """Asks a server up to 0.6.0, whose responses may lack the positions. It can find only the last append of a stamp."""
         body = encode_json({**asdict(appended.stamp), "digests": [murmur2(record) for record in batch]})
         request = Request("POST", f"{queue_path(queue)}/locate", body, JSON_HEADERS)
         try:

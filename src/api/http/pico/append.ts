@@ -5,10 +5,10 @@ import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import { invalidBody } from "../../../lib/errors.ts";
 import { freeBuffer } from "../../../lib/memory.ts";
 import type { SentRecord } from "../../../services/payloads/payload-service.ts";
+import { resultAt } from "../../../services/streams/sessions/sender-rule.ts";
 import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
-import { U64_MAX } from "../../../wire/integers.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
 import { readSelector } from "../../../wire/topic-headers.ts";
 import { auditRequest } from "../access/audit.ts";
@@ -17,11 +17,12 @@ import { appendAndFree, appendInOrder, type UndecodedAppend } from "../pipeline/
 import { checkTickets, hasTickets } from "../pipeline/payload-records.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { queryOf } from "../server/exchange.ts";
-import { readProducer, readU64 } from "../server/header-values.ts";
+import { readU64 } from "../server/header-values.ts";
 import { preconditionOf } from "../server/preconditions.ts";
 import { NO_STORE } from "../server/response.ts";
 import type { PicoContext } from "./context.ts";
 import { readImpliedCreate } from "./create.ts";
+import { readStamp } from "./queue-source.ts";
 import { picoAck, picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { packPicoBody, type SentRecords } from "./sent-records.ts";
@@ -38,7 +39,7 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   checkFields(picoAppendHeaders, headers);
   rejectUnsupportedHeaders(headers);
   rejectRetentionHeaders(headers);
-  const request = readAppendRequest(headers, name);
+  const request = readAppendRequest(headers, name, readStamp(context, exchange));
   const attempt = (next: UndecodedAppend) => {
     const records = packPicoBody(context, exchange, body);
     return records instanceof Promise
@@ -51,7 +52,8 @@ function append(context: PicoContext, exchange: Exchange, name: string, body: Ui
   // Do not capture the records in this callback: decoded, they can take 100 times the memory of the body.
   return appended.then((result) => {
     freeBuffer(body);
-    return appendResponse(exchange, request.producer, result);
+    const original = result.positions?.[0];
+    return appendResponse(exchange, request.producer, original === undefined ? result : resultAt(original, result));
   });
 }
 
@@ -73,11 +75,11 @@ async function submitWithPayloads(
   return context.service.append({ ...request, ...(await checkTickets(context, exchange, records)) });
 }
 
-function readAppendRequest(headers: HeaderRecord, name: string): UndecodedAppend {
+function readAppendRequest(headers: HeaderRecord, name: string, producer: AppendRequest["producer"]): UndecodedAppend {
   return {
     name,
     close: isFlagSet(headers[PICO_HEADERS.closed]),
-    producer: readProducer(headers, PICO_HEADERS, U64_MAX),
+    producer,
     precondition: preconditionOf(headers),
     matchTail: readU64("header", PICO_HEADERS.matchSeq, headers[PICO_HEADERS.matchSeq]),
     streamSeq: null,

@@ -1,7 +1,18 @@
-/** The parameter with which an append names the queue that it is meant for. Senders remember a source, which the queue may have lost. */
-import { QUEUE_PARAMETER } from "../../../wire/jobs.ts";
+/** What a queue's sender adds to an append. It names the queue, because it remembers a source, which the queue may have lost. */
+import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
+import { PICO_HEADERS } from "../../../wire/header-names.ts";
+import { U64_MAX } from "../../../wire/integers.ts";
+import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER } from "../../../wire/jobs.ts";
+import { parsePartitionCount } from "../../../wire/topic-headers.ts";
+import type { ProtocolContext } from "../pipeline/context.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
+import { readProducer } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
+
+/** The producer ids that the clients and `pico queue send` pick at random. Released senders can be recognized only by these. */
+const SHARED_PRODUCER_ID = /^(?:queue-sender-\d{1,4}|pico-append-\d{1,4}-keyed)$/;
+/** Saves each send a second parse of its query. */
+const NAMES_QUEUE = new RegExp(`(?:^|&)${QUEUE_PARAMETER}=`);
 
 /** Returns null if the request names no queue. Otherwise rejects with `not_found` unless `name` is that queue's source. */
 export function checkQueueSource({ queues }: PicoContext, exchange: Exchange, name: string): Promise<void> | null {
@@ -9,4 +20,18 @@ export function checkQueueSource({ queues }: PicoContext, exchange: Exchange, na
   if (queue === undefined) return null;
   const { grant } = exchange;
   return queues.authorizedBy(grant).requireSource(grant?.resolve(queue) ?? queue, name);
+}
+
+/** Reads the producer headers. The stamp is marked as a sender's if the append names a queue and has one of the shared ids. */
+export function readStamp({ queues }: ProtocolContext, { headers, rawQuery }: Exchange): ProducerStamp | null {
+  const stamp = readProducer(headers, PICO_HEADERS, U64_MAX);
+  if (stamp === null || rawQuery === "") return stamp;
+  const { producerId, producerEpoch, seq } = stamp;
+  const isSender = NAMES_QUEUE.test(rawQuery) && SHARED_PRODUCER_ID.test(producerId) && queues.tryEnableSenderPositions();
+  return isSender ? { producerId, producerEpoch, seq, isSender } : stamp;
+}
+
+export function readExpectedPartitions(exchange: Exchange): number | undefined {
+  const text = queryOf(exchange).get(EXPECTED_PARTITIONS_PARAMETER);
+  return text === undefined ? undefined : parsePartitionCount("parameter", EXPECTED_PARTITIONS_PARAMETER, text);
 }

@@ -6,14 +6,13 @@ import type { TopicEntry } from "../../../metadata/state/topic-entries.ts";
 import type { StoredPart } from "../../../services/topics/topic-service.ts";
 import { isFlagSet } from "../../../wire/field-schemas.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_HEADERS, PICO_JSON_BATCH_TYPE } from "../../../wire/header-names.ts";
-import { U64_MAX } from "../../../wire/integers.ts";
 import { checkFields } from "../../../wire/schema-check.ts";
 import { checkTickets, hasTickets } from "../pipeline/payload-records.ts";
 import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
-import { readProducer } from "../server/header-values.ts";
 import { writeToTopic } from "../topics/append.ts";
 import { needsSegment } from "../topics/routing.ts";
+import { readExpectedPartitions, readStamp } from "./queue-source.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { decodePicoBody } from "./sent-records.ts";
@@ -26,7 +25,8 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
   const { headers } = exchange;
   const body = await bodies.read(exchange);
   checkHeaders(headers, topic);
-  const producer = readProducer(headers, PICO_HEADERS, U64_MAX);
+  const producer = readStamp(protocol.context, exchange);
+  const expectedPartitions = readExpectedPartitions(exchange);
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
   const records = await decodePicoBody(protocol.context, exchange, body);
   if (records.length === 0 && !close) {
@@ -39,7 +39,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
     });
   }
   const checked = hasTickets(records) ? await checkTickets(protocol.context, exchange, records) : { records };
-  const written = await writeToTopic(protocol, exchange, topic, { ...checked, producer, mimeType: null, close });
+  const written = await writeToTopic(protocol, exchange, topic, { ...checked, producer, expectedPartitions, mimeType: null, close });
   if (written instanceof Response) return written;
   const { parts, head } = written;
   if (parts.length > 1) {
@@ -70,8 +70,8 @@ function checkHeaders(headers: HeaderRecord, topic: TopicEntry): void {
   });
 }
 
-/** `JSON.stringify` omits the undefined range of a partition. */
-function describePart({ segmentId, lo, hi, result }: StoredPart, { scaling }: TopicEntry): object {
+/** `JSON.stringify` omits the undefined range of a partition, and the indexes unless the producer is a queue's sender. */
+function describePart({ segmentId, lo, hi, result, indexes }: StoredPart, { scaling }: TopicEntry): object {
   return {
     segment: segmentId,
     start_seq: result.startOffset,
@@ -79,5 +79,6 @@ function describePart({ segmentId, lo, hi, result }: StoredPart, { scaling }: To
     timestamp: result.timestampMs,
     lo: scaling === null ? undefined : lo,
     hi: scaling === null ? undefined : hi,
+    indexes,
   };
 }

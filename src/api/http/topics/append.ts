@@ -9,7 +9,8 @@ import type { Exchange, ResponseHeaders } from "../server/exchange.ts";
 import { NO_STORE } from "../server/response.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
 
-export interface TopicWrite extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads"> {
+export interface TopicWrite
+  extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions"> {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
 }
@@ -28,7 +29,7 @@ export async function writeToTopic(
   write: TopicWrite,
 ): Promise<WrittenParts | Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close, payloads, isGapless = false } = write;
+  const { records, producer, mimeType, close, payloads, expectedPartitions, isGapless = false } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
@@ -43,6 +44,7 @@ export async function writeToTopic(
           producer,
           isGapless,
           partitionCount,
+          expectedPartitions,
           mimeType,
           payloads,
           listener,

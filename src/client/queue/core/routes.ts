@@ -61,6 +61,8 @@ export interface QueueStatus extends QueueSettings {
   readonly nodeId: number;
   /** What the references of its jobs begin with. */
   readonly refPrefix?: string;
+  /** The number of partitions of its source, if that has several. */
+  readonly partitions?: number;
 }
 
 /**

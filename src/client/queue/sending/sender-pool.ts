@@ -44,7 +44,7 @@ export class SenderPool implements MessageSender {
   }
 
   /**
-   * A sender whose id is taken stores its batch twice if it has to retry. An odd step visits every id before it repeats one, so these
+   * A sender whose id is taken needs an extra request to find another. An odd step visits every id before it repeats one, so these
    * senders take none from each other. It is random, so that two copies of a Worker that meet at one id do not meet at the next too.
    */
   #nextProducerNumber(): number {

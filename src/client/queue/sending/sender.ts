@@ -2,9 +2,9 @@
  * Appends a queue's messages to its source, which may be a stream or a topic.
  *
  * - One request is in flight at a time, and the messages that arrive meanwhile share the next, in call order.
- * - Each request has a producer's stamp, so a retry after a lost response stores nothing twice. If the server can no longer recognize
- *   the retry, because another sender took the id or the topic grew, the batch is sent under a new stamp: a queue prefers a duplicate
- *   to a loss.
+ * - Each request has a producer's *stamp*: an id, an epoch and a sequence number. A retry with the same stamp stores nothing twice, and
+ *   gets the first attempt's offsets. If the server rejects the stamp, the batch is sent under a new one. That can repeat it only if the
+ *   server has forgotten the stamp, and a queue prefers a duplicate to a loss.
  * - Each request names the queue, so that the server rejects it if the queue has lost that source. The sender then looks it up again.
  * - Unlike a `Producer`, it survives a failure. Messages are independent, so one that is rejected fails only its own call.
  * - An aborted message is left out of every later request, unless its batch may be stored and so must be resent unchanged. A batch is
@@ -28,8 +28,9 @@ import type { ProducerStamp } from "../../core/stream-handle.ts";
 import type { Transport } from "../../http/transport.ts";
 import { epochAbove, generateEpoch, mayHaveWritten } from "../../producer/epochs.ts";
 import { ProducerQueue, type Waiter } from "../../producer/queue.ts";
-import { acksOf, appendHeaders, readTopicAppend, type TopicAppendResult } from "../../topic/append.ts";
-import { FAILOVER_RETRY, type QueueRoutes, type QueueStatus, sourcePathOf } from "../core/routes.ts";
+import { acksOf, readListedAcks, readTopicAppend, type TopicAck, type TopicAppendResult } from "../../topic/append.ts";
+import { FAILOVER_RETRY, type QueueRoutes } from "../core/routes.ts";
+import { SourceAppender } from "./source-appender.ts";
 
 /** All senders share this many producer ids, because a stream remembers each id for days and holds at most 10,000. */
 const PRODUCER_IDS = 2048;
@@ -54,6 +55,12 @@ interface Appended {
   readonly batch: readonly Outgoing[];
   readonly stamp: ProducerStamp;
   readonly result: TopicAppendResult;
+  readonly listedAcks: readonly TopicAck[] | null;
+}
+
+interface Source {
+  readonly appender: SourceAppender;
+  readonly refPrefix: string;
 }
 
 export interface MessageSender {
@@ -70,7 +77,7 @@ export class QueueSender implements MessageSender {
   readonly #nextProducerNumber: () => number;
   readonly #queue = new ProducerQueue<Outgoing>({ bytesMax: PRODUCER_QUEUE_BYTES, recordsMax: MESSAGES_MAX, waitingMax: MESSAGES_MAX });
   /** Both are forgotten after a failure, because the queue may have been recreated. */
-  #source: Pick<QueueStatus, "source" | "refPrefix"> | null = null;
+  #source: Source | null = null;
   #stamp: ProducerStamp | null = null;
   #isRunning = false;
   #current: { readonly batch: readonly Outgoing[]; readonly givenUp: AbortController } | null = null;
@@ -126,9 +133,9 @@ export class QueueSender implements MessageSender {
     const { signal } = this.#current.givenUp;
     const isSourceRemembered = this.#source !== null;
     try {
-      this.#source ??= await this.#transport.repeat(() => this.#routes.describe(signal), signal);
-      const { source, refPrefix = "0" } = this.#source;
-      const appended = await this.#append(source, batch, signal);
+      this.#source ??= await this.#lookUpSource(signal);
+      const { appender, refPrefix } = this.#source;
+      const appended = await this.#append(appender, batch, signal);
       // The messages are stored, so a failure to find them must not make their callers send them again.
       const refs = await this.#refsOf(appended, refPrefix, signal).catch(() => []);
       for (const [at, { waiter }] of appended.batch.entries()) waiter.resolve(refs[at] ?? formatRef(refPrefix, UNKNOWN_ORIGIN));
@@ -145,26 +152,36 @@ export class QueueSender implements MessageSender {
     }
   }
 
-  /** The response to a retry has no offsets, and one from several partitions does not say how many there are. The server then finds them. */
-  async #refsOf({ batch, stamp, result }: Appended, prefix: string, signal: AbortSignal): Promise<string[]> {
-    const { parts, version } = result;
+  async #lookUpSource(signal: AbortSignal): Promise<Source> {
+    const status = await this.#transport.repeat(() => this.#routes.describe(signal), signal);
+    return { appender: new SourceAppender(this.#transport, this.#routes.queue, status), refPrefix: status.refPrefix ?? "0" };
+  }
+
+  /** A server up to 0.6.0 gives no offsets for a retry, and does not list the records of each partition. It is then asked to find them. */
+  async #refsOf(appended: Appended, prefix: string, signal: AbortSignal): Promise<string[]> {
+    const { batch, stamp, result, listedAcks } = appended;
     // A topic that was created again has the same versions, but makes the sender start a new epoch.
     if (stamp.seq === 0) this.#layout = null;
-    const keyless = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
-    const hashes = batch.map(({ keyHash }) => keyHash ?? keyless);
-    const acks = parts.length === 1 || this.#layout?.version === version ? acksOf(parts, hashes, this.#layout?.partitions ?? null) : [];
+    const acks = listedAcks ?? this.#deriveAcks(appended);
     const refs = acks.flatMap(({ segment: segmentId, seq: offset, timestampMs }) =>
       offset === null || timestampMs === null ? [] : formatRef(prefix, { segmentId, offset, timestampMs }),
     );
     if (refs.length === batch.length) return refs;
     const found = await this.#routes.repeat("POST", "/locate", signal, { ...stamp, digests: batch.map(({ bytes }) => hashKey(bytes)) });
-    this.#layout = { version, partitions: Number(found.partitions) };
+    this.#layout = { version: result.version, partitions: Number(found.partitions) };
     return found.refs as string[];
   }
 
-  async #append(source: string, messages: readonly Outgoing[], signal: AbortSignal): Promise<Appended> {
+  /** Routes the messages as the server did. Returns nothing if that needs the number of partitions, and the sender does not know it. */
+  #deriveAcks({ batch, stamp, result: { parts, version } }: Appended): TopicAck[] {
+    if (parts.length > 1 && this.#layout?.version !== version) return [];
+    const keyless = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
+    const hashes = batch.map(({ keyHash }) => keyHash ?? keyless);
+    return acksOf(parts, hashes, this.#layout?.partitions ?? null);
+  }
+
+  async #append(appender: SourceAppender, messages: readonly Outgoing[], signal: AbortSignal): Promise<Appended> {
     const budget = this.#transport.budget({ ...FAILOVER_RETRY, ...this.#transport.retry });
-    const path = sourcePathOf(source, this.#routes.queue);
     let batch = messages;
     let mayBeStored = false;
     for (let restamps = 0; ; ) {
@@ -174,12 +191,11 @@ export class QueueSender implements MessageSender {
       this.#stamp = stamp;
       for (const message of batch) message.mayBeStored = true;
       try {
-        const headers = appendHeaders(stamp, null);
         const body = joinPicoBinaryAppend(batch.map(({ bytes }) => bytes));
-        const response = await this.#transport.attempt({ method: "POST", path, headers, body, isRepeatable: true, signal });
-        const result = readOutcome(() => readTopicAppend(response));
+        const response = await appender.attempt(stamp, body, signal);
+        const appended = readOutcome(() => ({ batch, stamp, result: readTopicAppend(response), listedAcks: readListedAcks(response) }));
         this.#stamp = { ...stamp, seq: stamp.seq + 1 };
-        return { batch, stamp, result };
+        return appended;
       } catch (error) {
         mayBeStored ||= mayHaveWritten(error);
         for (const message of batch) message.mayBeStored = mayBeStored;

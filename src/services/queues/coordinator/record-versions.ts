@@ -29,7 +29,9 @@ export class RecordVersions {
   enable(): Promise<void> | null {
     const { state } = this;
     this.followView();
-    if (state.canStoreVersion4) return null;
+    // A send cannot wait for this feature, but a sender describes the queue first.
+    const forSenders = this.#tryEnable("senderPositions");
+    if (forSenders !== null || state.canStoreVersion4) return forSenders;
     const enabling = this.#tryEnable("creationTimes") ?? this.#tryEnable("thirdQueueRecord");
     return enabling ?? (state.isWaitingForVersion2 ? this.#tryEnable("secondQueueRecord") : null);
   }

@@ -4,8 +4,8 @@ import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts"
 import type { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
-import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
-import { enableFeature } from "../../../metadata/log/enable-feature.ts";
+import { hasFeature, requireFeature, supports } from "../../../metadata/commands/features.ts";
+import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { subcode } from "../../../wire/error-subcodes.ts";
@@ -193,7 +193,12 @@ export class Queues implements QueueService {
 
   async describe(queue: string): Promise<QueueDescription> {
     const { busiestKey, settings, ...counts } = await this.#call(queue, "inspect", this.calls.describe, []);
-    const description = { ...counts, settings: { ...settings, protected: this.#protection.isOn(settings.source) } };
+    const partitions = this.deps.cluster.partitionCountOf(settings.source);
+    const description = {
+      ...counts,
+      ...(partitions > 1 && { partitions }),
+      settings: { ...settings, protected: this.#protection.isOn(settings.source) },
+    };
     if (!busiestKey || description.stalled === null) return description;
     const key = this.access.maySeeMessages ? `the key ${JSON.stringify(busiestKey.key)}` : "one key";
     return { ...description, stalled: `${description.stalled}. ${busiestKey.count} of them have ${key}` };
@@ -219,6 +224,13 @@ export class Queues implements QueueService {
     if (hasSource()) return;
     const problem = `there is no queue ${JSON.stringify(queue)} with the source ${source}`;
     throw new PicoError("not_found", `${problem}; it may have been deleted, or created again with another source`, subcode("no_queue"));
+  }
+
+  tryEnableSenderPositions(): boolean {
+    const { metadata } = this.deps;
+    if (supports(metadata.view, "senderPositions")) return true;
+    void tryEnableFeature(metadata, "senderPositions");
+    return false;
   }
 
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {

@@ -12,7 +12,7 @@
 import type { HashRange } from "../../../domain/key-hash.ts";
 import { PRODUCERS_MAX } from "../../../domain/limits.ts";
 import type { Engine } from "../../../engine/engine.ts";
-import { emptyTailState } from "../../../engine/records/tail-state-format.ts";
+import { emptyTailState, withDisplacedSenders } from "../../../engine/records/tail-state-format.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { whyNotGrowable } from "../../../metadata/apply/topic.ts";
@@ -21,7 +21,7 @@ import type { Placement } from "../../../metadata/commands/topic-commands.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { SegmentEntry } from "../../../metadata/state/entries.ts";
-import { inheritProducers } from "../sessions/keyed-append.ts";
+import { inheritDisplacedSenders, inheritProducers } from "../sessions/keyed-append.ts";
 import type { StreamSession } from "../sessions/session.ts";
 import type { SessionTable } from "../sessions/session-table.ts";
 import type { AppendRequest } from "../stream-service.ts";
@@ -63,15 +63,16 @@ export class SegmentChanges {
 
     // There is no await from here to the freeze, so no append comes in between.
     const lastTimestampMs = Math.max(...parents.map(({ session }) => session.tail.lastTimestampMs));
-    const inheritance = parents.map(({ entry: { segment }, session }) => ({
-      lo: segment.lo,
-      hi: segment.hi,
-      producers: session.tail.producers,
-    }));
+    const inheritance = parents.map(({ entry: { segment }, session }) => {
+      const { producers, displacedSenders } = session.tail.state();
+      return { segmentId: segment.segmentId, lo: segment.lo, hi: segment.hi, producers, displacedSenders };
+    });
+    const nowMs = metadata.databaseNowMs();
     const children = ranges.map(({ lo, hi }) => {
-      const producers = inheritProducers(inheritance, { lo, hi }, metadata.databaseNowMs());
+      const producers = inheritProducers(inheritance, { lo, hi }, nowMs);
       if (producers === null) throw tooManyProducers();
-      return { streamId: ids.take(), lo, hi, tail: { ...emptyTailState(), lastTimestampMs, producers } };
+      const displaced = inheritDisplacedSenders(inheritance, { lo, hi }, nowMs, producers);
+      return { streamId: ids.take(), lo, hi, tail: withDisplacedSenders({ ...emptyTailState(), lastTimestampMs, producers }, displaced) };
     });
     const command: Command = {
       type: "reshape",

@@ -2,7 +2,7 @@
 
 import { type RegistrationName, sameRegistration } from "../../../domain/identity/registration.ts";
 import type { Engine } from "../../../engine/engine.ts";
-import type { ProducerState } from "../../../engine/records/tail-state.ts";
+import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import type { CreateTimePosition, CreateTimeQuery } from "../../../engine/search/create-time-search.ts";
 import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
@@ -245,6 +245,12 @@ export class Streams implements StreamService {
     if (session === undefined) return null;
     const { deadlineMs, isDurablyClosed, waiterCount, tail, log } = session;
     return { nextOffset: log.durableOffset, isClosed: isDurablyClosed, deadlineMs, waiterCount, producers: tail.producers };
+  }
+
+  /** Returns the producer's state if its last append to the stream had this stamp, and otherwise null. The append may not be durable yet. */
+  async findAppend(name: string, stamp: ProducerStamp): Promise<ProducerState | null> {
+    const known = await this.#access.gated(() => this.#access.use(name, (session) => session.sender(stamp)));
+    return known?.lastSeq === stamp.seq ? known : null;
   }
 
   /** Returns the tail of a stream that no other node owns. Never opens the stream or counts as a use. */

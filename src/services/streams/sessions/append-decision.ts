@@ -13,6 +13,7 @@ import { kafkaRule } from "./kafka-append.ts";
 import { checkKeys } from "./key-rule.ts";
 import { keyedRule } from "./keyed-append.ts";
 import { type AppendDecision, type AppendState, type ProducerRule, reject } from "./producer-rule.ts";
+import { senderRule } from "./sender-rule.ts";
 import { sequenceRule } from "./sequence-rule.ts";
 
 const WRITE: AppendDecision = { kind: "write" };
@@ -64,10 +65,11 @@ export function checkPrecondition(state: AppendState, precondition: Precondition
   }
 }
 
-function ruleOf({ kafka, routed, copy }: AppendRequest): ProducerRule {
+function ruleOf({ kafka, routed, copy, producer }: AppendRequest): ProducerRule {
   if (copy !== undefined) return copyRule;
   if (kafka !== undefined) return kafkaRule;
-  return routed === undefined || routed.isGapless === true ? sequenceRule : keyedRule;
+  if (routed !== undefined && routed.isGapless !== true) return keyedRule;
+  return producer?.isSender === true ? senderRule : sequenceRule;
 }
 
 /** Decides on a request to a closed stream, once it is known not to be a producer's duplicate. */

@@ -4,26 +4,30 @@
  * A segment sees only some of a producer's requests, so sequences may have gaps, and a producer has one request in flight. The
  * segment remembers the producer's highest (epoch, sequence). After a merge, that request may have been written in only a part of
  * the range, so the segment also remembers where. A retry then writes exactly the records that are missing.
+ *
+ * A queue's sender is never fenced here, because other segments may have stored their parts of its request, and would store them again
+ * under another stamp. Each epoch of its id counts as a producer of its own (`displaced-senders.ts`).
  */
 
 import type { HashRange } from "../../../domain/key-hash.ts";
-import { PRODUCER_IDLE_MS, PRODUCERS_MAX } from "../../../domain/limits.ts";
+import { PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, PRODUCERS_MAX } from "../../../domain/limits.ts";
+import { senderKeyOf } from "../../../engine/records/displaced-senders.ts";
 import { PackedRecords } from "../../../engine/records/packed-records.ts";
 import { producerSlots } from "../../../engine/records/producer-slots.ts";
-import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
+import type { AppendPosition, DisplacedSender, ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
 import { closedAt, PicoError } from "../../../lib/errors.ts";
 import { type ProducerRule, reject, staleEpoch } from "./producer-rule.ts";
 
 export const keyedRule: ProducerRule = (state, { producer, records, routed }) => {
   if (producer === null || routed === undefined) return null;
-  const known = state.producer(producer.producerId);
+  const known = producer.isSender === true ? state.sender(producer) : state.producer(producer.producerId);
   if (known === undefined || compareMarks(markOf(producer), known) > 0) return null;
   const { hashes } = routed;
   const error = checkRetry(producer, known);
   if (error !== null) return reject(error);
   const { writtenRanges } = known;
   const isMissing = (hash: number) => writtenRanges?.every(({ lo, hi }) => hash < lo || hash >= hi) === true;
-  if (!hashes.some(isMissing)) return { kind: "duplicate", lastSeq: known.lastSeq };
+  if (!hashes.some(isMissing)) return { kind: "duplicate", lastSeq: known.lastSeq, positions: known.positions };
   if (state.isClosed) return reject(closedAt(state.nextOffset));
   if (hashes.length === 1 || records instanceof PackedRecords) return { kind: "write" };
   return { kind: "write", records: records.filter((_, at) => isMissing(hashes[at] ?? 0)) };
@@ -47,7 +51,9 @@ function checkRetry(producer: ProducerStamp, known: ProducerState): PicoError | 
 }
 
 export interface ParentProducers extends HashRange {
+  readonly segmentId: number;
   readonly producers: ReadonlyMap<string, ProducerState>;
+  readonly displacedSenders?: readonly DisplacedSender[] | undefined;
 }
 
 /**
@@ -55,28 +61,77 @@ export interface ParentProducers extends HashRange {
  * without those that could be evicted at `nowMs`.
  */
 export function inheritProducers(parents: readonly ParentProducers[], range: HashRange, nowMs: number): Map<string, ProducerState> | null {
-  const inherited = new Map<string, ProducerState>();
-  for (const parent of parents) {
-    for (const [producerId, state] of parent.producers) {
-      const writtenRanges = clip(state.writtenRanges ?? [parent], range);
-      inherited.set(producerId, combine(inherited.get(producerId), { ...state, writtenRanges }));
-    }
-  }
-  for (const [producerId, { writtenRanges = [], ...state }] of inherited) {
-    if (writtenRanges[0]?.lo === range.lo && writtenRanges[0].hi === range.hi) inherited.set(producerId, state);
-  }
+  const inherited = inherit(parents, range, nowMs, ({ producers }) => producers);
   if (parents.length === 1 || slotsOf(inherited) <= PRODUCERS_MAX) return inherited;
   for (const [producerId, { lastUsedMs }] of inherited) if (nowMs - lastUsedMs >= PRODUCER_IDLE_MS) inherited.delete(producerId);
   return slotsOf(inherited) <= PRODUCERS_MAX ? inherited : null;
 }
 
+/**
+ * Returns the displaced senders of the new segment whose producers are `holders`. They include a sender that holds its id in one parent,
+ * while a higher epoch holds it in another.
+ */
+export function inheritDisplacedSenders(
+  parents: readonly ParentProducers[],
+  range: HashRange,
+  nowMs: number,
+  holders: ReadonlyMap<string, ProducerState>,
+): DisplacedSender[] {
+  const inherited = inherit(parents, range, nowMs, ({ producers, displacedSenders = [] }) => {
+    const senders = [...displacedSenders];
+    for (const [producerId, state] of producers) {
+      const losesId = state.positions !== undefined && holders.get(producerId)?.producerEpoch !== state.producerEpoch;
+      if (losesId) senders.push({ ...state, producerId, lastUsedMs: Math.max(nowMs, state.lastUsedMs) });
+    }
+    return new Map(senders.map((sender) => [senderKeyOf(sender), sender]));
+  });
+  return [...inherited.values()].sort((left, right) => left.lastUsedMs - right.lastUsedMs);
+}
+
+/** Combines the states that have the same key in several parents. */
+function inherit<State extends ProducerState>(
+  parents: readonly ParentProducers[],
+  range: HashRange,
+  nowMs: number,
+  statesOf: (parent: ParentProducers) => ReadonlyMap<string, State>,
+): Map<string, State> {
+  const inherited = new Map<string, State>();
+  for (const parent of parents) {
+    for (const [key, state] of statesOf(parent)) {
+      const writtenRanges = clip(state.writtenRanges ?? [parent], range);
+      const positions = state.positions && inheritPositions(state.positions, parent, range, nowMs);
+      inherited.set(key, combine(inherited.get(key), { ...state, writtenRanges, ...(positions && { positions }) }));
+    }
+  }
+  for (const [key, { writtenRanges = [], ...state }] of inherited) {
+    if (writtenRanges[0]?.lo === range.lo && writtenRanges[0].hi === range.hi) inherited.set(key, state as State);
+  }
+  return inherited;
+}
+
+/** Leaves out the positions that no retry will ask this segment for, which would otherwise add up with each merge. */
+function inheritPositions(
+  positions: readonly AppendPosition[],
+  { segmentId, lo, hi }: ParentProducers,
+  range: HashRange,
+  nowMs: number,
+): AppendPosition[] {
+  return positions
+    .map((position) => ({ ...position, ancestor: position.ancestor ?? { segmentId, lo, hi } }))
+    .filter(({ ancestor, timestampMs }) => ancestor.lo < range.hi && range.lo < ancestor.hi && nowMs - timestampMs < PRODUCER_RETRY_MS);
+}
+
 /** `right` is from the higher range. */
-function combine(left: ProducerState | undefined, right: ProducerState): ProducerState {
+function combine<State extends ProducerState>(left: State | undefined, right: State): State {
   if (left === undefined) return right;
   const order = compareMarks(left, right);
   const lastUsedMs = Math.max(left.lastUsedMs, right.lastUsedMs);
   if (order !== 0) return { ...(order > 0 ? left : right), lastUsedMs };
-  return { ...left, lastUsedMs, writtenRanges: coalesce([...(left.writtenRanges ?? []), ...(right.writtenRanges ?? [])]) };
+  const combined = { ...left, lastUsedMs, writtenRanges: coalesce([...(left.writtenRanges ?? []), ...(right.writtenRanges ?? [])]) };
+  if (right.positions === undefined) return combined;
+  // Both parents may have inherited a position from the same segment.
+  const bySegment = new Map([...(left.positions ?? []), ...right.positions].map((position) => [position.ancestor?.segmentId, position]));
+  return { ...combined, positions: [...bySegment.values()] };
 }
 
 function clip(ranges: readonly HashRange[], bounds: HashRange): HashRange[] {

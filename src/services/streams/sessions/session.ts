@@ -199,6 +199,10 @@ export class StreamSession implements AppendState {
     return this.tail.producer(producerId);
   }
 
+  sender(stamp: ProducerStamp): ProducerState | undefined {
+    return this.tail.sender(stamp);
+  }
+
   get isFullOfProducers(): boolean {
     return this.tail.isFullOfProducers;
   }
@@ -287,7 +291,7 @@ export class StreamSession implements AppendState {
         return this.#write(accepted, timestampMs, transaction, onWritten);
       }
       case "duplicate":
-        return this.#respondWithoutWrite("duplicate", decision.lastSeq, decision.startOffset);
+        return this.#respondWithoutWrite("duplicate", decision.lastSeq, decision.startOffset, decision.positions);
       case "closed_before":
         return this.#respondWithoutWrite("closed_before", request.producer?.seq ?? null);
       case "reject":
@@ -319,6 +323,7 @@ export class StreamSession implements AppendState {
     kind: "duplicate" | "closed_before",
     producerSeq: bigint | null,
     startOffset: number | null = null,
+    positions?: AppendResult["positions"],
   ): Promise<AppendResult> {
     await this.#whenSafeToRespond();
     return {
@@ -328,6 +333,7 @@ export class StreamSession implements AppendState {
       timestampMs: null,
       isClosed: this.#isDurablyClosed,
       producerSeq,
+      positions,
     };
   }
 
@@ -356,7 +362,8 @@ export class StreamSession implements AppendState {
     const runs = copy === undefined ? undefined : placeRuns(copy, this.tail, timestampMs);
     const append = { records, timestampMs, producer, streamSeq, closes, hasReferences, kafkaStamp, transaction, purpose, runs };
     this.engine.append(this.log, this.tail, append, this.#completionOf(result, ack, onWritten));
-    return ack.promise;
+    const positions = producer?.isSender === true && request.routed !== undefined ? this.tail.sender(producer)?.positions : undefined;
+    return positions === undefined ? ack.promise : withPositions(ack.promise, positions);
   }
 
   /** Separate from `#write`, where a closure would keep the records in memory until the entry is durable. */
@@ -475,6 +482,10 @@ export class StreamSession implements AppendState {
       isEnd: isUpToDate && info.isClosed,
     };
   }
+}
+
+async function withPositions(ack: Promise<AppendResult>, positions: AppendResult["positions"]): Promise<AppendResult> {
+  return { ...(await ack), positions };
 }
 
 function tooManyProducers(): PicoError {

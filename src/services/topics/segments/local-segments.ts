@@ -41,7 +41,18 @@ export interface LocalSegmentsDeps {
   readonly view: View;
   readonly streams: Pick<
     Streams,
-    "append" | "head" | "read" | "wait" | "inspect" | "peek" | "sizeOf" | "firstTimestamp" | "scanPayloads" | "delete" | "setRetention"
+    | "append"
+    | "head"
+    | "read"
+    | "wait"
+    | "inspect"
+    | "findAppend"
+    | "peek"
+    | "sizeOf"
+    | "firstTimestamp"
+    | "scanPayloads"
+    | "delete"
+    | "setRetention"
   >;
   /** Gives a plain stream partitions. */
   readonly grow: (name: string, partitions: number) => Promise<unknown>;
@@ -144,7 +155,7 @@ export class LocalSegments implements SegmentHandlers {
     return isClosed && this.deps.view.streamById(streamId)?.segment?.seal !== null;
   }
 
-  locate({ parts, sinceMs, listsImports, isUncommitted }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
+  locate({ parts, sinceMs, listsImports, stamp, isUncommitted }: SegmentRequests["locate"]): Promise<PartResults<"locate">> {
     return mapConcurrently(parts, CONCURRENT_READS_MAX, (part) =>
       this.#attempt(part, async (entry) => {
         const page =
@@ -157,6 +168,10 @@ export class LocalSegments implements SegmentHandlers {
         if (part.timeAt !== undefined && part.timeAt < info.nextOffset) {
           const timestampMs = await this.deps.streams.firstTimestamp(entry, Math.max(part.timeAt, entry.startOffset), info.nextOffset);
           if (timestampMs !== undefined) return { ...position, timestampMs };
+        }
+        if (stamp !== undefined) {
+          const known = await this.deps.streams.findAppend(entry.name, stamp);
+          return { ...position, hasStamp: known !== null && (known.partitionCount ?? 1) === stamp.partitionCount };
         }
         return listsImports === true ? { ...position, imports: this.#importsOf(entry) } : position;
       }),

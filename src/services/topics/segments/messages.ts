@@ -45,6 +45,8 @@ export interface SegmentRequests {
     readonly parts: readonly LocatePart[];
     readonly sinceMs: number | null;
     readonly listsImports?: true;
+    /** Asks whether this is the producer's last append, routed over the same number of partitions. An older owner ignores it. */
+    readonly stamp?: ProducerStamp;
     /** See `ReadRequest`. */
     readonly isUncommitted?: boolean;
   };
@@ -81,6 +83,7 @@ export interface SegmentValues {
     readonly isSealed: boolean;
     readonly imports?: readonly ImportProducer[];
     readonly timestampMs?: number;
+    readonly hasStamp?: boolean;
   };
   readonly wait: null;
   readonly peek: TailSummary;

@@ -28,6 +28,7 @@ import { currentTopic, requireTopic } from "../find-topic.ts";
 import { type Dispatcher, keepsMoving } from "../segments/dispatcher.ts";
 import type { AppendPart } from "../segments/messages.ts";
 import type { StoredPart, TopicAppendRequest, TopicAppendResult } from "../topic-service.ts";
+import { findSenderParts } from "./sender-parts.ts";
 
 export interface TopicAppenderDeps {
   readonly clock: Clock;
@@ -99,7 +100,9 @@ export class TopicAppender {
     if (missingKey !== null) throw missingKey;
     if (request.partitionCount !== null && !canRouteOver(topic, request.partitionCount))
       topic = await this.#checkCount(name, request.partitionCount);
-    const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? topic.active.length);
+    const expected = request.partitionCount === null && topic.scaling === null ? request.expectedPartitions : undefined;
+    if (expected !== undefined && expected !== topic.active.length) topic = await this.#checkExpected(request, topic, expected, hashes);
+    const partitionCount = topic.scaling !== null ? null : isGapless ? 1 : (request.partitionCount ?? expected ?? topic.active.length);
     const producer =
       request.producer === null || partitionCount === null || isGapless ? request.producer : { ...request.producer, partitionCount };
     let assignments = this.assign(topic, partitionCount, hashes, null, false);
@@ -129,8 +132,10 @@ export class TopicAppender {
           for (const index of indexes) returned.add(index);
         }
       }
-      if (errors.length === 0 && returned.size === 0)
-        return { kind: "stored", topic: metadata.view.topics.byId(topic.topicId) ?? topic, parts: stored };
+      if (errors.length === 0 && returned.size === 0) {
+        const found = producer?.isSender === true ? findSenderParts(stored, { recordCount: records.length, hashes, partitionCount }) : null;
+        return { kind: "stored", topic: metadata.view.topics.byId(topic.topicId) ?? topic, parts: found ?? stored };
+      }
       if (errors.length === 0 && outage !== null) {
         const isServedAgain = await hold.untilServed(outage);
         if (!isServedAgain && !isAnyStored) errors.push(outage);
@@ -177,6 +182,28 @@ export class TopicAppender {
     throw new PicoError("bad_request", `the append is to be routed over ${partitionCount} partitions, but topic ${name} ${problem}`, {
       what: "partitions",
     });
+  }
+
+  /**
+   * Returns the topic if the request may be routed over `expected` partitions, although the view has another number. The partitions are
+   * asked whether it is a repeat, because the client cannot know: a proxy, or its own runtime, may have sent the request twice.
+   */
+  async #checkExpected(request: TopicAppendRequest, known: TopicEntry, expected: number, hashes: readonly number[]): Promise<TopicEntry> {
+    const { metadata, dispatcher } = this.deps;
+    const { name, producer, listener } = request;
+    if (expected > known.active.length) await metadata.catchUp();
+    const topic = currentTopic(metadata.view, known);
+    const partitions = topic.active.length;
+    if (expected === partitions) return topic;
+    if (expected < partitions && producer !== null) {
+      const parts = this.assign(topic, expected, hashes, null, false).map(({ entry }) => ({ streamId: entry.streamId }));
+      const results = await dispatcher.send("locate", { parts, sinceMs: null, stamp: { ...producer, partitionCount: expected } }, listener);
+      if (results.some((result) => result.kind === "done" && result.value.hasStamp === true)) return topic;
+      const unknown = results.find(({ kind }) => kind !== "done");
+      if (unknown !== undefined) throw unknown.kind === "failed" ? unknown.error : keepsMoving(name);
+    }
+    const message = `topic ${name} has ${partitions} partitions, not the expected ${expected}; repeat the append with that number`;
+    throw new PicoError("match_failed", message, { partitions });
   }
 
   /**

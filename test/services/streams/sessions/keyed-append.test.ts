@@ -13,6 +13,7 @@ const mark = (seq: number, more: Partial<ProducerState> = {}): ProducerState => 
   ...more,
 });
 const parent = (lo: number, hi: number, state?: ProducerState) => ({
+  segmentId: lo,
   lo,
   hi,
   producers: new Map(state === undefined ? [] : [["p", state]]),

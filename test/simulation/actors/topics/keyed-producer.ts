@@ -1,6 +1,8 @@
 /**
  * An idempotent producer that appends to a topic by key. It has one request in flight, and retries it through any node, sometimes
  * only after the segments have changed several times. It also repeats requests that were acknowledged long ago.
+ *
+ * Every second session is that of a queue's sender. It keeps its epoch, because it repeats requests after a displaced epoch is forgotten.
  */
 import type { ErrorCode } from "../../../../src/lib/errors.ts";
 import type { TopicIncarnation } from "../../model/topics/segment-model.ts";
@@ -45,10 +47,11 @@ export class KeyedProducer extends TopicActor {
     const topic = topics.model.history.current(plan.name);
     if (topic === null) return;
     const producerId = `${this.name}-${this.#sessionCount++}`;
+    const isSender = this.#sessionCount % 2 === 0;
     const acknowledged: TopicBatch[] = [];
     let [producerEpoch, seq] = [0n, 0n];
     for (let left = prng.between(1, 20); left > 0 && !stage.isOver; left--) {
-      const batch = this.#plan(plan, { producerId, producerEpoch, seq });
+      const batch = this.#plan(plan, { producerId, producerEpoch, seq, ...(isSender && { isSender }) });
       this.#lastRequests.set(producerId, { batch, topic });
       const outcome = await this.#sendUntilSettled(batch);
       // A new topic of the same name knows no producers, and may have fewer partitions.
@@ -60,7 +63,7 @@ export class KeyedProducer extends TopicActor {
       if (outcome !== "acknowledged") return;
       acknowledged.push(batch);
       if (prng.chance(0.2)) await this.#repeat(prng.chance(0.7) ? batch : prng.pick(acknowledged));
-      [producerEpoch, seq] = prng.chance(0.05) ? [producerEpoch + 1n, 0n] : [producerEpoch, seq + 1n];
+      [producerEpoch, seq] = prng.chance(0.05) && !isSender ? [producerEpoch + 1n, 0n] : [producerEpoch, seq + 1n];
       await this.sleep(prng.around(topics.options.thinkMs) + this.drawRestMs());
     }
   }

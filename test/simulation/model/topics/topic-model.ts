@@ -10,6 +10,7 @@
 import type { NewRecord, StoredRecord } from "../../../../src/engine/records/record.ts";
 import type { PicoError } from "../../../../src/lib/errors.ts";
 import type { AppendResult } from "../../../../src/services/streams/stream-service.ts";
+import type { StoredPart } from "../../../../src/services/topics/topic-service.ts";
 import type { World } from "../../world/world.ts";
 import { identityOf, sameRecord } from "../batch.ts";
 import { isCertain } from "../model.ts";
@@ -88,6 +89,27 @@ export class TopicModel {
     this.world.check(sentMs <= (removedMs ?? sentMs), () => `an append was acknowledged into ${name}, which was deleted at ${removedMs}`);
     if (!batch.ackedMs.has(topicId)) batch.ackedMs.set(topicId, this.world.nowMs);
     this.#checkStored(batch, topic, ({ tail }) => tail);
+  }
+
+  /** Checks the positions that a queue's sender was told, whichever attempt stored the records. */
+  sawSenderParts(batch: TopicBatch, topic: TopicIncarnation, parts: readonly StoredPart[]): void {
+    const { world } = this;
+    for (const { segmentId, indexes, result } of parts) {
+      const { startOffset, timestampMs } = result;
+      if (indexes === undefined || startOffset === null || timestampMs === null) {
+        // Only a split or a merge drops positions, once they are old.
+        world.check(topic.isElastic && topic.segments.length > 1, () => `the sender of batch ${batch.batchId} was not told its positions`);
+        world.trace.count("sender got no positions");
+        return;
+      }
+      if (result.kind === "duplicate") world.trace.count("sender got the positions of a duplicate");
+      for (const [rank, index] of indexes.entries()) {
+        const segment = topic.segments[segmentId];
+        const record = batch.records[index];
+        if (segment === undefined || record === undefined) throw world.failed(`batch ${batch.batchId} got a position that cannot exist`);
+        this.sawRecord(segment, { ...record.content, offset: startOffset + rank, timestampMs });
+      }
+    }
   }
 
   sawRejected(batch: TopicBatch, error: PicoError): void {

@@ -7,7 +7,7 @@ import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from 
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
-import { QUEUE_PARAMETER } from "../../../../wire/jobs.ts";
+import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
@@ -161,6 +161,13 @@ const QUEUE: ParameterSpec = {
   schema: t.String(),
 };
 
+const EXPECTED_PARTITIONS: ParameterSpec = {
+  name: EXPECTED_PARTITIONS_PARAMETER,
+  in: "query",
+  description: "Rejects a new append to a partitioned topic with 412 unless the topic has this many partitions.",
+  schema: t.Integer({ minimum: 1 }),
+};
+
 function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
@@ -179,6 +186,7 @@ function appendSpec(): StreamOperation["spec"] {
       PAYLOAD_PARAMETER,
       QUEUE,
       ...TOPIC.appendParameters,
+      EXPECTED_PARTITIONS,
     ],
     body: RECORDS_BODY,
     responses: {
