@@ -1,7 +1,8 @@
 /** A server under measurement: a child process that listens on loopback and is monitored through `/proc`. */
-import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { ChildServer } from "../../test/support/child-server.ts";
 import { cpuSecondsOf, memoryBytesOf } from "./process-stats.ts";
 
 /** Startup fails if the server is not ready within this time. */
@@ -17,30 +18,26 @@ export interface ServerCommand {
 }
 
 export class ServerProcess {
-  readonly #child: Bun.Subprocess;
+  readonly #child: ChildServer;
   /** Milliseconds from the start of the process until it was ready. */
   readonly readyMs: number;
 
-  private constructor(child: Bun.Subprocess, readyMs: number) {
+  private constructor(child: ChildServer, readyMs: number) {
     this.#child = child;
     this.readyMs = readyMs;
   }
 
   /** Output goes to `logFile`. Rejects with the end of the log if the server does not start. */
   static async start({ command, probe }: ServerCommand, logFile: string): Promise<ServerProcess> {
-    const log = openSync(logFile, "a");
-    const startedMs = performance.now();
-    // Pass `env` explicitly: the default is the environment at startup, without later changes.
     // A variable rather than a flag, because older versions have no Kafka listener.
-    const env = { PICO_KAFKA_LISTEN: "127.0.0.1:0", ...process.env };
-    const child = Bun.spawn([...command], { env, stdin: "ignore", stdout: log, stderr: log });
-    while (performance.now() - startedMs < START_MS_MAX && child.exitCode === null) {
-      if (await isReady(probe)) return new ServerProcess(child, performance.now() - startedMs);
-      await Bun.sleep(POLL_MS);
+    const environment = { PICO_KAFKA_LISTEN: "127.0.0.1:0", ...process.env };
+    const child = new ChildServer(command, { environment, workingDirectory: process.cwd(), logPath: logFile });
+    try {
+      return new ServerProcess(child, await child.untilReady(() => isReady(probe), START_MS_MAX, POLL_MS));
+    } catch (cause) {
+      await child.kill();
+      throw new Error(`${command.join(" ")} did not start`, { cause });
     }
-    child.kill("SIGKILL");
-    await child.exited;
-    throw new Error(`${command.join(" ")} did not start:\n${readFileSync(logFile, "utf8").slice(-2000)}`);
   }
 
   get pid(): number {
@@ -59,15 +56,13 @@ export class ServerProcess {
 
   /** Sends SIGTERM, then SIGKILL if the server does not exit in time. */
   async stop(): Promise<void> {
-    this.#child.kill("SIGTERM");
-    const timer = setTimeout(() => this.#child.kill("SIGKILL"), STOP_MS_MAX);
-    await this.#child.exited;
+    const timer = setTimeout(() => this.#child.signal("SIGKILL"), STOP_MS_MAX);
+    await this.#child.stop();
     clearTimeout(timer);
   }
 
   async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#child.exited;
+    await this.#child.kill();
   }
 }
 

@@ -1,11 +1,13 @@
 /** The stores of one load, and the processes that run on them with or without the memory limit. */
 
-import { openSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
 import type { MinioServer } from "../../scripts/minio.ts";
 import type { PostgresServer } from "../../scripts/postgres.ts";
+import { ChildServer, type ServerExit } from "../../test/support/child-server.ts";
 import { type ControlGroup, makeControlGroup } from "../../test/support/control-group.ts";
+import { eventually } from "../../test/support/eventually.ts";
 import { memoryBytesOf } from "../lib/process-stats.ts";
 import { makeTempDirectory, removeDirectory } from "../lib/server-process.ts";
 
@@ -42,8 +44,8 @@ export class Site {
   wasKilled = false;
   readonly #group: ControlGroup;
   readonly #ownExecutable: string = join(this.directory, "pico");
-  readonly #crashed = new Set<Bun.Subprocess>();
-  readonly #running = new Map<Bun.Subprocess, Promise<void>>();
+  readonly #crashed = new Set<ChildServer>();
+  readonly #running = new Map<ChildServer, Promise<void>>();
   readonly #databases = new Map<string, string>();
 
   constructor(readonly options: SiteOptions) {
@@ -71,10 +73,7 @@ export class Site {
     const listeners = ["--listen", pico, "--admin-listen", admin, "--kafka-listen", kafka, "--no-ds"];
     const child = this.#spawn(memory, ["serve", ...listeners, ...(await this.locations(cluster)), ...flags]);
     const adminUrl = `http://${admin}`;
-    await this.until("the node is ready", async () => {
-      if (child.exitCode !== null) throw new Error(`the node exited: ${this.#logEnd()}`);
-      return (await fetch(`${adminUrl}/ready`).catch(() => null))?.ok === true;
-    });
+    await child.untilReady(async () => (await fetch(`${adminUrl}/ready`).catch(() => null))?.ok === true, WAIT_MS_MAX, POLL_MS);
     return { url: `http://${pico}`, adminUrl, kafkaAddress: kafka, crash: () => this.#crash(child) };
   }
 
@@ -82,7 +81,7 @@ export class Site {
   async run(memory: Memory, args: readonly string[]): Promise<void> {
     const child = this.#spawn(memory, args);
     await this.#running.get(child);
-    if (child.exitCode !== 0) throw new Error(`pico ${args[0]} failed: ${this.#logEnd()}`);
+    if ((await child.exited).exitCode !== 0) throw new Error(`pico ${args[0]} failed: ${this.#logEnd()}`);
   }
 
   /** Runs `work` while the bucket responds to nothing. Files cannot be stalled. */
@@ -98,11 +97,12 @@ export class Site {
   }
 
   async until(what: string, isReached: () => Promise<boolean>): Promise<void> {
-    const endMs = performance.now() + WAIT_MS_MAX;
-    while (!(await isReached())) {
-      if (this.wasKilled || performance.now() > endMs) throw new Error(`gave up waiting until ${what}`);
-      await Bun.sleep(POLL_MS);
-    }
+    const check = async (): Promise<boolean> => {
+      if (await isReached()) return true;
+      if (this.wasKilled) throw new Error(`gave up waiting until ${what}`);
+      return false;
+    };
+    await eventually(what, check, WAIT_MS_MAX, POLL_MS);
   }
 
   async close(): Promise<void> {
@@ -113,24 +113,23 @@ export class Site {
     removeDirectory(this.directory);
   }
 
-  #spawn(memory: Memory, args: readonly string[]): Bun.Subprocess {
+  #spawn(memory: Memory, args: readonly string[]): ChildServer {
     const { executable, minio } = this.options;
-    const log = openSync(join(this.directory, "log"), "a");
-    const env = { ...process.env, ...minio?.environment };
+    const environment = { ...process.env, ...minio?.environment };
     const command = memory === "limited" ? this.#group.wrap([this.#ownExecutable, ...args]) : [executable, ...args];
-    const child = Bun.spawn(command, { env, stdio: ["ignore", log, log] });
+    const child = new ChildServer(command, { environment, workingDirectory: process.cwd(), logPath: join(this.directory, "log") });
     const sampler = memory === "limited" ? setInterval(() => this.#notePeak(child), SAMPLE_MS) : undefined;
-    const onExit = (): void => {
+    const onExit = ({ signal }: ServerExit): void => {
       clearInterval(sampler);
       this.#running.delete(child);
-      this.wasKilled ||= child.signalCode === "SIGKILL" && !this.#crashed.has(child);
+      this.wasKilled ||= signal === "SIGKILL" && !this.#crashed.has(child);
     };
     this.#running.set(child, child.exited.then(onExit));
     return child;
   }
 
   /** The figure that the kernel reports at the exit would include the memory of this process, from before the `exec`. */
-  #notePeak({ pid }: Bun.Subprocess): void {
+  #notePeak({ pid }: ChildServer): void {
     try {
       this.peakBytes = Math.max(this.peakBytes, memoryBytesOf(pid, "VmHWM") || 0);
     } catch {
@@ -138,9 +137,9 @@ export class Site {
     }
   }
 
-  async #crash(child: Bun.Subprocess): Promise<void> {
+  async #crash(child: ChildServer): Promise<void> {
     this.#crashed.add(child);
-    child.kill("SIGKILL");
+    child.signal("SIGKILL");
     await this.#running.get(child);
   }
 

@@ -95,11 +95,16 @@ export class NodeProcess {
       let output = "";
       this.#child.stdout.setEncoding("utf8").on("data", (text: string) => {
         output += text;
-        const addresses = new Map([...output.matchAll(ANNOUNCEMENT)].map(([, name = "", address = ""]) => [name, address]));
+        const addresses = parseAddresses(output);
         if (addresses.has(LAST_LISTENER)) resolve(addresses);
       });
     });
   }
+}
+
+/** Returns the addresses that `pico serve` has announced in its output so far. */
+export function parseAddresses(output: string): Addresses {
+  return new Map([...output.matchAll(ANNOUNCEMENT)].map(([, name = "", address = ""]) => [name, address]));
 }
 
 /** Searches upwards, because the sources and the builds of this file lie at different depths in the package. */

@@ -3,11 +3,10 @@
  * and Node have. The caller must call `remove`.
  */
 
-import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cleanEnvironment } from "../support/clean-environment.ts";
+import { ChildServer } from "../support/child-server.ts";
 import type { CaseStage, TestServer } from "./case-stage.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 
@@ -26,7 +25,7 @@ export class ServeProcess implements TestServer {
   readonly #program: ServeProgram;
   readonly #flags: readonly string[];
   readonly #directory = mkdtempSync(join(tmpdir(), "pico-client-"));
-  #child: ChildProcess | null = null;
+  #server: ChildServer | null = null;
   #picoUrl = "http://127.0.0.1:0";
   #durableStreamsUrl = "http://127.0.0.1:0";
 
@@ -51,12 +50,12 @@ export class ServeProcess implements TestServer {
   }
 
   async restart(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#server?.kill();
     await this.#spawn();
   }
 
   async kill(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#server?.kill();
   }
 
   async revive(): Promise<void> {
@@ -64,38 +63,16 @@ export class ServeProcess implements TestServer {
   }
 
   async remove(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#server?.kill();
     rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  async #end(signal: NodeJS.Signals): Promise<void> {
-    const child = this.#child;
-    this.#child = null;
-    if (child === null || child.exitCode !== null || child.signalCode !== null) return;
-    const exited = new Promise((resolve) => child.once("exit", resolve));
-    child.kill(signal);
-    await exited;
-  }
-
   async #spawn(): Promise<void> {
-    const [file = "", ...words] = this.#program;
-    const args = [...words, "serve", "--data-dir", join(this.#directory, "data"), "--no-admin", "--log-level", "error"];
-    args.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
-    const child = spawn(file, [...args, ...this.#flags], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "inherit"] });
-    this.#child = child;
-    let output = "";
-    await new Promise<void>((resolve, reject) => {
-      child.stdout?.on("data", (chunk: Buffer) => {
-        output += chunk.toString("utf8");
-        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(output)?.[1];
-        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(output)?.[1];
-        if (picoUrl === undefined || durableStreamsUrl === undefined) return;
-        this.#picoUrl = picoUrl;
-        this.#durableStreamsUrl = durableStreamsUrl;
-        resolve();
-      });
-      child.once("error", reject);
-      child.once("exit", (code) => reject(new Error(`the server exited with ${code} before it was ready: ${output}`)));
-    });
+    const words = ["serve", "--data-dir", join(this.#directory, "data"), "--no-admin", "--log-level", "error"];
+    words.push("--listen", new URL(this.#picoUrl).host, "--ds-listen", new URL(this.#durableStreamsUrl).host);
+    this.#server = new ChildServer([...this.#program, ...words, ...this.#flags], { showsErrors: true });
+    const { picoUrl, durableStreamsUrl } = await this.#server.addresses("durable streams");
+    this.#picoUrl = picoUrl;
+    this.#durableStreamsUrl = durableStreamsUrl;
   }
 }

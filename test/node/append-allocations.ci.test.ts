@@ -7,9 +7,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "../../scripts/free-port.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../src/wire/header-names.ts";
 import { encodePicoBinaryAppend } from "../../src/wire/pico-binary-batch.ts";
+import { ANY_PORTS, ChildServer } from "../support/child-server.ts";
 import { cleanEnvironment } from "../support/clean-environment.ts";
 
 /** All appends together fill less than half of the first WAL files, so that no further file is prepared meanwhile. */
@@ -30,40 +30,27 @@ const CASES = [
 ];
 
 const directory = mkdtempSync(join(tmpdir(), "pico-allocations-"));
-const addresses = {};
+let urls = null;
 let server = null;
 let onReport = null;
 
 beforeAll(async () => {
-  for (const name of ["pico", "ds", "admin"]) addresses[name] = `127.0.0.1:${await freePort()}`;
   const program = ["--preload", join(import.meta.dir, "../support/allocation-counter.ts"), join(import.meta.dir, "../../src/cli/main.ts")];
-  const listeners = [
-    "--listen",
-    addresses.pico,
-    "--ds-listen",
-    addresses.ds,
-    "--admin-listen",
-    addresses.admin,
-    "--kafka-listen",
-    "127.0.0.1:0",
-  ];
-  server = Bun.spawn([process.execPath, ...program, "serve", "--data-dir", directory, ...listeners, "--log-level", "error"], {
+  const listeners = [...ANY_PORTS, "--kafka-listen", "127.0.0.1:0"];
+  server = new ChildServer([process.execPath, ...program, "serve", "--data-dir", directory, ...listeners, "--log-level", "error"], {
     // The optimizing compilers remove some allocations, at a moment that depends on timing.
-    env: { ...cleanEnvironment(), BUN_JSC_useGC: "0", BUN_JSC_useJIT: "0" },
-    stdout: "ignore",
-    ipc: (counts) => onReport(counts),
+    environment: { ...cleanEnvironment(), BUN_JSC_useGC: "0", BUN_JSC_useJIT: "0" },
+    hasChannel: true,
   });
-  while (!(await fetch(`http://${addresses.admin}/ready`).catch(() => null))?.ok) {
-    expect(server.exitCode).toBeNull();
-    await Bun.sleep(50);
-  }
+  server.child.on("message", (counts) => onReport(counts));
+  const { picoUrl, durableStreamsUrl } = await server.addresses();
+  urls = { pico: picoUrl, ds: durableStreamsUrl };
   for (const [at, { listener, type }] of CASES.entries())
-    await send("PUT", `http://${addresses[listener]}/${at}`, listener === "ds" ? type : "text/plain");
+    await send("PUT", `${urls[listener]}/${at}`, listener === "ds" ? type : "text/plain");
 }, 120_000);
 
 afterAll(async () => {
-  server.kill("SIGKILL");
-  await server.exited;
+  await server.kill();
   rmSync(directory, { recursive: true });
 });
 
@@ -72,7 +59,7 @@ for (const [at, { name, listener, type, body, objects }] of CASES.entries()) {
     const rounds = [];
     for (let round = 0; round < ROUNDS; round++) {
       const before = await countAllocations();
-      for (let count = 0; count < APPENDS; count++) await send("POST", `http://${addresses[listener]}/${at}`, type, body);
+      for (let count = 0; count < APPENDS; count++) await send("POST", `${urls[listener]}/${at}`, type, body);
       const after = await countAllocations();
       // Fewer would mean that objects were collected.
       expect(after.responses - before.responses).toBe(APPENDS);
@@ -92,7 +79,7 @@ async function send(method, url, type, body) {
 async function countAllocations() {
   const counts = await new Promise((resolve) => {
     onReport = resolve;
-    server.send("count");
+    server.child.send("count");
   });
   return { objects: Object.values(counts).reduce((sum, count) => sum + count, 0), promises: counts.Promise, responses: counts.Response };
 }

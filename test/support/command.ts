@@ -2,8 +2,9 @@
  * Runs the CLI as a real process: `pico serve` on free loopback ports, and one-shot commands. The caller must stop
  * any node that it starts.
  */
+
+import { ChildServer } from "./child-server.ts";
 import { cleanEnvironment } from "./clean-environment.ts";
-import { collectStream } from "./node-logs.ts";
 import { CURRENT_PROGRAM } from "./pico-program.ts";
 
 export interface CommandEnd {
@@ -32,26 +33,7 @@ export interface ServingNode {
 /** Starts a node and waits until it is serving. Throws with its stderr if it exits first. */
 export async function serveNode(dataDirectory: string, flags: readonly string[] = [], listen = "127.0.0.1:0"): Promise<ServingNode> {
   const args = ["serve", "--data-dir", dataDirectory, "--listen", listen, "--ds-listen", "127.0.0.1:0", "--no-admin", ...flags];
-  const child = Bun.spawn([...CURRENT_PROGRAM, ...args], { cwd: "/", env: cleanEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
-  const errors = collectStream(child.stderr);
-  let stdout = "";
-  const addresses = await new Promise<{ picoUrl: string; durableStreamsUrl: string } | null>((resolve) => {
-    const read = async () => {
-      // Keep reading, so that the node never blocks on a full pipe.
-      for await (const chunk of child.stdout) {
-        stdout += Buffer.from(chunk).toString("utf8");
-        const picoUrl = /^serving on (http:\/\/\S+)/m.exec(stdout)?.[1];
-        const durableStreamsUrl = /^durable streams on (http:\/\/\S+)/m.exec(stdout)?.[1];
-        if (picoUrl !== undefined && durableStreamsUrl !== undefined) resolve({ picoUrl, durableStreamsUrl });
-      }
-      resolve(null);
-    };
-    void read();
-  });
-  if (addresses === null) throw new Error(`the node ended before it served: ${await errors}`);
-  const end = (signal: "SIGTERM" | "SIGKILL") => {
-    child.kill(signal);
-    return child.exited;
-  };
-  return { ...addresses, stop: () => end("SIGTERM"), kill: () => end("SIGKILL") };
+  const server = new ChildServer([...CURRENT_PROGRAM, ...args]);
+  const { picoUrl, durableStreamsUrl } = await server.addresses("durable streams");
+  return { picoUrl, durableStreamsUrl, stop: () => server.stop(), kill: () => server.stop("SIGKILL") };
 }

@@ -25,7 +25,7 @@ export function takeNodeLogs(): string[] {
   return taken;
 }
 
-function collectText(text: string): void {
+export function collectText(text: string): void {
   if (!isCollecting) return;
   lines.push(...text.split("\n").filter((line) => line !== ""));
   lines.splice(0, lines.length - LINES_KEPT);

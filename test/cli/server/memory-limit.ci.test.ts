@@ -28,7 +28,7 @@ test.skipIf(group === null)("a node finds the limit of its control group, sizes 
   const directory = cleanUp.adopt(mkdtempSync(join(tmpdir(), "pico-limit-")), (path) => rmSync(path, { recursive: true }));
   const ports = await freePorts();
   const options = { program, ports, dataDirectory: join(directory, "data"), logPath: join(directory, "log") };
-  const node = cleanUp.adopt(NodeProcess.spawn(options), (each) => each.kill());
+  const node = cleanUp.adopt(new NodeProcess(options), (each) => each.kill());
   await node.ready();
 
   const activity = await (await fetch(`http://127.0.0.1:${ports.admin}/admin/activity`)).json();

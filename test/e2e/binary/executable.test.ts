@@ -10,6 +10,7 @@ import { Value } from "@sinclair/typebox/value";
 import { version } from "../../../package.json";
 import { METRICS } from "../../../src/node/admin/metrics/definitions.ts";
 import { ActivityResponse } from "../../../src/node/admin/schemas/activity.ts";
+import { ANY_PORTS, ChildServer } from "../../support/child-server.ts";
 import { parsePrometheusText } from "../../support/prometheus-text.ts";
 
 const root = join(import.meta.dir, "../../..");
@@ -34,45 +35,26 @@ function temporaryDirectory(): { readonly path: string; [Symbol.dispose](): void
   return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-function start(args: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
-  return Bun.spawn([...(isHidden ? WITHOUT_SOURCES : []), executable, ...args], {
-    cwd: workingDirectory,
-    env: environment,
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-}
+const PROGRAM = [...(isHidden ? WITHOUT_SOURCES : []), executable];
 
 async function run(args: readonly string[], workingDirectory: string, environment: Record<string, string> = {}) {
-  const child = start(args, workingDirectory, environment);
+  const child = Bun.spawn([...PROGRAM, ...args], { cwd: workingDirectory, env: environment, stdio: ["ignore", "pipe", "pipe"] });
   const [output, errors, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { output, errors, exitCode };
 }
 
 /** Starts a node and waits until it has printed its addresses. */
 async function serve(args: readonly string[]) {
-  const ports = ["--listen", "--ds-listen", "--admin-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
-  const child = start(["serve", ...ports, ...args], "/");
-  const errors = child.stderr.text();
-  const reader = child.stdout.getReader();
-  const decoder = new TextDecoder();
-  let output = "";
-  const readMore = async () => {
-    const { value, done } = await reader.read();
-    if (value !== undefined) output += decoder.decode(value);
-    return !done;
-  };
-  const address = (prefix: string) => new RegExp(`^${prefix}.* on (http://\\S+)`, "m").exec(output)?.[1];
-  while (address("admin") === undefined) {
-    if (!(await readMore())) throw new Error(`the node exited with ${await child.exited}: ${await errors}`);
-  }
+  const server = new ChildServer([...PROGRAM, "serve", ...ANY_PORTS, ...args], { environment: {} });
+  const { picoUrl, durableStreamsUrl, adminUrl } = await server.addresses();
   return {
-    pico: address("serving"),
-    durableStreams: address("durable streams"),
-    admin: address("admin"),
+    pico: picoUrl,
+    durableStreams: durableStreamsUrl,
+    admin: adminUrl,
     async stop(signal: "SIGTERM" | "SIGINT" | "SIGKILL") {
-      child.kill(signal);
-      while (await readMore());
-      return { exitCode: await child.exited, output, errors: await errors };
+      const exitCode = await server.stop(signal);
+      await server.closed;
+      return { exitCode, output: server.output, errors: server.errors };
     },
   };
 }
@@ -143,7 +125,7 @@ test("the executable contains the CSV and Parquet libraries, which it loads on d
   writeFileSync(join(directory.path, "rows.csv"), "id;name\n1;Ada\n");
   const results = [];
   for (const line of ["create /a", "create /b", "import /a rows.csv", "export /a", "import /b a", "read /b --raw"]) {
-    results.push(await run(line.split(" "), directory.path, { PICO_ENDPOINT: node.pico ?? "" }));
+    results.push(await run(line.split(" "), directory.path, { PICO_ENDPOINT: node.pico }));
   }
   expect((await node.stop("SIGTERM")).exitCode).toBe(0);
   expect(results.filter(({ exitCode }) => exitCode !== 0)).toEqual([]);
@@ -154,8 +136,7 @@ test("a second process on the same data directory exits with 1 and a one-line er
   using directory = temporaryDirectory();
   const args = ["--data-dir", join(directory.path, "data")];
   const node = await serve(args);
-  const ports = ["--listen", "--ds-listen", "--admin-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
-  const { errors, exitCode } = await run(["serve", "--log-level", "silent", ...ports, ...args], "/");
+  const { errors, exitCode } = await run(["serve", "--log-level", "silent", ...ANY_PORTS, ...args], "/");
   expect(exitCode).toBe(1);
   expect(errors).toMatch(/^pico: .+\n$/);
   expect(errors).toContain(directory.path);

@@ -60,7 +60,7 @@ async function main(bytesMin: number): Promise<number> {
       kills.shift();
       console.log(`killing the server after ${(bytes / GIB).toFixed(2)} GiB of input, ${command.ackedCount} lines acknowledged`);
       await node.kill();
-      node = NodeProcess.spawn(options);
+      node = new NodeProcess(options);
     });
     const exitCode = await command.exited;
     const seconds = (performance.now() - startedMs) / 1000;

@@ -173,12 +173,12 @@ async function runRound(options: NodeOptions, number: number, load: StreamLoad, 
 
 async function startAfterKills(options: NodeOptions, killsMs: readonly number[]): Promise<NodeProcess> {
   for (const ms of killsMs) {
-    const node = NodeProcess.spawn(options);
+    const node = new NodeProcess(options);
     await Promise.race([Bun.sleep(ms), node.exited]);
     if (node.hasExited) throw new Error(`the node exited during startup: ${node.logTail()}`);
     await node.kill();
   }
-  return NodeProcess.spawn(options);
+  return new NodeProcess(options);
 }
 
 async function stopGracefully(node: NodeProcess): Promise<readonly string[]> {

@@ -48,7 +48,7 @@ export class TestNode {
 
   spawn(...flags: readonly string[]): NodeProcess {
     const { program, ports, dataDirectory, logPath, environment } = this;
-    this.#process = NodeProcess.spawn({ program, ports, dataDirectory, logPath, flags, environment });
+    this.#process = new NodeProcess({ program, ports, dataDirectory, logPath, flags, environment });
     return this.#process;
   }
 

@@ -1,9 +1,9 @@
 /** Runs `pico` from a checkout, either this one or a released one. */
 
 import { join } from "node:path";
+import { ChildServer } from "../../support/child-server.ts";
 import { COMPILER_SETTINGS, NO_CONFIG } from "../../support/clean-environment.ts";
 import { eventually } from "../../support/eventually.ts";
-import { collectStream } from "../../support/node-logs.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
 
 export const THIS_CHECKOUT = join(import.meta.dir, "../../..");
@@ -30,8 +30,6 @@ export interface Server extends AsyncDisposable {
   stop(signal: "SIGTERM" | "SIGKILL"): Promise<number>;
 }
 
-export const ANY_PORTS = ["--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
-
 /** A variable, because the first release would reject the flag. */
 const ANY_KAFKA_PORT = { PICO_KAFKA_LISTEN: "127.0.0.1:0" };
 
@@ -40,37 +38,25 @@ function programOf(checkout: string, bunFlags: readonly string[] = []): readonly
   return [process.execPath, ...bunFlags, join(checkout, "src/cli/main.ts")];
 }
 
-function spawnPico(checkout: string, words: readonly string[], options: RunOptions): Bun.Subprocess<Buffer, "pipe", "pipe"> {
-  return Bun.spawn([...programOf(checkout, options.bunFlags), ...words], {
-    cwd: "/",
-    env: { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...COMPILER_SETTINGS, ...NO_CONFIG, ...options.environment },
-    stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],
-  });
+function environmentOf(options: RunOptions): Record<string, string | undefined> {
+  return { HOME: process.env.HOME, ...ANY_KAFKA_PORT, ...COMPILER_SETTINGS, ...NO_CONFIG, ...options.environment };
 }
 
 export async function runPico(checkout: string, words: readonly string[], options: RunOptions = {}): Promise<CommandResult> {
-  const child = spawnPico(checkout, words, options);
+  const child = Bun.spawn([...programOf(checkout, options.bunFlags), ...words], {
+    cwd: "/",
+    env: environmentOf(options),
+    stdio: [Buffer.from(options.input ?? ""), "pipe", "pipe"],
+  });
   const [stdout, stderr, exitCode] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   return { exitCode, stdout, stderr };
 }
 
 /** Starts `pico serve` and waits until it has announced its three listeners. */
 export async function startServer(checkout: string, flags: readonly string[], options: RunOptions = {}): Promise<Server> {
-  const child = spawnPico(checkout, ["serve", ...flags], options);
-  const stderr = collectStream(child.stderr);
-  const stop = (signal: "SIGTERM" | "SIGKILL"): Promise<number> => {
-    child.kill(signal);
-    return child.exited;
-  };
-  let stdout = "";
-  for await (const chunk of child.stdout.values({ preventCancel: true })) {
-    stdout += Buffer.from(chunk).toString();
-    const [pico, ds, admin] = ["serving", "durable streams", "admin"].map(
-      (listener) => new RegExp(`^${listener} on (http://\\S+)\\s`, "m").exec(stdout)?.[1],
-    );
-    if (pico && ds && admin) return { pico, ds, admin, stop, [Symbol.asyncDispose]: async () => void (await stop("SIGKILL")) };
-  }
-  throw new Error(`pico serve exited before it was ready: ${await stderr}`);
+  const server = new ChildServer([...programOf(checkout, options.bunFlags), "serve", ...flags], { environment: environmentOf(options) });
+  const { picoUrl: pico, durableStreamsUrl: ds, adminUrl: admin } = await server.addresses();
+  return { pico, ds, admin, stop: (signal) => server.stop(signal), [Symbol.asyncDispose]: () => server.kill() };
 }
 
 /** Like `fetch`, but repeats the request after a 503, which a node on a slow machine gives while it opens a stream. */

@@ -3,9 +3,10 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { PicoClient, type PicoRecord } from "../../../src/client/index.ts";
+import { ANY_PORTS } from "../../support/child-server.ts";
 import { appendAndCompact, COMPACTED_TAIL, createCompactedStream, QUICK_COMPACTION, SURVIVORS } from "../../support/compacted-history.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ANY_PORTS, runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
+import { runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
 import { extractRelease, isReleaseThere, SECOND_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);

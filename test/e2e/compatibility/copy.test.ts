@@ -1,9 +1,10 @@
 /** `pico copy` between this version and the last release, which lacks its route. */
 import { expect, test } from "bun:test";
 import { Server } from "../../cli/copy/servers.ts";
+import { ANY_PORTS } from "../../support/child-server.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ANY_PORTS, startServer } from "./checkout.ts";
+import { startServer } from "./checkout.ts";
 import { extractRelease, isReleaseThere, RELEASES } from "./release.ts";
 
 const TEST_MS_MAX = 300_000;

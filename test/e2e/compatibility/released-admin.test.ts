@@ -1,8 +1,9 @@
 /** A release's `pico admin` checks responses against its own schemas, some of which allow no further members. */
 import { expect, setDefaultTimeout, test } from "bun:test";
+import { ANY_PORTS } from "../../support/child-server.ts";
 import { inLongRun } from "../../support/long-run.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ANY_PORTS, runPico, startServer, THIS_CHECKOUT } from "./checkout.ts";
+import { runPico, startServer, THIS_CHECKOUT } from "./checkout.ts";
 import { extractRelease, isReleaseThere, SECOND_RELEASE, THIRD_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);

@@ -2,9 +2,10 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { join } from "node:path";
 import { PicoClient, type SettingsChanges } from "../../../src/client/index.ts";
+import { ANY_PORTS } from "../../support/child-server.ts";
 import { inLongRun } from "../../support/long-run.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ANY_PORTS, runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
+import { runPico, type Server, startServer, THIS_CHECKOUT } from "./checkout.ts";
 import { extractRelease, isReleaseThere, SECOND_RELEASE, THIRD_RELEASE } from "./release.ts";
 
 setDefaultTimeout(300_000);

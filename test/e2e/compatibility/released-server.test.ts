@@ -1,8 +1,9 @@
 /** What the current client does with a release that lacks a feature. */
 import { expect, setDefaultTimeout, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
+import { ANY_PORTS } from "../../support/child-server.ts";
 import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
-import { ANY_PORTS, startServer } from "./checkout.ts";
+import { startServer } from "./checkout.ts";
 import { extractRelease, FIFTH_RELEASE, isReleaseThere } from "./release.ts";
 
 setDefaultTimeout(300_000);

@@ -22,7 +22,7 @@ async function main(): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), "pico-explorer-"));
   const ports = await freePorts();
   const flags = ["--auth", "required", "--auth-bootstrap-token", ROOT];
-  const node = NodeProcess.spawn({
+  const node = new NodeProcess({
     program: EXECUTABLE,
     ports,
     flags,

@@ -50,7 +50,7 @@ async function main(): Promise<number> {
   const logPath = join(directory, "log");
   const dataDirectory = join(directory, "data");
   const flags = [...NODE_FLAGS, "--files", join(dataDirectory, "files")];
-  const node = NodeProcess.spawn({ program: CURRENT_PROGRAM, ports, dataDirectory, logPath, flags });
+  const node = new NodeProcess({ program: CURRENT_PROGRAM, ports, dataDirectory, logPath, flags });
   try {
     await node.ready();
     let counts = NO_COUNTS;

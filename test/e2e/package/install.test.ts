@@ -4,9 +4,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, st
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { version } from "../../../package.json";
-import { eventually } from "../../support/eventually.ts";
+import { ANY_PORTS, ChildServer } from "../../support/child-server.ts";
 import { IS_LONG_RUN, inLongRun } from "../../support/long-run.ts";
-import { ANY_PORTS, WAIT_MS_MAX } from "../compatibility/checkout.ts";
 import { CHECKOUT, createMachine, installInto, type Machine, snapshotCheckout, TSC } from "./install.ts";
 
 setDefaultTimeout(600_000);
@@ -43,7 +42,7 @@ beforeAll(async () => {
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
 interface Server extends AsyncDisposable {
-  readonly child: Bun.Subprocess;
+  readonly child: ChildServer;
   readonly url: string;
   readonly adminUrl: string;
   /** Resolves once the server itself has exited, not only the process that launched it. */
@@ -53,19 +52,13 @@ interface Server extends AsyncDisposable {
 }
 
 async function serve(command: readonly string[], cwd: string): Promise<Server> {
-  const child = Bun.spawn([...command, ...ANY_PORTS], { cwd, env: machine.environment, stdio: ["ignore", "pipe", "pipe"], detached: true });
-  const stderr = child.stderr.text();
-  let text = "";
+  const child = new ChildServer([...command, ...ANY_PORTS], { workingDirectory: cwd, environment: machine.environment, isDetached: true });
   let hasEnded = false;
-  const stdout = (async () => {
-    for await (const chunk of child.stdout) text += Buffer.from(chunk).toString();
+  const stdout = child.closed.then(() => {
     hasEnded = true;
-    return text;
-  })();
-  const addressOf = (listener: string): string | undefined => new RegExp(`^${listener} on (http://\\S+)\\s`, "m").exec(text)?.[1];
-  await eventually("the server is ready", async () => hasEnded || addressOf("admin") !== undefined, WAIT_MS_MAX);
-  const [url, adminUrl] = [addressOf("serving"), addressOf("admin")];
-  if (url === undefined || adminUrl === undefined) throw new Error(`the server exited before it was ready: ${await stderr}`);
+    return child.output;
+  });
+  const { picoUrl: url, adminUrl } = await child.addresses();
   const signalGroup = (signal: NodeJS.Signals): void => void process.kill(-child.pid, signal);
   const dispose = async (): Promise<void> => {
     if (!hasEnded) signalGroup("SIGKILL");
@@ -128,20 +121,19 @@ describe.each(["tarball", ...inLongRun("git")])("installed from %s", (source) =>
 
   test.each(["SIGTERM", "SIGINT"] as const)("%s to the pico command stops the server gracefully", async (signal) => {
     await using server = await serve([pico, "serve"], project);
-    server.child.kill(signal);
-    expect(await server.child.exited).toBe(0);
+    expect(await server.child.stop(signal)).toBe(0);
     expect(await server.stdout).toContain("shutting down");
   });
 
   test("SIGTERM to npx stops the server gracefully", async () => {
     await using server = await serve([...NPX_PICO, "serve"], project);
-    server.child.kill("SIGTERM");
+    server.child.signal("SIGTERM");
     expect(await server.stdout).toContain("shutting down");
   });
 
   test("SIGKILL to the pico command does not leave the server running", async () => {
     await using server = await serve([pico, "serve"], project);
-    server.child.kill("SIGKILL");
+    server.child.signal("SIGKILL");
     await server.stdout;
     await expect(fetch(`${server.adminUrl}/health`)).rejects.toThrow();
   });

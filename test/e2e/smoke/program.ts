@@ -1,4 +1,6 @@
 /** Runs the executable under test, directly or through a launcher. */
+
+import { ChildServer } from "../../support/child-server.ts";
 import { cleanEnvironment } from "../../support/clean-environment.ts";
 
 /** Only ends a run that hangs. An emulator on a busy machine is very slow. */
@@ -25,7 +27,7 @@ type Child = Bun.Subprocess<"ignore", "pipe", "pipe">;
 
 export class Program {
   readonly #children: Child[] = [];
-  readonly #nodeLogs: Promise<string>[] = [];
+  readonly #nodes: ChildServer[] = [];
 
   constructor(
     private readonly command: readonly string[],
@@ -47,29 +49,23 @@ export class Program {
 
   /** Starts a node, and waits until it has printed its addresses. */
   async serve(flags: readonly string[]): Promise<RunningNode> {
-    const child = this.#spawn(["serve", ...ANY_PORTS, ...flags]);
-    const log = child.stderr.text();
-    this.#nodeLogs.push(log);
-    let output = "";
-    const addressOf = (listener: string) => new RegExp(`^${listener} on (\\S+)\\s`, "m").exec(output)?.[1];
-    for await (const chunk of child.stdout.values({ preventCancel: true })) {
-      output += Buffer.from(chunk).toString();
-      const [url, durableStreamsUrl, adminUrl, kafkaAddress] = ["serving", "durable streams", "admin", "kafka"].map(addressOf);
-      if (!url || !durableStreamsUrl || !adminUrl || !kafkaAddress) continue;
-      const stop: RunningNode["stop"] = (signal) => {
-        child.kill(signal);
-        return child.exited;
-      };
-      return { url, durableStreamsUrl, adminUrl, kafkaPort: Number(kafkaAddress.split(":").at(-1)), stop };
-    }
-    throw new Error(`pico serve exited with ${await child.exited} before it was ready:\n${output}${await log}`);
+    const node = new ChildServer([...this.command, "serve", ...ANY_PORTS, ...flags], {
+      workingDirectory: this.workingDirectory,
+      lifetimeMsMax: RUN_MS_MAX,
+    });
+    this.#nodes.push(node);
+    const { picoUrl, durableStreamsUrl, adminUrl, kafkaAddress } = await node.addresses("kafka");
+    const kafkaPort = Number(kafkaAddress.split(":").at(-1));
+    return { url: picoUrl, durableStreamsUrl, adminUrl, kafkaPort, stop: (signal) => node.stop(signal) };
   }
 
   /** Ends every process, and returns what the nodes have logged. */
   async finish(): Promise<string> {
     for (const child of this.#children) child.kill("SIGKILL");
     await Promise.all(this.#children.map((child) => child.exited));
-    return (await Promise.all(this.#nodeLogs)).join("");
+    for (const node of this.#nodes) node.signal("SIGKILL");
+    await Promise.all(this.#nodes.map((node) => node.closed));
+    return this.#nodes.map((node) => node.errors).join("");
   }
 
   #spawn(words: readonly string[]): Child {

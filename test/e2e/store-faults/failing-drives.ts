@@ -72,7 +72,7 @@ async function main(): Promise<number> {
       drives.take(...START_DOWN);
       await Bun.sleep(faultMs);
     });
-    node = NodeProcess.spawn(options);
+    node = new NodeProcess(options);
     await Bun.sleep(faultMs);
     drives.restoreAll();
     const readyMs = await node.ready();

@@ -8,8 +8,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { DurableStreamTestServer } from "@durable-streams/server";
+import { startPico } from "../../../../src/testing/index.ts";
 import { SuiteVerdicts } from "../../../support/test-report.ts";
-import { startServer } from "../../pico/server-process.ts";
 import { KNOWN_DIFFERENCES } from "./known-differences.ts";
 import type { Observation } from "./observation.ts";
 import { type Difference, type Outcome, type Pair, Session } from "./session.ts";
@@ -43,7 +43,7 @@ async function main(): Promise<number> {
   }
   // It logs "Cannot writeHead" when a stream is deleted just after its SSE reader has left. That affects no response.
   const reference = new DurableStreamTestServer({ host: "127.0.0.1", port: 0, longPollTimeout: 100 });
-  const server = await startServer(["--long-poll-timeout-sec", "1", "--log-level", "error"]);
+  const server = await startPico({ flags: ["--long-poll-timeout-sec", "1", "--log-level", "error"] });
   try {
     const origins = { ours: server.durableStreamsUrl, reference: await reference.start() };
     const verdicts = new SuiteVerdicts();

@@ -26,7 +26,7 @@ setDefaultTimeout(900_000);
 /** Starts a node on `directory`, with new ports. It is killed when it is disposed of. */
 async function startNode(directory: string, flags: readonly string[]) {
   const ports = await freePorts();
-  const node = NodeProcess.spawn({ program, ports, flags, dataDirectory: join(directory, "data"), logPath: join(directory, "log") });
+  const node = new NodeProcess({ program, ports, flags, dataDirectory: join(directory, "data"), logPath: join(directory, "log") });
   await node.ready(START_MS_MAX);
   return { url: `http://127.0.0.1:${ports.pico}`, [Symbol.asyncDispose]: async () => void (await node.kill()) };
 }

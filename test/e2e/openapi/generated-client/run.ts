@@ -35,7 +35,7 @@ async function main(): Promise<number> {
   if (installed.problem !== null) return closeWithout(GENERATOR, installed.problem);
   const directory = mkdtempSync(join(tmpdir(), "pico-generated-"));
   const ports = await freePorts();
-  const node = NodeProcess.spawn({
+  const node = new NodeProcess({
     program: CURRENT_PROGRAM,
     ports,
     dataDirectory: join(directory, "data"),

@@ -42,7 +42,7 @@ class Machine {
     const { disk, ports } = this;
     await this.#node?.kill();
     const paths = { dataDirectory: join(disk.path, "data"), logPath: join(disk.directory, "log") };
-    this.#node = NodeProcess.spawn({ program: [...disk.enter, ...CURRENT_PROGRAM], ports, ...paths, flags, environment });
+    this.#node = new NodeProcess({ program: [...disk.enter, ...CURRENT_PROGRAM], ports, ...paths, flags, environment });
     await this.#node.ready(WAIT_MS_MAX);
   }
 
