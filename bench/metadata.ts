@@ -18,6 +18,7 @@ import type { SqlStore } from "../src/io/sql/sql-store.ts";
 import type { Command } from "../src/metadata/commands/command.ts";
 import { SNAPSHOT_EVERY_COMMANDS, Snapshotter } from "../src/metadata/log/snapshotter.ts";
 import type { MetadataLog } from "../src/metadata/metadata-log.ts";
+import { eventually } from "../test/support/eventually.ts";
 import { LoopStalls, type Stall } from "./lib/loop-stalls.ts";
 import { describeMachine } from "./lib/machine.ts";
 import { type DatabaseLocation, openMetadata } from "./lib/metadata-database.ts";
@@ -30,6 +31,7 @@ const NODE = { nodeId: 1, nodeEpoch: 1 };
 /** Below the limit on queued proposals. */
 const CONCURRENT_PROPOSALS = 10_000;
 const SNAPSHOT_MS_MAX = 120_000;
+const POLL_MS = 5;
 /** The distance between the ids of consecutively trimmed streams. A prime. */
 const STRIDE = 7919;
 const COMMANDS_PER_CREATE = 8;
@@ -155,7 +157,7 @@ async function measureSnapshots(
   for (let round = 1; round <= rounds; round++) {
     stalls.take();
     await proposeAll(log, SNAPSHOT_EVERY_COMMANDS, (at) => commandOfRound(round, at));
-    await until(() => isStored(log), "the snapshot is written");
+    await eventually("the snapshot is written", () => isStored(log), SNAPSHOT_MS_MAX, POLL_MS);
     const { lastBytes, lastDurationMs } = log.snapshotStats;
     bytes.push(lastBytes);
     durations.push(lastDurationMs);
@@ -235,16 +237,7 @@ async function storeAll(log: MetadataLog, stalls: LoopStalls): Promise<void> {
   while (!isStored(log)) {
     await proposeAll(log, 1, () => ({ type: "trim_stream", streamId: 1, startOffset: 0 }));
     await Bun.sleep(1);
-    await until(() => phases.snapshots.length === phases.commands.length, "the snapshot is written");
-  }
-}
-
-async function until(condition: () => boolean, what: string): Promise<void> {
-  const startedMs = performance.now();
-  while (!condition()) {
-    if (performance.now() - startedMs > SNAPSHOT_MS_MAX)
-      throw new Error(`timed out after ${SNAPSHOT_MS_MAX / 1000} s waiting until ${what}`);
-    await Bun.sleep(5);
+    await eventually("the snapshot is written", () => phases.snapshots.length === phases.commands.length, SNAPSHOT_MS_MAX, POLL_MS);
   }
 }
 

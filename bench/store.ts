@@ -18,6 +18,7 @@ import { parseArgs } from "node:util";
 import { buildMinio, type MinioServer, startMinio } from "../scripts/minio.ts";
 import { SEGMENT_BYTES_DEFAULT } from "../src/domain/limits.ts";
 import { MERGE_DEPTH_MAX } from "../src/engine/merging/settings.ts";
+import { eventually } from "../test/support/eventually.ts";
 import { BareServer } from "./lib/bare-server.ts";
 import { BareStore } from "./lib/bare-store.ts";
 import { sendAll } from "./lib/bulk.ts";
@@ -40,6 +41,7 @@ const LOAD_CONNECTIONS = 64;
 const LOAD_WARM_UP_SECONDS = 6;
 /** The longest wait for uploads and merges to finish. */
 const SETTLE_MS_MAX = 180_000;
+const POLL_MS = 100;
 /** Upload every few seconds, so that the counts include the cost of uploads. */
 const COST_FLAGS = ["--wal-upload-interval-ms", "5000"];
 /** Longer than the interval between merge rounds. */
@@ -420,32 +422,26 @@ async function rateOf(work: () => Promise<number>): Promise<number> {
 }
 
 function untilUploaded(node: StoreNode): Promise<void> {
-  return until("everything is uploaded", async () => (await node.metrics()).value("pico_wal_unuploaded_bytes") === 0);
+  const isUploaded = async () => (await node.metrics()).value("pico_wal_unuploaded_bytes") === 0;
+  return eventually("everything is uploaded", isUploaded, SETTLE_MS_MAX, POLL_MS);
 }
 
 /** Waits until running merges have finished and no new one has started. */
 async function untilMerged(node: StoreNode): Promise<void> {
   let last = -1;
   let sinceMs = performance.now();
-  await until("merging has finished", async () => {
+  const isQuiet = async () => {
     const metrics = await node.metrics();
     const now = metrics.value("pico_compaction_read_bytes_total") + metrics.value("pico_compactions_total");
     if (now !== last) sinceMs = performance.now();
     last = now;
     return performance.now() - sinceMs > MERGE_QUIET_MS;
-  });
+  };
+  await eventually("merging has finished", isQuiet, SETTLE_MS_MAX, POLL_MS);
 }
 
 async function liveObjects(node: StoreNode): Promise<number> {
   return (await node.metrics()).value('pico_objects{state="live"}');
-}
-
-async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  const limitMs = performance.now() + SETTLE_MS_MAX;
-  while (!(await condition())) {
-    if (performance.now() > limitMs) throw new Error(`timed out after ${SETTLE_MS_MAX / 1000} s waiting until ${what}`);
-    await Bun.sleep(100);
-  }
 }
 
 function percent(share: number): string {

@@ -2,6 +2,8 @@
  * Measures SSE fan-out: many readers follow one stream while a few writers append, and the result is records delivered per
  * second. To keep the client cheap, readers are raw sockets that only count the byte that ends each record.
  */
+
+import { eventually } from "../../test/support/eventually.ts";
 import { append, type StreamTarget } from "./stream-client.ts";
 
 /** Ends each record, and occurs nowhere else in what a server sends. */
@@ -13,6 +15,7 @@ const TIMED_READER_STRIDE = 23;
 const CONNECT_MS_MAX = 20_000;
 /** How long to wait after the last append for deliveries still in flight. */
 const DRAIN_MS_MAX = 20_000;
+const POLL_MS = 5;
 
 export interface FanOutLoad {
   readonly target: StreamTarget;
@@ -70,10 +73,11 @@ export async function runFanOut({ target, path, readers, seconds, pauseMs }: Fan
   const sockets = [];
   try {
     for (let i = 0; i < readers; i++) sockets.push(await openSocket(i));
-    await until(
+    await eventually(
+      () => `${readers} readers have connected; ${headsSeen} have`,
       () => headsSeen === readers,
       CONNECT_MS_MAX,
-      () => `${headsSeen} of ${readers} readers connected`,
+      POLL_MS,
     );
     // The response headers have arrived; give the server's reads time to start waiting.
     await Bun.sleep(200);
@@ -91,17 +95,9 @@ export async function runFanOut({ target, path, readers, seconds, pauseMs }: Fan
     };
     await Promise.all(Array.from({ length: pauseMs === undefined ? WRITERS : 1 }, write));
     const isAllDelivered = () => deliveries >= records * readers;
-    await until(isAllDelivered, DRAIN_MS_MAX, () => `${deliveries} of ${records * readers} deliveries arrived`);
+    await eventually(() => `${records * readers} deliveries have arrived; ${deliveries} have`, isAllDelivered, DRAIN_MS_MAX, POLL_MS);
     return { records, deliveries, seconds: (lastMs - startedMs) / 1000, delaysMs };
   } finally {
     for (const socket of sockets) socket.terminate();
-  }
-}
-
-async function until(isMet: () => boolean, limitMs: number, describe: () => string): Promise<void> {
-  const startedMs = performance.now();
-  while (!isMet()) {
-    if (performance.now() - startedMs > limitMs) throw new Error(`${describe()} within ${limitMs / 1000} s`);
-    await Bun.sleep(5);
   }
 }

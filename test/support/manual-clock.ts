@@ -66,6 +66,30 @@ export class ManualClock implements Clock {
   }
 }
 
+export interface AdvanceOptions {
+  readonly stepMs?: number;
+  /** In simulated time. */
+  readonly limitMs?: number;
+  /** Completes "waiting until …". The default is the condition's source. */
+  readonly what?: string;
+}
+
+/** Advances a simulated clock in steps until `condition` holds, and returns the time that has passed on it. */
+export async function advanceUntil(
+  clock: Pick<ManualClock, "advance">,
+  condition: () => boolean,
+  options: AdvanceOptions = {},
+): Promise<number> {
+  const { stepMs = 100, limitMs = 60_000, what = String(condition) } = options;
+  let passedMs = 0;
+  while (!condition()) {
+    if (passedMs >= limitMs) throw new Error(`timed out after ${limitMs} simulated ms waiting until ${what}`);
+    await clock.advance(stepMs);
+    passedMs += stepMs;
+  }
+  return passedMs;
+}
+
 /** Resolves once all pending promise continuations have run. */
 export function quiet(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));

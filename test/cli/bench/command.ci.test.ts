@@ -16,6 +16,8 @@ import { FakeProcess } from "../fake-process.ts";
 
 const CASE_MS_MAX = 60_000;
 const APPENDS = 8;
+const WAIT_MS_MAX = 120_000;
+const POLL_MS = 2;
 const reference = new DurableStreamTestServer({ host: "127.0.0.1", port: 0 });
 let node: MemoryNode;
 let cluster: SecureCluster;
@@ -77,11 +79,13 @@ function startBench(line: string, environment: Record<string, string> = {}) {
     ended,
     interrupt: () => interrupt(),
     /** Advances time in steps of 10 ms, which wakes the reader, until the condition holds or the command has ended. */
-    advanceUntil: (isMet: () => boolean = () => false) =>
-      eventually(async () => {
+    runUntil(isMet: () => boolean = () => false) {
+      const step = async () => {
         await clock.advance(10);
         return isOver || isMet();
-      }),
+      };
+      return eventually(step, WAIT_MS_MAX, POLL_MS);
+    },
     get errors() {
       return self.errorText;
     },
@@ -94,9 +98,9 @@ async function appendSome(url: string, flags: string) {
   let appends = 0;
   await using proxy = proxyTo(url, ({ method }) => (method === "POST" && ++appends > APPENDS ? release.promise : undefined));
   const bench = startBench(`--endpoint ${proxy.url} -b 100 -w 1 -d 1d --interval 0.1 ${flags}`);
-  await bench.advanceUntil(() => appends > APPENDS);
+  await bench.runUntil(() => appends > APPENDS);
   const readRecords = () => [...bench.errors.matchAll(/read .*? (\d+) rec\/s/g)].reduce((sum, [, rate]) => sum + Number(rate) / 10, 0);
-  await bench.advanceUntil(() => Math.round(readRecords()) >= APPENDS * Number(/-n (\d+)/.exec(flags)?.[1] ?? 1));
+  await bench.runUntil(() => Math.round(readRecords()) >= APPENDS * Number(/-n (\d+)/.exec(flags)?.[1] ?? 1));
   release.resolve(new Response("overloaded", { status: 503 }));
   return { ...(await bench.ended), created: proxy.pathsOf("PUT"), deleted: proxy.pathsOf("DELETE") };
 }
@@ -150,7 +154,7 @@ slowTest("a complete run, over TLS with a profile's token, prints only JSON", as
   await user.ok("auth login", { input: ROOT });
   const bench = startBench("-d 1 -w 1 -n 2 --no-read --output json", { PICO_CONFIG: user.configPath });
   await eventually(() => proxy.pathsOf("POST").length >= 3);
-  await bench.advanceUntil();
+  await bench.runUntil();
   const { exitCode, output, errors } = await bench.ended;
   const report = JSON.parse(output);
   expect(exitCode).toBe(0);
@@ -217,7 +221,7 @@ slowTest("a token that lacks a permission gets a remedy", async () => {
   const run = async (scope: object, flags: string) => {
     const token = await issue(cluster.forwarding, { streams: [{ prefix: "/team/" }], audiences: ["pico"], ...scope });
     const bench = startBench(`--endpoint ${cluster.forwarding.pico} --token ${token} -w 1 -d 1d --interval 0${flags}`);
-    await bench.advanceUntil();
+    await bench.runUntil();
     const { exitCode, errors } = await bench.ended;
     expect([exitCode, errors.includes(token)]).toEqual([1, false]);
     return errors;

@@ -16,6 +16,9 @@ import { all, type ClientCase, expectError, take, WAIT_MS_MAX } from "../client-
 import { HELD_TIMEOUT_MS, HeldTimeouts } from "../held-timeouts.ts";
 import { InstantClock, instantSeams } from "../instant-clock.ts";
 
+/** Short, so that each kill comes while the producer is still writing. */
+const KILL_POLL_MS = 5;
+
 /** Injects the fault into the first matching request only. */
 function once(fault: Fault, matches: (method: string, target: string) => boolean): FaultRule {
   let isDone = false;
@@ -449,7 +452,7 @@ export const faultCases: readonly ClientCase[] = [
         once({ kind: "stall" }, (_method, target) => target.includes("live=sse")),
       );
       const reads = collect(new PicoClient({ url: faulty.url, silenceMs: 150 }).stream(name), "sse");
-      await eventually(() => faulty.requests.some(({ target }) => target.includes("live=sse")), WAIT_MS_MAX, 5);
+      await eventually(() => faulty.requests.some(({ target }) => target.includes("live=sse")), WAIT_MS_MAX);
       await stream.append("a", { close: true });
       equal(await reads, ["a"], "records");
     },
@@ -560,7 +563,7 @@ export const faultCases: readonly ClientCase[] = [
       const written = writeUntil(producer, isOver);
       for (let kills = 1; kills <= 3; kills++) {
         // Let each run of the server accept some records before it is killed.
-        await eventually(() => producer.nextSeq >= kills * 5, WAIT_MS_MAX, 5);
+        await eventually(() => producer.nextSeq >= kills * 5, WAIT_MS_MAX, KILL_POLL_MS);
         await server.restart();
       }
       isOver.value = true;

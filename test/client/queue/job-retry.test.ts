@@ -6,7 +6,7 @@ import { JobRequests } from "../../services/queues/job-requests.ts";
 
 const DAY_MS = 86_400_000;
 
-async function waitFor(queue, name) {
+async function startWaiting(queue, name) {
   const { ref, receipt } = await queue.receiveOne();
   const { next } = await queue.call("GET", `/messages/${ref}/steps`);
   await queue.call("POST", `/messages/${ref}/steps`, { receipt, from: next, step: { type: "wait", name, ms: DAY_MS } });
@@ -32,7 +32,7 @@ describe.each([
   }
 
   test.each([
-    ["time out the next wait", waitFor, { state: "delayed", waits: [{ name: "second" }] }],
+    ["time out the next wait", startWaiting, { state: "delayed", waits: [{ name: "second" }] }],
     ["redrive the next dead letter", (queue) => queue.rejectAll(), { state: "dead" }],
   ])("a retry whose response is lost does not %s", async (_what, deliver, expected) => {
     await using cluster = new PayloadCluster();
@@ -51,7 +51,7 @@ describe.each([
   test("a retry whose request is lost is repeated, and has a tag only if all nodes know tags", async () => {
     await using cluster = new PayloadCluster();
     const { queue, ref } = await sendJob(cluster);
-    await waitFor(queue, "first");
+    await startWaiting(queue, "first");
     let hasTag = null;
     const job = jobWith(queue, ref, async (_send, url) => {
       hasTag = url.includes("?tag=");
@@ -65,10 +65,10 @@ test("a retry that arrives after the job has reached its next wait changes nothi
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster);
   const ref = await queue.post();
-  await waitFor(queue, "first");
+  await startWaiting(queue, "first");
   const job = jobWith(queue, ref, async (send) => {
     await job.signal("first");
-    await waitFor(queue, "second");
+    await startWaiting(queue, "second");
     return send();
   });
   expect(await job.retry()).toBe(false);
@@ -81,7 +81,7 @@ test("the tags in the lists of jobs outlast a restart, and each works once", asy
   await before.post();
   await before.rejectAll();
   await before.post();
-  await waitFor(before, "first");
+  await startWaiting(before, "first");
   await before.post({ delayMs: DAY_MS });
   const list = async (state) => (await before.call("GET", `/messages?state=${state}`)).messages;
   const jobs = [...(await list("dead")), ...(await list("delayed"))];

@@ -1,7 +1,7 @@
 /** A relay on a real node, with a clock that the test moves and requests that it can break. */
 import { type ClientOptions, type Fetch, PicoClient, type RelayStartOptions } from "../../../src/client/index.ts";
 import { eventually } from "../../support/eventually.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
+import { advanceUntil, ManualClock } from "../../support/manual-clock.ts";
 import type { MemoryNode } from "../../support/memory-node.ts";
 
 /** Longer than any test moves the clock, so that no request times out however slow the machine is. */
@@ -52,7 +52,7 @@ export class Backend {
       isSettled = true;
     });
     settled.catch(() => {});
-    while (!isSettled) await this.pass(250);
+    await advanceUntil({ advance: (ms) => this.pass(ms) }, () => isSettled, { stepMs: 250, limitMs: NEVER_MS });
     return settled;
   }
 

@@ -12,6 +12,9 @@ const TEST_MS = 240_000;
 const KILLS = IS_LONG_RUN ? 4 : 2;
 const KEYS = 3000;
 const BATCH_RECORDS = 200;
+const WAIT_MS_MAX = 120_000;
+/** Short, so that the kill follows the change of a metric at once. */
+const POLL_MS = 1;
 /** Frequent uploads, so that a pass is due in nearly every round of the cleaner. */
 const FLAGS = ["--wal-upload-interval-ms", "100"];
 const PADDING = "x".repeat(200);
@@ -77,7 +80,7 @@ test(
       // The first counter grows just before a base's object is stored, and the second just before it is swapped in.
       const name = kill % 2 === 0 ? "pico_cleaner_read_bytes_total" : "pico_cleaner_written_bytes_total";
       const before = await metric(node, name);
-      await eventually(async () => (await metric(node, name)) !== before, 120_000, 1);
+      await eventually(async () => (await metric(node, name)) !== before, WAIT_MS_MAX, POLL_MS);
       await node.process.kill();
       const acknowledged = await writing;
       await node.start(...FLAGS, "--pause-retention");

@@ -1,5 +1,6 @@
 /** Runs Bash scripts in some namespaces, with only the variables that the test has set. */
 import { messageOf } from "../../../src/lib/errors.ts";
+import { eventually } from "../../support/eventually.ts";
 import { runCommand, tryCommand } from "./run-command.ts";
 
 const POLL_MS = 250;
@@ -46,13 +47,16 @@ export class Shell {
 
   /** Repeats the script until it succeeds, and returns its output. Throws its last failure if that takes minutes. */
   async waitUntil(script: string): Promise<string> {
-    const untilMs = performance.now() + WAIT_MS_MAX;
-    while (performance.now() < untilMs) {
-      const { exitCode, stdout } = await tryCommand(this.wordsOf(script));
-      if (exitCode === 0) return stdout.trim();
-      await Bun.sleep(POLL_MS);
-    }
-    return this.run(script);
+    let output = "";
+    let errors = "";
+    const succeeds = async (): Promise<boolean> => {
+      const { exitCode, stdout, stderr } = await tryCommand(this.wordsOf(script));
+      output = stdout;
+      errors = stderr;
+      return exitCode === 0;
+    };
+    await eventually(() => `this succeeds: ${script}\n${output}${errors}`, succeeds, WAIT_MS_MAX, POLL_MS);
+    return output.trim();
   }
 
   async waitUntilNodeIsReady(adminPort = 9090): Promise<void> {

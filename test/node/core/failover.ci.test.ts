@@ -17,7 +17,7 @@ import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.
 import { registerCommand } from "../../metadata/state-fixture.ts";
 import { codeOf } from "../../support/code-of.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
-import { ManualClock, quiet, settled } from "../../support/manual-clock.ts";
+import { advanceUntil, ManualClock, quiet, settled } from "../../support/manual-clock.ts";
 import { noted } from "../../support/noted-log.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
@@ -487,7 +487,7 @@ test("a restarted node leaves its recovery to a faster peer instead of rereading
     if (commands.some(({ type }) => type === "commit")) isCommitted.resolve();
   });
   third.kill();
-  for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => first.core.failover.recovering.length > 0, { limitMs: 10_000 });
   const restarted = await cluster.start(3, "object", (core) =>
     hold(core, "commit", () => {
       isBack.resolve();
@@ -540,7 +540,7 @@ test("a node with a slow startup fences a peer that crashed meanwhile within the
   await clock.advance(5600);
   faster.kill();
   restarted.wal.beforeList = () => sleep(clock, 15_000);
-  for (let waits = 0; !restarted.core.isReady && waits < 600; waits++) await clock.advance(100);
+  await advanceUntil(clock, () => restarted.core.isReady, { limitMs: 60_000 });
   expect(stateOf(restarted, faster.core)).toBe("live");
   await clock.advance(FAILOVER_TIMEOUT_MS + 2000);
   expect(stateOf(restarted, faster.core)).toBe("fenced");
@@ -555,7 +555,7 @@ test("a restarted node that finds its WAL trimmed waits for the database to conf
   const isBack = Promise.withResolvers<void>();
   hold(first.core, "commit", () => isBack.promise);
   third.kill();
-  for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => first.core.failover.recovering.length > 0, { limitMs: 10_000 });
   const isTrimmed = Promise.withResolvers<void>();
   const restarted = await cluster.start(3, "object", () => {
     const { wal, sql } = cluster.members.at(-1) as Member;
@@ -611,7 +611,7 @@ test.each([2, 3])("a WAL that a peer recovers while startup is recovering node %
   await cluster.clock.advance(FAILOVER_TIMEOUT_MS + 5000);
   cluster.log = silentLog;
   const fourth = await cluster.start(4);
-  for (let waits = 0; stateOf(fourth, third.core) !== "ended" && waits < 1000; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => stateOf(fourth, third.core) === "ended", { limitMs: 100_000 });
   // Let the fourth node trim the WAL that it recovered.
   await cluster.clock.advance(1000);
   expect([again.core.phase, ownerOf(fourth, "/c")]).toEqual(["recovering", 4]);
@@ -637,7 +637,7 @@ test.each([false, true])(
     const streamId = metadata.view.streamByName("/s")?.streamId ?? 0;
     const deadlineMs = metadata.databaseNowMs() + 20_000;
     await settled(metadata.propose({ type: "start_transfer", streamId, toNodeId: 2, deadlineMs }).outcome);
-    for (let waits = 0; ownerOf(second, "/s") !== 2 && waits < 100; waits++) await cluster.clock.advance(100);
+    await advanceUntil(cluster.clock, () => ownerOf(second, "/s") === 2, { limitMs: 10_000 });
     await settled(append(second.core, "/s", "b"));
     const other = second.core.metadata.registration;
     if (other === null) throw new Error("expected the second node to be registered");
@@ -656,7 +656,7 @@ test.each([false, true])(
         if (hasOutage && sql !== undefined) sql.faultOf = (method) => (isFirst && method === "readHeartbeats" ? "refuse" : null);
       };
     });
-    for (let waits = 0; !again.core.isReady && waits < 1000; waits++) await cluster.clock.advance(10);
+    await advanceUntil(cluster.clock, () => again.core.isReady, { stepMs: 10, limitMs: 10_000 });
     expect(await settled(append(again.core, "/s", "c"))).toMatchObject({ startOffset: 2 });
     isAppended.resolve();
     expect(await settled(bodies(again.core, "/s"))).toEqual(["a", "b", "c"]);
@@ -697,7 +697,7 @@ test("records replayed from an incarnation that a peer ended are discarded, and 
     if (commands.some(({ type }) => type === "commit")) isCommitted.resolve();
   });
   third.kill();
-  for (let waits = 0; first.core.failover.recovering.length === 0 && waits < 100; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => first.core.failover.recovering.length > 0, { limitMs: 10_000 });
   // The restarted node replays its WAL, has its commit rejected, times out waiting for the peer, and retries. Only then does the
   // peer end the registration.
   const restarted = await cluster.start(3, "object", (core) => {
@@ -712,7 +712,7 @@ test("records replayed from an incarnation that a peer ended are discarded, and 
       if (victims.length === 0 && ++ends === 2) hasTimedOut.resolve();
     };
   });
-  for (let waits = 0; !restarted.core.isReady && waits < 100; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => restarted.core.isReady, { limitMs: 10_000 });
   expect([restarted.core.isReady, ownerOf(first, "/s")]).toEqual([true, 1]);
 
   await settled(append(first.core, "/s", "new"));
@@ -720,7 +720,7 @@ test("records replayed from an incarnation that a peer ended are discarded, and 
   const streamId = metadata.view.streamByName("/s")?.streamId ?? 0;
   const deadlineMs = metadata.databaseNowMs() + 20_000;
   await settled(metadata.propose({ type: "start_transfer", streamId, toNodeId: 3, deadlineMs }).outcome);
-  for (let waits = 0; ownerOf(restarted, "/s") !== 3 && waits < 100; waits++) await cluster.clock.advance(100);
+  await advanceUntil(cluster.clock, () => ownerOf(restarted, "/s") === 3, { limitMs: 10_000 });
   expect(await settled(bodies(restarted.core, "/s"))).toEqual(["old", "new"]);
   // A leftover segment would also keep all later segments in memory.
   expect([...restarted.core.engine.cache.pendingSegments()].map(({ wal }) => wal)).toEqual([]);

@@ -7,7 +7,7 @@ import { NO_INCARNATION_LOCK } from "../../../src/node/backends/incarnation-lock
 import { NodeCore } from "../../../src/node/core/node-core.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
-import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { advanceUntil, ManualClock, settled } from "../../support/manual-clock.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
 
@@ -36,10 +36,8 @@ class Cluster {
   }
 
   /** Advances the clock in steps until the condition holds, and returns how long that took. */
-  async timeUntil(condition) {
-    const startedMs = this.clock.monotonicMs();
-    while (!condition() && this.clock.monotonicMs() - startedMs < 20_000) await this.clock.advance(STEP_MS);
-    return this.clock.monotonicMs() - startedMs;
+  timeUntil(condition) {
+    return advanceUntil(this.clock, condition, { stepMs: STEP_MS, limitMs: 20_000 });
   }
 }
 

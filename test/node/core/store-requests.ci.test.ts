@@ -11,7 +11,7 @@ import { NodeCore } from "../../../src/node/core/node-core.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
 import { FAKE_BUCKET, FakeS3 } from "../../support/fake-s3.ts";
-import { ManualClock, quiet } from "../../support/manual-clock.ts";
+import { advanceUntil, ManualClock, quiet } from "../../support/manual-clock.ts";
 import { useTestCredentials } from "../../support/minio.ts";
 import { silentLog } from "../../support/silent-log.ts";
 import { record } from "../../support/test-node.ts";
@@ -123,8 +123,7 @@ async function advanceUntilSettled<T>(advance: (byMs: number) => Promise<void>, 
     isOver = true;
   });
   over.catch(() => {});
-  for (let turns = 0; turns < 5000 && !isOver; turns++) await advance(5);
-  if (!isOver) throw new Error("the promise does not settle");
+  await advanceUntil({ advance }, () => isOver, { stepMs: 5, limitMs: 25_000, what: "the promise settles" });
   return over;
 }
 

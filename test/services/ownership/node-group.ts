@@ -14,7 +14,7 @@ import type { NodeCoreSettings } from "../../../src/node/core/options.ts";
 import type { AppendRequest } from "../../../src/services/streams/stream-service.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings, NO_ADDRESSES } from "../../support/core-settings.ts";
-import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { advanceUntil, ManualClock, settled } from "../../support/manual-clock.ts";
 import { startCore } from "../../support/memory-core.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
 import { silentLog } from "../../support/silent-log.ts";
@@ -92,10 +92,7 @@ export class NodeGroup {
 
   /** Advances time until `condition` holds. */
   async until(what: string, condition: () => boolean, limitMs = 60_000): Promise<void> {
-    for (let waitedMs = 0; !condition(); waitedMs += STEP_MS) {
-      if (waitedMs >= limitMs) throw new Error(`timed out after ${limitMs} ms waiting until ${what}`);
-      await this.clock.advance(STEP_MS);
-    }
+    await advanceUntil(this.clock, condition, { stepMs: STEP_MS, limitMs, what });
   }
 
   [Symbol.dispose](): void {

@@ -66,13 +66,12 @@ class Cluster implements AsyncDisposable {
   }
 
   async until(what: string, nodeId: number, holds: (counts: Record<number, number>) => boolean): Promise<void> {
-    const startedMs = performance.now();
-    for (;;) {
-      const counts = await this.counts(nodeId);
-      if (holds(counts)) return;
-      if (performance.now() - startedMs > 60_000) throw new Error(`timed out waiting until ${what}; ${JSON.stringify(counts)}`);
-      await Bun.sleep(50);
-    }
+    let counts: Record<number, number> = {};
+    const check = async () => {
+      counts = await this.counts(nodeId);
+      return holds(counts);
+    };
+    await eventually(() => `${what}; ${JSON.stringify(counts)}`, check, 60_000);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -112,7 +111,7 @@ class Producer {
   async #run(): Promise<void> {
     for (let seq = 0; !this.#isStopped; seq++) {
       const body = `${this.stream}.${seq};`;
-      while (!(await this.#append(body, seq))) await Bun.sleep(20);
+      await eventually(`${body} is appended`, () => this.#append(body, seq), TEST_MS);
       this.acknowledged.push(body);
       if (!IS_LONG_RUN) await Bun.sleep(LIGHT_LOAD_PAUSE_MS);
     }

@@ -33,7 +33,7 @@ export async function runFlow(message: QueueMessage<string>, record: (event: Flo
     });
     record({ job, event: "got", name, value });
   };
-  const waitFor = async (name: string, timeoutMs: number): Promise<void> => {
+  const waitAndRecord = async (name: string, timeoutMs: number): Promise<void> => {
     const value = await message.waitFor<string>(name, timeoutMs);
     record({ job, event: "got", name, value: value ?? null });
   };
@@ -41,8 +41,8 @@ export async function runFlow(message: QueueMessage<string>, record: (event: Flo
   await Promise.all([step("charge"), step("reserve")]);
   if (Math.random() < 0.05) throw new Error("flaky");
   await message.sleep("cool off", 50);
-  await waitFor("review", REVIEW_MS);
-  await waitFor("approval", APPROVAL_MS);
+  await waitAndRecord("review", REVIEW_MS);
+  await waitAndRecord("approval", APPROVAL_MS);
   await step("mail");
   record({ job, event: "finished" });
 }

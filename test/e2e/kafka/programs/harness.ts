@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { freePort } from "../../../../scripts/free-port.ts";
 import { QUICK_START_FLAGS } from "../../../api/kafka/support/java.ts";
 import { RawKafkaClient } from "../../../api/kafka/support/raw-client.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
 import { EXECUTABLE, freePorts, NodeProcess, SOURCES } from "../../cluster/node-process.ts";
 import { runProgram } from "../clients/drivers.ts";
@@ -123,17 +124,20 @@ export class Harness implements AsyncDisposable {
 
   /** Repeats `check` until it neither throws nor returns false. Gives up early if the latest program has exited. */
   async until(what: string, check: () => unknown, pollMs = POLL_MS): Promise<void> {
-    for (const endMs = performance.now() + WAIT_MS_MAX; ; await Bun.sleep(pollMs)) {
-      const program = this.#programs.at(-1);
-      const isLastTry = performance.now() > endMs || program?.hasEnded === true;
-      let cause: unknown;
+    let cause: unknown;
+    const describe = () => `${what}: ${cause}\n${this.#programs.at(-1)?.output.slice(-4000)}\n${this.node.logTail()}`;
+    const passes = async (): Promise<boolean> => {
+      const isLastTry = this.#programs.at(-1)?.hasEnded === true;
+      cause = undefined;
       try {
-        if ((await check()) !== false) return;
+        if ((await check()) !== false) return true;
       } catch (error) {
         cause = error;
       }
-      if (isLastTry) throw new Error(`gave up waiting until ${what}: ${cause}\n${program?.output.slice(-4000)}\n${this.node.logTail()}`);
-    }
+      if (isLastTry) throw new Error(`gave up waiting until ${describe()}`);
+      return false;
+    };
+    await eventually(describe, passes, WAIT_MS_MAX, pollMs);
   }
 
   /** Makes the topics due for compaction however small they are, and waits until each has lost a record. */

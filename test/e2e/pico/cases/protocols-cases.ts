@@ -1,4 +1,6 @@
 /** One stream accessed over both protocols. */
+
+import { eventually } from "../../../support/eventually.ts";
 import { equal, isTrue, rejected, status } from "../expect.ts";
 import type { CaseList } from "../suite.ts";
 
@@ -173,8 +175,7 @@ export const protocolsCases: CaseList = [
         "the fork",
       );
       status(await pico.delete(fork), 204, "delete of the fork");
-      const startedMs = Date.now();
-      while ((await pico.head(source)).status !== 404 && Date.now() - startedMs < 30_000) await Bun.sleep(50);
+      await eventually("the source is gone", async () => (await pico.head(source)).status === 404);
       status(await pico.put(source, TEXT), 201, "the name is free again");
     },
   },

@@ -1,7 +1,7 @@
 /** New rows beside a merge or a backfill, on a manual clock. */
 import { describe, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { MIB } from "../../../../src/lib/units.ts";
-import { settled } from "../../../support/manual-clock.ts";
+import { advanceUntil, settled } from "../../../support/manual-clock.ts";
 import { SeededRandom } from "../../../support/seeded-random.ts";
 import { startTableStage } from "../table-stage.ts";
 
@@ -18,10 +18,7 @@ async function appendLarge(stage: Stage, count: number): Promise<void> {
   for (let appended = 0; appended < count; appended++) await stage.append(LARGE_BODY);
 }
 
-async function advanceUntil({ clock }: Stage, condition: () => boolean): Promise<void> {
-  for (let seconds = 0; seconds < 300 && !condition(); seconds++) await clock.advance(1000);
-  expect(condition()).toBe(true);
-}
+const IN_SECONDS = { stepMs: 1000, limitMs: 300_000 };
 
 /** Starts a rewrite of 12 MiB, which is three row groups, and holds it at the read of its first file. */
 async function startHeldRewrite(stage: Stage, kind: string): Promise<{ release(): void }> {
@@ -40,7 +37,7 @@ async function startHeldRewrite(stage: Stage, kind: string): Promise<{ release()
     return read(key, range);
   });
   if (kind === "backfill") await stage.setColumns("n:long", true);
-  await advanceUntil(stage, () => isHeld);
+  await advanceUntil(stage.clock, () => isHeld, IN_SECONDS);
   reads.mockRestore();
   return { release: released.resolve };
 }
@@ -66,7 +63,7 @@ async function startHeldFile(stage: Stage): Promise<{ release(): void; readonly 
     return read(entry, request);
   });
   const flushed = files.flush("/other", signal);
-  await advanceUntil(stage, () => isHeld);
+  await advanceUntil(stage.clock, () => isHeld, IN_SECONDS);
   return { release: released.resolve, flushed };
 }
 
@@ -78,7 +75,7 @@ describe.each(["merge", "backfill"])("a %s", (kind) => {
     await stage.flush();
     expect([(await stage.files(SEQ)).flat().length, isRewritten(stage)]).toEqual([26, false]);
     rewrite.release();
-    await advanceUntil(stage, () => isRewritten(stage));
+    await advanceUntil(stage.clock, () => isRewritten(stage), IN_SECONDS);
     expect((await stage.files(SEQ)).map(({ length }) => length).sort()).toEqual([OLD_RECORD_COUNT, 14]);
   });
 
