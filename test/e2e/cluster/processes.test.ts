@@ -2,8 +2,10 @@
 import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { ReadOnlySqliteSource } from "../../../src/io/sql/sqlite/read-only-source.ts";
 import { eventually } from "../../support/eventually.ts";
 import { mountSmallDisk } from "../../support/small-disk.ts";
+import { untilDurableIsReported } from "./heartbeats.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { freePorts } from "./node-process.ts";
 import { TestNode } from "./test-node.ts";
@@ -11,8 +13,6 @@ import { TestNode } from "./test-node.ts";
 const TEST_MS = 60_000;
 /** Longer than both the failover timeout and a lease. */
 const PAUSE_MS = 11_000;
-/** Long enough for a heartbeat to report what is durable. */
-const HEARTBEAT_WAIT_MS = 2000;
 
 const probe = await mountSmallDisk(64);
 const readOnlyDisk = typeof probe === "string" ? null : probe;
@@ -30,7 +30,8 @@ test(
     await node.start(...flags);
     await node.create("/s");
     expect((await node.append("/s", "gone")).status).toBe(200);
-    await Bun.sleep(HEARTBEAT_WAIT_MS);
+    const database = new ReadOnlySqliteSource(join(node.dataDirectory, "meta.db"));
+    await untilDurableIsReported(async () => (await database.readHeartbeats())[0]?.counter ?? 0);
     await node.restart(...flags);
     expect((await node.read("/s")).body.toString()).toBe("");
   },

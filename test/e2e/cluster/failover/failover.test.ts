@@ -11,9 +11,11 @@ import { ClusterClient, ClusterProducer } from "../cluster-client.ts";
 import { LIGHT_LOAD_PAUSE_MS } from "../cluster-load.ts";
 import { HttpConnection } from "../http-connection.ts";
 import { PostgresCluster } from "../postgres-cluster.ts";
+import { awaitAcquaintance } from "../wal-meta/fence-log.ts";
 
 const TEST_MS = 180_000;
 const STREAMS = 12;
+const WARM_UP_RECORDS = 20;
 const PAUSE_MS = IS_LONG_RUN ? 0 : LIGHT_LOAD_PAUSE_MS;
 const TEXT = { "content-type": "text/plain" };
 
@@ -38,6 +40,12 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       return producers;
     }
 
+    /** Waits until the nodes know of each other, and every stream has records that a fault could lose. */
+    async function untilWarm(cluster: PostgresCluster, producers: readonly ClusterProducer[]): Promise<void> {
+      await awaitAcquaintance(cluster);
+      await eventually("every producer has appended", () => producers.every(({ acknowledged }) => acknowledged.length >= WARM_UP_RECORDS));
+    }
+
     /** Checks that every stream contains exactly the acknowledged records, in order. */
     async function verify(cluster: PostgresCluster, producers: readonly ClusterProducer[]): Promise<void> {
       const client = new ClusterClient(cluster.portsFrom(3));
@@ -53,7 +61,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       async () => {
         await using cluster = await start("/killed");
         const producers = await load(cluster, 2);
-        await Bun.sleep(2000);
+        await untilWarm(cluster, producers);
         for (const producer of producers) producer.worstMs = 0;
         await cluster.node(2).process.kill();
         const killedMs = performance.now();
@@ -96,7 +104,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
           connection.close();
         };
         const polling = Array.from({ length: 16 }, poll);
-        await Bun.sleep(2000);
+        await untilWarm(cluster, producers);
         cluster.node(2).process.signal("SIGSTOP");
         const pausedMs = performance.now();
         await Promise.all([Bun.sleep(19_000), ...producers.map((producer) => producer.acknowledgedSince(pausedMs))]);
@@ -126,7 +134,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
         const flagsOf = (nodeId: number) => (nodeId === 2 ? ["--meta-url", metadata.replace(`:${server().port}/`, `:${wire.port}/`)] : []);
         await using cluster = await PostgresCluster.start({ metadata, storage: minio().uri("/cut"), flagsOf });
         const producers = await load(cluster, 2);
-        await Bun.sleep(2000);
+        await untilWarm(cluster, producers);
         wire.close();
         const cutMs = performance.now();
         await eventually("the owner has stopped", async () => cluster.node(2).process.hasExited);
@@ -146,7 +154,7 @@ describeOnPostgres("a cluster on Postgres", (server: () => PostgresServer) => {
       async () => {
         await using cluster = await start("/database");
         const producers = await load(cluster, 2);
-        await Bun.sleep(2000);
+        await untilWarm(cluster, producers);
         for (const producer of producers) producer.worstMs = 0;
         const reading = new HttpConnection(cluster.node(2).ports.pico);
         await server().halt("SIGINT");

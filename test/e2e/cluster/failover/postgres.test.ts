@@ -7,13 +7,12 @@ import { eventually } from "../../../support/eventually.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { describeOnPostgres } from "../../../support/postgres.ts";
 import { makeTemporaryFolder } from "../../../support/temporary-folder.ts";
+import { untilDurableIsReported } from "../heartbeats.ts";
 import { freePorts } from "../node-process.ts";
 import { PicoCommand } from "../pico-command.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 120_000;
-/** Long enough for a heartbeat to report what is durable. */
-const HEARTBEAT_WAIT_MS = 2000;
 
 /** Creates a database and returns its URL. */
 async function makeUrl(server: PostgresServer): Promise<string> {
@@ -128,7 +127,8 @@ describeOnPostgres("a node on Postgres", (server) => {
     async () => {
       await using node = await TestNode.create();
       await using objects = await makeTemporaryFolder();
-      const locations = ["--meta-url", await makeUrl(server()), "--storage", `1@file://${objects.path}/objects`];
+      const url = await makeUrl(server());
+      const locations = ["--meta-url", url, "--storage", `1@file://${objects.path}/objects`];
       const flagsOf = ({ dataDirectory }: Pick<TestNode, "dataDirectory">) => [...locations, "--wal", `2@file://${dataDirectory}/wal`];
       await node.start(...flagsOf(node));
       await node.create("/s");
@@ -138,7 +138,11 @@ describeOnPostgres("a node on Postgres", (server) => {
       expect((await node.append("/s", "lost;")).status).toBe(200);
       await node.create("/late");
       expect((await node.append("/late", "lost;")).status).toBe(200);
-      await Bun.sleep(HEARTBEAT_WAIT_MS);
+      await using database = new Bun.SQL(url, { max: 1 });
+      await untilDurableIsReported(async () => {
+        const [latest] = await database`SELECT counter FROM pico.heartbeats ORDER BY node_epoch DESC LIMIT 1`;
+        return Number(latest.counter);
+      });
       await node.process.kill();
       await using other = await TestNode.create();
       // Try both the same path and a different one.

@@ -5,14 +5,13 @@ import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { CopyObjectCommand, ListObjectsV2Command, type S3Client } from "@aws-sdk/client-s3";
 import { MINIO_BUCKET } from "../../../../scripts/minio.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { IS_LONG_RUN, longTest } from "../../../support/long-run.ts";
 import { describeOnMinio } from "../../../support/minio.ts";
 import { type CommandEnd, PicoCommand } from "../pico-command.ts";
 import { TestNode } from "../test-node.ts";
 
 const TEST_MS = 180_000;
-/** The mirror lags by a little over a second. */
-const MIRRORED_MS = 3000;
 const ROUNDS = IS_LONG_RUN ? 3 : 2;
 
 /** Runs `pico restore`, and kills it after `killMs` unless that is null. */
@@ -25,6 +24,13 @@ async function restore(flags: readonly string[], killMs: number | null): Promise
   const end = await command.ended;
   if (timer !== null) clearTimeout(timer);
   return end;
+}
+
+function untilMirrored(node: TestNode): Promise<void> {
+  return eventually("the mirror has every command", async () => {
+    const { mirror } = JSON.parse(String((await node.admin("/admin/cluster")).body));
+    return mirror.behindRows === 0;
+  });
 }
 
 function loseDatabase(node: TestNode): void {
@@ -84,8 +90,8 @@ async function loseAndRestore(node: TestNode, serveFlags: readonly string[], res
   await node.create("/known");
   const acknowledged: string[] = [];
   for (let round = 0; round < ROUNDS; round++) {
-    await Bun.sleep(MIRRORED_MS);
-    // The sleep lets the mirror catch up, because a stream created at the last moment may be lost entirely.
+    // A stream that is not yet in the mirror may be lost entirely.
+    await untilMirrored(node);
     acknowledged.push(...(await writeUntilKilled(node, "/known", `r${round}`, 300 + 400 * round)));
     expect(acknowledged.length).toBeGreaterThan(0);
     loseDatabase(node);
@@ -125,7 +131,7 @@ test(
     await using node = await TestNode.create();
     await node.start("--mirror", "on");
     await node.create("/a");
-    await Bun.sleep(MIRRORED_MS);
+    await untilMirrored(node);
     await node.process.kill();
     loseDatabase(node);
     const rejected = await node.failToStart({ flags: ["--mirror", "on"] });
@@ -161,7 +167,7 @@ describeOnMinio("restore from a bucket", (minio) => {
       await old.start(...storage);
       await old.create("/s");
       expect((await old.append("/s", "old;")).status).toBe(200);
-      await Bun.sleep(MIRRORED_MS);
+      await untilMirrored(old);
       old.process.signal("SIGSTOP");
       const { exitCode } = await restore([...storage, "--data-dir", other.dataDirectory], null);
       expect(exitCode).toBe(0);
@@ -192,7 +198,7 @@ describeOnMinio("restore from a bucket", (minio) => {
         await node.start("--storage", minio().uri(), ...cluster);
         await node.create("/s");
         if (!isWalEmpty) expect((await node.append("/s", "old;")).status).toBe(200);
-        await Bun.sleep(MIRRORED_MS);
+        await untilMirrored(node);
         await node.process.kill();
         const bucket = `copy-${clusterId}`;
         await minio().makeBucket(bucket);
