@@ -3,7 +3,7 @@ import { describe, expect, setDefaultTimeout, test } from "bun:test";
 import fs from "node:fs";
 import { join } from "node:path";
 import { allowSkip } from "../../../support/allow-skip.ts";
-import { cleanEnvironment } from "../../../support/clean-environment.ts";
+import { ChildServer } from "../../../support/child-server.ts";
 import { CURRENT_PROGRAM } from "../../../support/pico-program.ts";
 import { run } from "../../../support/small-disk.ts";
 import { filesIn, makeFilledSite } from "./site.ts";
@@ -60,13 +60,9 @@ describe.skipIf(isSkipped)("as root", () => {
     expect(await run("chown", "-R", USER, join(site.data, part))).toBe("");
     const withoutPrivileges = ["setpriv", "--bounding-set=-dac_override,-fowner"];
     const flags = ["--data-dir", site.data, "--listen", "127.0.0.1:0", "--ds-listen", "127.0.0.1:0", "--no-admin", "--no-kafka"];
-    await using child = Bun.spawn([...withoutPrivileges, ...CURRENT_PROGRAM, "serve", ...flags], {
-      env: cleanEnvironment(),
-      stderr: "pipe",
-    });
-    expect(await child.exited).toBe(1);
-    expect(await child.stderr.text()).toMatch(
-      new RegExp(`has no write permission for ${join(site.data, part)}.*sudo chown -R root ${site.data}`),
-    );
+    const server = new ChildServer([...withoutPrivileges, ...CURRENT_PROGRAM, "serve", ...flags], { lifetimeMsMax: 120_000 });
+    await server.closed;
+    expect(await server.exited).toEqual({ exitCode: 1, signal: null });
+    expect(server.errors).toMatch(new RegExp(`has no write permission for ${join(site.data, part)}.*sudo chown -R root ${site.data}`));
   });
 });
