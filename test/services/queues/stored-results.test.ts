@@ -67,3 +67,24 @@ test("it does not run again after a release, although that is its first attempt 
   await new PicoClient({ url: queue.node.url }).queue("jobs").work(handler, { signal: stop.signal });
   expect([handled, await queue.fates(ref)]).toEqual([[plain], ["succeeded"]]);
 });
+
+test.each([
+  ["a stream", "loaded"],
+  ["a stream", "not loaded"],
+  ["a topic", "loaded"],
+  ["a topic", "not loaded"],
+])("if the node crashes, and then its source, %s, is deleted while the queue is %s", async (source, moment) => {
+  await using cluster = new PayloadCluster();
+  let queue = new JobRequests(cluster, await cluster.start());
+  await queue.node.create("/jobs", source === "a topic" ? { "pico-partitions": "4" } : {});
+  await queue.call("PUT", "", {});
+  for (const key of "abcdef") await queue.post({ key, output: true });
+  const finished = [await storeResult(queue), await storeResult(queue), await storeResult(queue)];
+  for (const { ref } of await queue.receive({ max: 2 })) await queue.openOutput(ref);
+  await queue.describe();
+  queue = await queue.restart();
+  if (moment === "loaded") await queue.describe();
+  await queue.node.delete("/jobs");
+  expect(await queue.describe()).toMatchObject({ succeeded: 3, lost: 3, dead: 0, leased: 0 });
+  expect(await queue.fates(...finished.map(({ ref }) => ref))).toEqual(["succeeded", "succeeded", "succeeded"]);
+});

@@ -1,8 +1,9 @@
 /** Ends the jobs whose records a trim or a delete has removed. Pure. */
+import { formatRef } from "../../../wire/jobs.ts";
 import { endOf } from "../state/cursors.ts";
 import type { QueueState } from "../state/state.ts";
 import { takenJobs } from "./ending-job.ts";
-import { endJobs, endUnread, endWithoutRecords } from "./endings.ts";
+import { endUnread, endWithoutRecords } from "./endings.ts";
 
 /** A worker that has a job can still settle it. The job is lost only if it comes back. */
 export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number): void {
@@ -17,8 +18,27 @@ export function followTrim(state: QueueState, streamId: number, startOffset: num
 /** Only a redrive has an end, so the unread jobs of a source cannot be counted. */
 export function followDelete(state: QueueState, streamId: number, nowMs: number): void {
   const cursor = state.cursors.get(streamId);
+  if (cursor?.kind === "source") locateOutputs(state, streamId);
   const jobs = takenJobs(state, streamId, () => true);
-  endJobs(state, jobs, "lost", nowMs);
+  endWithoutRecords(state, jobs, "lost", nowMs);
   if (cursor !== undefined) endUnread(state, { streamId, from: cursor.position, to: endOf(cursor) }, "lost", nowMs);
   state.drop(streamId);
+}
+
+/**
+ * Prepares the search for the results that the jobs of a deleted stream may have stored. The name of an output stream has the job's
+ * segment, which the queue forgets together with the deleted stream. So this notes the segment in each entry that has an output stream.
+ */
+function locateOutputs(state: QueueState, streamId: number): void {
+  const entries = [...state.entries.of(streamId)].filter(({ result }) => result === "unknown");
+  if (entries.length === 0) return;
+  // If the stream was deleted before the queue was loaded, the view no longer has its segment. A topic numbers its segments in the order
+  // of their creation, so the stream's place is right unless older segments had been removed. The job's timestamp confirms it below.
+  const segmentId = state.segmentIdOf(streamId) ?? state.loadedSourceIds.indexOf(streamId);
+  const withOutput = new Set(state.lookups.followedJobs().map((origin) => formatRef("", origin)));
+  for (const entry of entries) {
+    const sentTo = { segmentId, offset: entry.offset };
+    if (withOutput.has(formatRef("", { ...sentTo, timestampMs: entry.sentAtMs }))) state.entries.changeTraits(entry, { sentTo });
+    else entry.result = "none";
+  }
 }

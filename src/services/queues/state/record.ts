@@ -94,7 +94,7 @@ export interface JobTraits {
   readonly hasOutput?: true;
   /** The name of this queue's schedule that has sent it. */
   readonly schedule?: string;
-  /** Where a redriven job was sent. Its entry has the position of its dead letter. */
+  /** Where the job was sent, if its entry's position does not tell: that is the dead letter of a redriven job, or in a deleted stream. */
   readonly sentTo?: Pick<JobOrigin, "segmentId" | "offset">;
   /** Where a job that a redrive has moved was first sent. This and the next two are since version 4. */
   readonly firstOrigin?: JobOrigin | undefined;

@@ -80,6 +80,8 @@ export class QueueState {
   canStoreVersion4 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
+  /** The streams that the source had according to the loaded records, oldest first. */
+  loadedSourceIds: readonly number[] = [];
   readonly #segmentIds = new Map<number, number>();
   readonly #attempts = { succeeded: 0, failed: 0 };
   #haveAttemptsChanged = false;
@@ -360,6 +362,7 @@ export class QueueState {
   }
 
   finishLoad(nowMs: number): void {
+    this.loadedSourceIds = [...this.#cursors.keys()].filter((streamId) => this.isSource(streamId)).sort((left, right) => left - right);
     const fromSource: LoadedEntry[] = [];
     const redriven: LoadedEntry[] = [];
     // A parent segment has a lower id than its children.
