@@ -167,7 +167,7 @@ class Exit {
     if (job.origin === null) return;
     const owesEvent = job.hasOutput === true && entry?.result !== "stored";
     this.#remember(job, job.origin, ending, owesEvent);
-    if (ending.freesId) this.#freeIds(job, job.origin);
+    if (ending.freesId) this.#freeIds(job, job.origin, entry);
     if (job.hasOutput === null || !isComplete(job.origin)) this.#notifyIfFollowed(job.origin, ending);
     else if (owesEvent) this.#notify(job.origin, ending);
   }
@@ -234,11 +234,14 @@ class Exit {
     else if (first !== null) this.state.stepEnds.keep(first);
   }
 
-  #freeIds({ ids }: EndingJob, origin: PartialOrigin): void {
-    if (this.state.ids.size === 0) return;
-    if (ids !== null && ids.digest !== null) this.state.ids.freeOne(ids.digest, origin);
-    const owner = ids === null ? origin : ids.firstOrigin;
-    if (owner !== null) this.state.ids.freeOfJob(owner);
+  /** A job that a redrive has moved has two ids: that of its own record, and the one that it was first sent with. */
+  #freeIds({ ids }: EndingJob, origin: PartialOrigin, entry: Entry | undefined): void {
+    const taken = this.state.ids;
+    if (taken.size === 0) return;
+    if (ids === null) taken.freeOfJob(origin);
+    else if (ids.digest !== null) taken.freeOne(ids.digest, origin);
+    const firstOrigin = ids?.firstOrigin ?? entry?.traits?.firstOrigin;
+    if (firstOrigin !== undefined) taken.freeOfJob(firstOrigin);
   }
 
   /** A job of which the queue knows this little has an output stream only if a reader has asked for it. */

@@ -116,6 +116,10 @@ const SEQUENCES = {
     OWN,
     [...die("a", { id: "x" }), send("b", { id: "x" }), { do: "purgeDead" }],
   ],
+  "a moved job that is lost frees both ids, also after a restart": [
+    { source: "own", letters: "policy" },
+    [...die("a", { id: "x" }), { do: "redrive" }, CRASH, ...on("a#2", "trim")],
+  ],
   "a redriven job that is lost frees its id and tells a page": [
     OWN,
     [...die("a", { id: "x", output: true }), ...on("a", "follow", "runNow", "trim")],

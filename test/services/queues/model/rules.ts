@@ -335,8 +335,8 @@ export class QueueModel {
     Object.assign(job, { state: "done", isFinished: true, end, endedAtMs: this.world.nowMs, delivery: null, unique: null });
     if (end in this.totals) this.totals[end] += 1;
     if (!ENDS[end].freesId) return;
-    // A moved job has an id of its own. Only its record, which a lost job no longer has, leads to the id that it was first sent with.
-    const firstRef = job.record.isRemoved ? undefined : job.origin.headers["pico-first-ref"];
+    // A moved job has an id of its own, and also frees the one that it was first sent with.
+    const firstRef = job.origin.headers["pico-first-ref"];
     for (const [id, holder] of this.ids) if (holder === job || holder.ref === firstRef) this.ids.delete(id);
   }
 }

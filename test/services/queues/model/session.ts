@@ -76,10 +76,11 @@ export class Session {
 
   /**
    * A queue cannot know what a record held that was removed before the queue could read it. That matters for a job that is invalid or a
-   * duplicate, and for the job that it duplicates. So a step that removes records has their queues read them first.
+   * duplicate, and for the job that it duplicates. It also matters for a moved job, whose record leads to its first id. So a step that
+   * removes records has their queues read them first.
    */
   async readWhatDependsOnReading() {
-    await this.#read((job) => job.isInvalid || job.duplicateOf !== undefined);
+    await this.#read((job) => job.isInvalid || job.duplicateOf !== undefined || job.id?.startsWith("moved-"));
   }
 
   /** Checks everything. Then it finishes all jobs, to see that each is delivered, and that nothing else is. */
