@@ -237,6 +237,27 @@ def test_a_cancel_reaches_the_handler(queue, start_worker, output, lease):
     assert job.describe().outcome == "cancelled"
 
 
+def test_a_cancelled_handler_keeps_its_key_until_it_ends(start_proxy, name, start_worker):
+    proxy = start_proxy()
+    queue = Client(proxy.url).queue(name)
+    queue.create(key_concurrency_max=1)
+    events = []
+
+    def handler(job):
+        events.append(job.ref)
+        if job.ref == cancelled:
+            queue.job(cancelled).cancel()
+            wait_until(lambda: job.cancelled)
+            events.append(queue.job(second).describe().state)
+
+    cancelled = queue.send(1, key="k", output=True)
+    second = queue.send(2, key="k")
+    start_worker(queue, handler, lease=600, concurrency=2)
+    wait_until(lambda: len(events) == 3)
+    assert events == [cancelled, "ready", second]
+    assert any('"retry"' in request.body for request in proxy.requests)
+
+
 def test_a_lost_response_to_an_ack_runs_nothing_twice(start_proxy, queue, caplog):
     proxy = start_proxy(first(2, LOSE_RESPONSE, has_ack))
     runs = []

@@ -79,6 +79,7 @@ const FEATURES = {
   creationTimes: { version: 12, label: "counting an id's window from the creation of its job" },
   retryTags: { version: 13, label: "a retry with a tag" },
   letterListEnds: { version: 13, label: "a list of dead letters that leaves out the later ones" },
+  fifthQueueRecord: { version: 13, label: "storing the held keys and the lost jobs of a queue" },
   stepMarks: { version: 13, label: "the marks on the records of steps" },
   senderPositions: { version: 13, label: "remembering where the jobs of a send are stored" },
   finalExport: { version: 13, label: "exporting the last records of a deleted stream" },

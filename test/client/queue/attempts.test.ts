@@ -252,6 +252,15 @@ describe("a handler that ignores its timeout", () => {
     expect(server.outcomes).toEqual(["ack 1.1", "retry 0.1"]);
   });
 
+  test("sends no outcome while the queue may still hold the key of its cancelled job", async () => {
+    const server = new ScriptedQueue().work(never, { timeoutMs: 100 });
+    await server.deliver("0.1", { holdsKey: true });
+    await server.clock.advance(LEASE_MS / 2);
+    server.stale.push("0.1");
+    await server.clock.advance(LEASE_MS);
+    expect(server.outcomes).toEqual([]);
+  });
+
   test.each(["cancel", "stop"])("gives a limited key up after a %s", async (action) => {
     const server = new ScriptedQueue().work(never, { timeoutMs: 100 });
     await server.deliver("0.1", { holdsKey: true });
@@ -259,7 +268,7 @@ describe("a handler that ignores its timeout", () => {
     expect(server.outcomes).toEqual([]);
     if (action === "cancel") server.stale.push("0.1");
     else await server.stop();
-    await server.clock.advance(2 * LEASE_MS);
+    await server.clock.advance((action === "cancel" ? 3 : 2) * LEASE_MS);
     expect(server.outcomes).toEqual(["retry 0.1"]);
   });
 

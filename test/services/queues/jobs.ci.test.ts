@@ -212,13 +212,17 @@ test("a reference of another or an earlier queue changes nothing, and an invalid
   expect([await received(queue), (await http.dead())[0]?.error]).toEqual([[ref], expect.stringContaining("from 1 to")]);
 });
 
-test("a cancel of a running job frees its place under the queue's limits", async () => {
+test("a cancel of a running job frees its place under concurrencyMax at once, and its key by the end of its lease", async () => {
   await using cluster = new PayloadCluster();
   const { queue } = await create(cluster, { concurrencyMax: 1, keyConcurrencyMax: 1 });
   const send = () => queue.send("a", { key: "k" });
   const [a, b, c] = [await send(), await send(), await send()];
   expect([await received(queue), await listed(queue, "ready")]).toEqual([[a], [b, c]]);
   for (const ref of [a, b]) await queue.job(ref).cancel();
+  const keyless = await queue.send("a");
+  expect(await received(queue)).toEqual([keyless]);
+  await queue.job(keyless).cancel();
+  await cluster.clock.advance(30_000);
   expect(await received(queue)).toEqual([c]);
 });
 

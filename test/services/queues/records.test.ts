@@ -119,6 +119,21 @@ test.each([
   expect(JSON.stringify(encode(record))).toBe(text);
 });
 
+test("a hold and its release are written as the golden text of version 5, and a snapshot keeps the hold", () => {
+  const textOf = (record) => Buffer.from(encodeStateRecord(versionOfRecord(record), encode(record))).toString();
+  const state = Object.assign(load([configOf(0)]), { canStoreVersion5: true });
+  const entry = new Entry(STREAM, 3, 900, 44);
+  state.entries.add(entry, "waiting", 1000);
+  state.entries.lease(entry, 5, 1000, 30_000);
+  endEntry(state, entry, "cancelled", 2000);
+  expect(textOf(state.takeChange(2000))).toBe('{"version":5,"settled":[[7,3,1]],"atMs":2000,"keyHolds":[[7,3,5,[44,0,31000]]]}');
+  const loaded = Object.assign(load(state.snapshot(() => 2000).map(encode)), { canStoreVersion5: true });
+  loaded.entries.shiftTimers(-500);
+  expect([loaded.entries.holds.has(44), loaded.entries.nextDueAtMs]).toEqual([true, 30_500]);
+  loaded.entries.releaseKey(entry);
+  expect(textOf(loaded.takeChange(2001))).toBe('{"version":5,"atMs":2001,"keyHolds":[[7,3,5,null]]}');
+});
+
 test("each new member alone makes a record version 3", () => {
   const { version: _version, settled, ...members } = JSON.parse(GOLDEN);
   const records = [configOf(5), ...Object.entries(members).map(([name, value]) => ({ [name]: value }))];

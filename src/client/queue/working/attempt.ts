@@ -262,9 +262,14 @@ export class Attempt {
     const { clock, worker } = this.deps;
     const termMs = Math.min(Math.max(this.#message.leaseMs, HOLD_MS_MIN), HOLD_MS_MAX);
     for (let terms = 1; !(await endsWithin(clock, termMs, () => this.#handling)); terms++) {
-      if (!this.#message.holdsKey || this.delivery.isLeaseRefused || worker.isStopped) return;
+      if (!this.#message.holdsKey || worker.isStopped) return;
+      if (this.delivery.isLeaseRefused) {
+        // The queue holds a cancelled job's key until it gets the outcome, and for one term at most.
+        await endsWithin(clock, termMs, () => this.#handling);
+        return;
+      }
       if (terms > 1) continue;
-      const remedy = "make it obey message.signal; to free the key now, cancel the job or restart the worker";
+      const remedy = "make it obey message.signal; to free the key, cancel the job or restart the worker";
       this.delivery.warn(`the handler still runs ${termMs} ms after its timeout, and keeps its key until it ends; ${remedy}`);
     }
   }

@@ -23,6 +23,7 @@ export class RecordVersions {
     state.canStoreVersion2 ||= supports(metadata.view, "secondQueueRecord");
     state.canStoreVersion3 ||= supports(metadata.view, "thirdQueueRecord");
     state.canStoreVersion4 ||= supports(metadata.view, "creationTimes");
+    state.canStoreVersion5 ||= supports(metadata.view, "fifthQueueRecord");
   }
 
   /** Starts to enable the newest version that all live nodes can read. Returns null if there is nothing to wait for. */
@@ -34,6 +35,11 @@ export class RecordVersions {
     if (forSenders !== null || state.canStoreVersion4) return forSenders;
     const enabling = this.#tryEnable("creationTimes") ?? this.#tryEnable("thirdQueueRecord");
     return enabling ?? (state.isWaitingForVersion2 ? this.#tryEnable("secondQueueRecord") : null);
+  }
+
+  /** Like `enable`. Version 5 prevents going back to 0.6.0, so this enables it only once the state has something that needs it. */
+  enableVersion5(): Promise<void> | null {
+    return this.state.isWaitingForVersion5 ? this.#tryEnable("fifthQueueRecord") : null;
   }
 
   /** The queue must work without the database, so it waits only once for each feature, and briefly. */

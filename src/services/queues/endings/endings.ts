@@ -4,7 +4,7 @@
  *
  * All but the notice and the deletion of steps go into the record that settles the job, so a crash cannot separate an end from its outcome.
  *
- * A job's unique name and its key need nothing here. They are taken only for as long as the job waits.
+ * A job's unique name needs nothing here. It is taken only for as long as the job waits.
  */
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { Removal } from "../output-streams.ts";
@@ -14,6 +14,7 @@ import type { PartialOrigin } from "../state/message-ids.ts";
 import { PurgedSpans } from "../state/purged-spans.ts";
 import type { QueueState } from "../state/state.ts";
 import { type EndingJob, isComplete, jobOfEntry, originOfEntry } from "./ending-job.ts";
+import { isCreatedThroughSqs } from "./sqs-queue.ts";
 
 export interface Ending {
   /** What the history remembers, if anything. */
@@ -91,11 +92,19 @@ export function endJobs(state: QueueState, jobs: Iterable<EndingJob>, cause: Cau
   for (const job of jobs) {
     const entry = job.position === null ? undefined : state.entries.find(job.position.streamId, job.position.offset);
     const hasSucceeded = ENDINGS[cause].resultWins && entry?.result === "stored";
+    if (entry?.state === "leased" && holdsKey(state, cause)) state.entries.holdKey(entry, nowMs);
     exit.end(job, entry, ENDINGS[hasSucceeded ? "succeeded" : cause]);
     if (!hasSucceeded) count += 1;
   }
   exit.finish();
   return count;
+}
+
+/** Whether a running job that ends in this way keeps its key busy, because its worker does not know of the end yet. */
+function holdsKey(state: QueueState, cause: Cause): boolean {
+  // In SQS a purge frees every message group, and test suites purge between their tests without deleting what they have received.
+  if (cause === "purged") return !isCreatedThroughSqs(state.config.settings);
+  return cause === "cancelled" || cause === "withdrawn";
 }
 
 /** Ends jobs of which the queue knows nothing but their offsets, and returns their number. The caller must move the cursor past them. */

@@ -19,6 +19,7 @@ export function followTrim(state: QueueState, streamId: number, startOffset: num
 export function followDelete(state: QueueState, streamId: number, nowMs: number): void {
   const cursor = state.cursors.get(streamId);
   if (cursor?.kind === "source") locateOutputs(state, streamId);
+  for (const entry of state.entries.of(streamId)) state.entries.holdKey(entry, nowMs);
   const jobs = takenJobs(state, streamId, () => true);
   endWithoutRecords(state, jobs, "lost", nowMs);
   if (cursor !== undefined) endUnread(state, { streamId, from: cursor.position, to: endOf(cursor) }, "lost", nowMs);

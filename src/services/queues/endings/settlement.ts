@@ -8,11 +8,11 @@ import { type Entry, LEASE_EXPIRED } from "../state/entries.ts";
 import type { QueueState } from "../state/state.ts";
 import { jobOfEntry } from "./ending-job.ts";
 import { endEntry, endJobs, endWithoutRecords } from "./endings.ts";
+import { isCreatedThroughSqs } from "./sqs-queue.ts";
 
 /** A backoff is longer than its nominal length by up to this share, so that messages that failed together do not return together. */
 const JITTER = 0.25;
-/** Every queue that was created through SQS has this label. Its `backoffMs` may be 0 without anyone having chosen that. */
-const SQS_LABEL = "sqs:MessageRetentionPeriod";
+/** A queue that was created through SQS may have a `backoffMs` of 0 without anyone having chosen that. It gets this one instead. */
 const SQS_BACKOFF_MS = 1000;
 
 export interface SettledQueue {
@@ -54,9 +54,13 @@ export function applySettlement(
       receipt,
       isAckable,
       (entry, leaseId) => {
-        // Removing the message would free its key while another worker still has it.
-        if (entry.keyHash !== 0 && entry.state === "leased" && entry.leaseId !== leaseId) stale.push(receipt);
-        else endEntry(state, entry, "succeeded", nowMs);
+        const isAnothers = entry.state === "leased" && entry.leaseId !== leaseId;
+        // Like a FIFO queue of SQS, an ordered queue rejects an old receipt while another worker has the message.
+        if (isAnothers && entry.keyHash !== 0) stale.push(receipt);
+        else {
+          if (isAnothers) entries.holdKey(entry, nowMs);
+          endEntry(state, entry, "succeeded", nowMs);
+        }
       },
       !acceptsOldReceipts,
     );
@@ -93,7 +97,18 @@ export function applySettlement(
   }
   for (const receipt of check) plan(receipt, isLeased, () => {});
   for (const step of steps) step();
+  if (entries.holds.size > 0) {
+    releaseKeys(state, queueId, [...ack, ...release, ...[...retry, ...reject, ...snooze].map(({ receipt }) => receipt)]);
+  }
   return stale;
+}
+
+/** A worker sends an outcome once its handler has ended. For a cancelled job that outcome is stale, but shows that the key is free. */
+function releaseKeys({ entries }: QueueState, queueId: number, receipts: readonly string[]): void {
+  for (const text of receipts) {
+    const receipt = parseReceipt(text);
+    if (receipt?.queueId === queueId) entries.releaseKey(receipt);
+  }
 }
 
 /** Returns the entries whose current leases the settlement extends. */
@@ -165,10 +180,10 @@ function kill(state: QueueState, entry: Entry, error: string, nowMs: number): vo
   else endJobs(state, [{ ...job, error: cut(error) }], "dead", nowMs);
 }
 
-function backoffMs({ backoffMs: storedMs, backoffMaxMs, labels }: QueueSettings, attempts: number, fraction: number): number {
-  const firstMs = storedMs === 0 && SQS_LABEL in labels ? SQS_BACKOFF_MS : storedMs;
+function backoffMs(settings: QueueSettings, attempts: number, fraction: number): number {
+  const firstMs = settings.backoffMs === 0 && isCreatedThroughSqs(settings) ? SQS_BACKOFF_MS : settings.backoffMs;
   const nominalMs = firstMs * 2 ** Math.min(attempts - 1, 40);
-  return Math.floor(Math.min(nominalMs * (1 + JITTER * fraction), Math.max(firstMs, backoffMaxMs)));
+  return Math.floor(Math.min(nominalMs * (1 + JITTER * fraction), Math.max(firstMs, settings.backoffMaxMs)));
 }
 
 function cut(error: string): string {

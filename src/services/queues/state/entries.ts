@@ -2,7 +2,7 @@
  * The messages that a queue has taken from its source and not yet settled, with the order in which they are delivered. Pure.
  *
  * In an ordered queue, the entries of one key form a chain, oldest first:
- * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased.
+ * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased, and `KeyHolds` lacks its key.
  * - The entries that are reserved or have ever been leased form a prefix of the chain. It is no longer than one receive.
  *
  * A *suspect* is an entry whose lease has expired, and which has one attempt left. It may have crashed its worker, or only have run next
@@ -11,9 +11,10 @@
 
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
+import { KeyHolds } from "./key-holds.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
-import type { JobTraits } from "./record.ts";
+import type { DeliveryId, JobTraits } from "./record.ts";
 
 /** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
@@ -22,6 +23,8 @@ const ISOLATION_MS_MAX = 600_000;
  * higher limit is for programs that report every failure by letting the lease expire.
  */
 const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
+/** A lease may last for hours, and a cancel must remain the way to free a key whose handler hangs. */
+const KEY_HOLD_MS_MAX = 60_000;
 
 export const LEASE_EXPIRED = "the lease expired";
 
@@ -96,6 +99,7 @@ export class EntryTable {
   /** How many more entries the queue's limits allow to be reserved now. */
   allowance = (): number => Number.POSITIVE_INFINITY;
   readonly slots = new KeySlots<Entry>();
+  readonly holds = new KeyHolds();
   /** In the order in which they died. */
   readonly dead = new Set<Entry>();
   readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
@@ -128,7 +132,7 @@ export class EntryTable {
   }
 
   get nextDueAtMs(): number {
-    return this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY;
+    return Math.min(this.#timers.peek()?.dueAtMs ?? Number.POSITIVE_INFINITY, this.holds.earliest?.untilMs ?? Number.POSITIVE_INFINITY);
   }
 
   /** Whether a receive of `max` messages should first look for more in the source. */
@@ -178,8 +182,9 @@ export class EntryTable {
     this.#noteChange(entry);
   }
 
-  /** Ends the delays that are over, and calls `onExpired` for each lease that is. That must end the lease. */
+  /** Ends the holds and delays that are over, and calls `onExpired` for each lease that is. That must end the lease. */
   advance(nowMs: number, onExpired: (entry: Entry) => void): void {
+    for (let hold = this.holds.earliest; hold !== undefined && hold.untilMs <= nowMs; hold = this.holds.earliest) this.releaseKey(hold);
     for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
       if (entry.state === "leased") onExpired(firstExpiredOfKey(entry, nowMs));
       else this.#move(entry, this.#waitingState(entry, nowMs));
@@ -254,8 +259,9 @@ export class EntryTable {
     for (const entry of this.all()) if (entry.state === "leased" && entry.dueAtMs < untilMs) this.#move(entry, "leased", untilMs);
   }
 
-  /** Moves the end of each lease, backoff and snooze. These are durations, whereas the delay of a new message ends at a given time. */
+  /** Moves the end of each lease, hold, backoff and snooze. These are durations, whereas the delay of a new message ends at a given time. */
   shiftTimers(byMs: number): void {
+    for (const hold of [...this.holds.all()]) this.holds.put({ ...hold, untilMs: hold.untilMs + byMs });
     for (const entry of this.all()) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
       if (entry.isSnoozed) entry.sinceMs += byMs;
@@ -297,6 +303,25 @@ export class EntryTable {
     const members = Object.entries({ ...entry.traits, ...changes }).filter(([, value]) => value !== undefined);
     entry.traits = members.length === 0 ? null : Object.fromEntries(members);
     this.#noteChange(entry);
+  }
+
+  /** Call it just before an entry ends without its worker's doing. If it is leased, and its key limits other jobs, the key stays busy. */
+  holdKey({ state, streamId, offset, leaseId, keyHash, slotKey, dueAtMs }: Entry, nowMs: number): void {
+    const limitsOthers = keyHash !== 0 || (slotKey !== 0 && this.slots.isTracking);
+    if (state !== "leased" || !limitsOthers) return;
+    this.holds.put({ streamId, offset, leaseId, keyHash, slotKey, untilMs: Math.min(dueAtMs, nowMs + KEY_HOLD_MS_MAX) });
+    if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
+  }
+
+  /** Ends the delivery's hold, if it has one, and lets the next job of its key go ahead. */
+  releaseKey(delivery: DeliveryId): void {
+    const hold = this.holds.remove(delivery);
+    if (hold === null) return;
+    const tail = this.#chainTails.get(hold.keyHash);
+    if (tail !== undefined) this.#unblock(headOf(tail));
+    if (hold.slotKey === 0) return;
+    this.slots.changeUsed(hold.slotKey, -1);
+    this.#fillSlot(hold.slotKey);
   }
 
   kill(entry: Entry, error: string): void {
@@ -345,16 +370,23 @@ export class EntryTable {
   }
 
   #unblock(head: Entry | null): void {
-    if (head?.state === "blocked" && isKeyFree(head)) this.#move(head, "ready");
+    if (head?.state === "blocked" && this.#mayStart(head)) this.#move(head, "ready");
+  }
+
+  #mayStart(head: Entry): boolean {
+    return head.keyHash === 0 || (isKeyFree(head) && !this.holds.has(head.keyHash));
   }
 
   #waitingState(entry: Entry, nowMs: number): EntryState {
     if (entry.dueAtMs > nowMs) return "delayed";
-    return entry.previous === null && isKeyFree(entry) ? "ready" : "blocked";
+    return entry.previous === null && this.#mayStart(entry) ? "ready" : "blocked";
   }
 
-  /** Call it after stored entries have been added. The head of a chain was added before the leased entries that follow it. */
-  blockLeasedKeys(): void {
+  /** Call it after the stored holds and entries have been added. */
+  finishLoad(): void {
+    for (const { slotKey } of this.holds.all()) if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
+    this.holds.takeChanged();
+    // The head of a chain was added before the leased entries that follow it, so it may wrongly have become ready.
     for (const entry of this.all()) {
       const head = entry.state === "leased" ? headOf(entry) : entry;
       if (head !== entry && head.state === "ready") this.#move(head, "blocked");

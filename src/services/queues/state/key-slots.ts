@@ -47,7 +47,11 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
   }
 
   #count(key: number, state: string, change: number): void {
-    if (state !== "ready" && state !== "reserved" && state !== "leased") return;
+    if (state === "ready" || state === "reserved" || state === "leased") this.changeUsed(key, change);
+  }
+
+  /** Takes or frees a slot, regardless of the limit. The hold of a cancelled job has a slot too, although it has no entry. */
+  changeUsed(key: number, change: number): void {
     const used = (this.#used.get(key) ?? 0) + change;
     if (used === 0) this.#used.delete(key);
     else this.#used.set(key, used);

@@ -15,6 +15,7 @@ import type {
   EntriesRow,
   IdRow,
   JobTraits,
+  KeyHoldRow,
   MarkRow,
   OriginalRow,
   PurgeRow,
@@ -29,13 +30,14 @@ import type {
   UniqueRow,
 } from "./record.ts";
 
-export const QUEUE_RECORD_VERSION = 4;
+export const QUEUE_RECORD_VERSION = 5;
 
 /**
- * Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, 3 `thirdQueueRecord`, and 4
- * `creationTimes` or `steps`, which come together.
+ * Returns the lowest version that can hold the record. Version 2 needs the feature `secondQueueRecord`, 3 `thirdQueueRecord`, 4
+ * `creationTimes` or `steps`, which come together, and 5 `fifthQueueRecord`.
  */
 export function versionOfRecord(record: QueueRecord): number {
+  if (record.keyHolds !== undefined) return 5;
   if (record.ids?.some(hasCreationTime) || record.entries?.some(hasTraitsOfSteps)) return 4;
   if (needsVersion3(record)) return 3;
   return needsVersion2(record) ? 2 : 1;
@@ -288,6 +290,17 @@ const UNIQUE: Codec<UniqueRow, [digest: string, holder?: UniqueHolder]> = {
   decode: ([digest, holder = null]) => ({ digest, holder }),
 };
 
+type StoredHold = [keyHash: number, slotKey: number, untilMs: number];
+
+const KEY_HOLD: Codec<KeyHoldRow, [streamId: number, offset: number, leaseId: number, hold: StoredHold | null]> = {
+  encode: (row) => [row.streamId, row.offset, row.leaseId, "isReleased" in row ? null : [row.keyHash, row.slotKey, row.untilMs]],
+  decode([streamId, offset, leaseId, hold]) {
+    if (hold === null) return { streamId, offset, leaseId, isReleased: true };
+    const [keyHash, slotKey, untilMs] = hold;
+    return { streamId, offset, leaseId, keyHash, slotKey, untilMs };
+  },
+};
+
 /** Converts between a record and the object that is stored as JSON. */
 export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   config: CONFIG,
@@ -304,4 +317,5 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   ends: listOf(ENDS),
   purged: listOf(columns<PurgeRow>("number", "segmentId", "offset", "count", "sentFromMs", "endedAtMs")),
   uniques: listOf(UNIQUE),
+  keyHolds: listOf(KEY_HOLD),
 });

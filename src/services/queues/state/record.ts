@@ -131,6 +131,22 @@ export interface EntriesRow extends RangeRow {
   readonly traits: JobTraits | null;
 }
 
+/** One delivery of a message, as its receipt names it. */
+export interface DeliveryId {
+  readonly streamId: number;
+  readonly offset: number;
+  readonly leaseId: number;
+}
+
+/** A delivery whose job has ended, but whose handler may still run. `KeyHolds` explains this, and `Entry` the two hashes. */
+export interface KeyHold extends DeliveryId {
+  readonly keyHash: number;
+  readonly slotKey: number;
+  readonly untilMs: number;
+}
+
+export type KeyHoldRow = KeyHold | (DeliveryId & { readonly isReleased: true });
+
 /** `Block` explains the fields. A block whose mask has no bit set has no messages left, and is removed. */
 export interface BlockRow {
   readonly streamId: number;
@@ -232,7 +248,7 @@ export interface DetailsRow {
 
 /** The members are applied in this order. */
 export interface QueueRecord {
-  /** The cluster's time when a record with entries was written, which shows a later step back of that clock. Since version 3. */
+  /** The cluster's time when a record with entries or holds was written, which shows a later step back of that clock. Since version 3. */
   readonly atMs?: number;
   readonly config?: QueueConfig;
   readonly totals?: Totals;
@@ -253,4 +269,6 @@ export interface QueueRecord {
   readonly ends?: readonly EndsRow[];
   readonly purged?: readonly PurgeRow[];
   readonly uniques?: readonly UniqueRow[];
+  /** Since version 5. */
+  readonly keyHolds?: readonly KeyHoldRow[];
 }

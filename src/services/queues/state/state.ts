@@ -78,6 +78,8 @@ export class QueueState {
   canStoreVersion3 = false;
   /** Likewise. Until then, an id's window counts from the append of its record, and jobs have no steps. */
   canStoreVersion4 = false;
+  /** Likewise. Until then, the holds on keys are only in memory. */
+  canStoreVersion5 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
   /** The streams that the source had according to the loaded records, oldest first. */
@@ -108,8 +110,13 @@ export class QueueState {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
   }
 
-  /** Whether the queue holds no message, and no id or name that it must forget in time. The source may still have a backlog. */
+  get isWaitingForVersion5(): boolean {
+    return !this.canStoreVersion5 && this.entries.holds.hasChanges;
+  }
+
+  /** Whether the queue holds no message, and no id, name or hold that it must forget in time. The source may still have a backlog. */
   get isEmpty(): boolean {
+    if (this.entries.holds.size > 0) return false;
     return this.entries.size === 0 && this.blocks.size === 0 && this.ids.size === 0 && !this.uniques.hasDelivered;
   }
 
@@ -286,6 +293,10 @@ export class QueueState {
     put("ends", this.history.takeChangedEnds());
     put("purged", this.history.takeChangedPurges());
     put("uniques", this.uniques.takeChanged());
+    if (this.canStoreVersion5 && this.entries.holds.hasChanges) {
+      record.atMs = nowMs;
+      record.keyHolds = this.entries.holds.takeChanged();
+    }
     this.#haveAttemptsChanged = false;
     if (Object.keys(record).length === 0) return null;
     this.#pending = {};
@@ -311,6 +322,7 @@ export class QueueState {
         ...(details.length > 0 && { details }),
       };
     }
+    if (this.canStoreVersion5) for (const keyHolds of chunksOf(this.entries.holds.all())) yield { atMs: nowMs(), keyHolds };
     for (const marks of chunksOf(this.marks.all())) yield { marks };
     for (const blocks of chunksOf(this.blocks.all())) yield { blocks };
     for (const ids of chunksOf(this.ids.snapshot())) yield { ids };
@@ -359,6 +371,10 @@ export class QueueState {
     Object.assign(this.#attempts, record.attempts);
     this.history.apply(record);
     for (const row of record.uniques ?? []) this.uniques.put(row);
+    for (const row of record.keyHolds ?? []) {
+      if ("isReleased" in row) this.entries.holds.remove(row);
+      else this.entries.holds.put(row);
+    }
   }
 
   finishLoad(nowMs: number): void {
@@ -376,7 +392,7 @@ export class QueueState {
       }
     }
     for (const { entry, kind } of inOrderOfTaking(fromSource, redriven)) this.entries.add(entry, kind, nowMs);
-    this.entries.blockLeasedKeys();
+    this.entries.finishLoad();
     this.history.finishLoad();
     this.#loaded.clear();
     this.#loadedDetails.clear();

@@ -14,6 +14,10 @@ const on = (job, ...actions) => actions.map((action) => ({ do: action, job }));
 const die = (name, options = {}) => [send(name, options), RECEIVE, ...on(name, "reject")];
 const finishInLetterQueue = (job) => [{ ...RECEIVE, queue: "letters" }, { do: "ack", queue: "letters", job }, { do: "idle" }];
 
+const ORDERED = { source: "own", ordered: true };
+const PAUSE = { do: "pause" };
+const FIRST_OF_KEY_RUNS = [send("a", { key: "k" }), send("b", { key: "k" }), RECEIVE];
+
 const JOBS_WITH_OUTPUT = [
   ...["ended", "waiting", "dead", "unacknowledged"].map((name) => send(name, { output: true })),
   RECEIVE,
@@ -100,6 +104,18 @@ const SEQUENCES = {
       { do: "checkLease", job: "a", stale: true },
       ...on("a", "checkLease", "cancel", "checkLease"),
     ],
+  ],
+  "a cancelled job holds its key until its worker settles it, also through a restart": [
+    ORDERED,
+    [...FIRST_OF_KEY_RUNS, ...on("a", "cancel"), RECEIVE, CRASH, RECEIVE, ...on("a", "release"), CRASH, RECEIVE],
+  ],
+  "a cancelled job holds its key for a minute at most, even if its worker extends the lease": [
+    ORDERED,
+    [...FIRST_OF_KEY_RUNS, ...on("a", "cancel"), PAUSE, { do: "extend", job: "a", forMs: LONG_MS }, CRASH, RECEIVE, PAUSE, RECEIVE],
+  ],
+  "a cancelled job holds its key no longer than its lease": [
+    ORDERED,
+    [...FIRST_OF_KEY_RUNS, { do: "cancel", job: "a", endsLeaseSoon: true }, RECEIVE, PAUSE, RECEIVE],
   ],
   "a purge after a restart finds a stored result": [
     OWN,

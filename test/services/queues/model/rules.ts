@@ -6,6 +6,8 @@ import { formatRef, refPrefixOf } from "../../../../src/wire/jobs.ts";
 import { StepModel } from "./step-rules.ts";
 
 const DELAY_MS_MAX = 30 * 86_400_000;
+/** A job that is cancelled while it runs holds its key for at most this long. */
+const KEY_HOLD_MS_MAX = 60_000;
 /** How much longer the id of a job with `pico-created-at` is remembered. */
 const LATE_MS = 600_000;
 
@@ -34,6 +36,8 @@ export class QueueModel {
   totals = { lost: 0, succeeded: 0, failed: 0 };
   /** For each id, the job that has it. */
   ids = new Map();
+  /** For the delivery of each job that was cancelled, purged or withdrawn while it ran, the `key` that it holds and the time `untilMs`. */
+  keyHolds = new Map();
   steps = new StepModel(this);
 
   /** `world` has the time, the streams and the other queues. */
@@ -141,7 +145,8 @@ export class QueueModel {
     if (this.settings.paused) return [];
     const { unfinished } = this;
     const isFirstOfKey = (job) => job.key === null || unfinished.find(({ key }) => key === job.key) === job;
-    return this.inState("ready").filter((job) => !this.settings.ordered || isFirstOfKey(job));
+    const isKeyHeld = (job) => this.keyHolds.values().some(({ key, untilMs }) => key === job.key && this.world.nowMs < untilMs);
+    return this.inState("ready").filter((job) => !this.settings.ordered || (isFirstOfKey(job) && !isKeyHeld(job)));
   }
 
   isLastAttempt(job, attempt = job.attempts) {
@@ -159,6 +164,7 @@ export class QueueModel {
 
   /** Returns false if the delivery is stale. */
   settle(job, delivery, action, durationMs) {
+    if (action !== "extend" && action !== "check") this.keyHolds.delete(delivery);
     if (job.delivery !== delivery || (job.state !== "leased" && action !== "ack")) return false;
     if (action === "check") return true;
     if (action === "ack") this.#end(job, "succeeded");
@@ -331,6 +337,10 @@ export class QueueModel {
   }
 
   #end(job, kind) {
+    const isInterrupted = job.state === "leased" && ["cancelled", "purged", "withdrawn"].includes(kind);
+    if (isInterrupted && this.settings.ordered && job.key !== null) {
+      this.keyHolds.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_HOLD_MS_MAX) });
+    }
     const end = job.hasResult && ENDS[kind].resultWins ? "succeeded" : kind;
     Object.assign(job, { state: "done", isFinished: true, end, endedAtMs: this.world.nowMs, delivery: null, unique: null });
     if (end in this.totals) this.totals[end] += 1;

@@ -53,6 +53,9 @@ export const STEPS = {
   resend: ({ senders }) => senders.resend(),
 
   async receive(session, { api, queue }, { max = 10, leaseMs, via }) {
+    // The moment at which a request arrives must not decide whether a key is still held.
+    const endsAboutNow = ({ untilMs }) => Math.abs(untilMs - session.world.nowMs) < LEASE_GRACE_MS;
+    while (queue.keyHolds.values().some(endsAboutNow)) await session.node.jump(LEASE_GRACE_MS);
     const { deliverable } = queue;
     const find = (isIt) => deliverable.find(isIt) ?? fail("only jobs that wait are delivered", `"${queue.name}" delivered another`);
     const bodies = deliverable.map(({ origin }) => origin.body);

@@ -1,0 +1,81 @@
+/**
+ * The keys that stay busy although their jobs have ended. Pure.
+ *
+ * A cancel ends a running job at once, but cannot stop its handler. So the delivery leaves a *hold* on the job's key, which keeps the key's
+ * next job waiting as the lease did. `EntryTable` releases the hold when the worker sends any outcome of that delivery, or at `untilMs`.
+ */
+import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
+import type { DeliveryId, KeyHold, KeyHoldRow } from "./record.ts";
+
+export class KeyHolds {
+  readonly #byDelivery = new Map<string, KeyHold & HeapItem>();
+  readonly #byTime = new IndexedHeap<KeyHold & HeapItem>((hold) => hold.untilMs);
+  /** The number of holds by `keyHash`. An ordered key has several if one SQS receive has leased several of its jobs. */
+  readonly #counts = new Map<number, number>();
+  readonly #changed = new Map<string, KeyHoldRow>();
+  /** False until the first call of `takeChanged` that returns a row. Until then no hold is stored, so a release needs no row. */
+  #hasStored = false;
+
+  get size(): number {
+    return this.#byDelivery.size;
+  }
+
+  get hasChanges(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  /** The hold that ends first. */
+  get earliest(): KeyHold | undefined {
+    return this.#byTime.peek();
+  }
+
+  /** Whether this key of an ordered queue is held. */
+  has(keyHash: number): boolean {
+    return this.#counts.has(keyHash);
+  }
+
+  all(): Iterable<KeyHold> {
+    return this.#byDelivery.values();
+  }
+
+  /** Replaces any earlier hold of the same delivery. */
+  put(row: KeyHold): void {
+    this.remove(row);
+    const hold = { ...row, heapIndex: -1 };
+    this.#byDelivery.set(nameOf(hold), hold);
+    this.#byTime.push(hold);
+    this.#count(hold, 1);
+    this.#changed.set(nameOf(hold), hold);
+  }
+
+  /** Returns the hold that the delivery had, or null if it had none. */
+  remove(delivery: DeliveryId): KeyHold | null {
+    const name = nameOf(delivery);
+    const hold = this.#byDelivery.get(name);
+    if (hold === undefined) return null;
+    this.#byDelivery.delete(name);
+    this.#byTime.remove(hold);
+    this.#count(hold, -1);
+    if (this.#hasStored) this.#changed.set(name, { streamId: hold.streamId, offset: hold.offset, leaseId: hold.leaseId, isReleased: true });
+    else this.#changed.delete(name);
+    return hold;
+  }
+
+  takeChanged(): KeyHoldRow[] {
+    const rows = [...this.#changed.values()];
+    this.#changed.clear();
+    this.#hasStored ||= rows.length > 0;
+    return rows;
+  }
+
+  #count({ keyHash }: KeyHold, change: 1 | -1): void {
+    if (keyHash === 0) return;
+    const count = (this.#counts.get(keyHash) ?? 0) + change;
+    if (count === 0) this.#counts.delete(keyHash);
+    else this.#counts.set(keyHash, count);
+  }
+}
+
+function nameOf({ streamId, offset, leaseId }: DeliveryId): string {
+  return `${streamId}-${offset}-${leaseId}`;
+}
