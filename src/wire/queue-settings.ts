@@ -204,7 +204,7 @@ export const QUEUE_SETTINGS = {
     section: "history",
     type: { kind: "number", min: 0, max: QUEUE_HISTORY_MAX },
     default: ADDED_DEFAULTS.historyMax,
-    description: "The queue remembers how this many of its latest jobs have ended",
+    description: "The queue remembers this many of its latest jobs of each outcome",
     flag: { name: "--history-max" },
   },
   concurrencyMax: { ...LIMIT, description: "The most messages that all workers have at a time", flag: { name: "--concurrency-max" } },

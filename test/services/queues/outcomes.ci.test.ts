@@ -120,7 +120,7 @@ describe("the history", () => {
     const queue = await JobRequests.create(cluster, { historyMax: 1 });
     const leased = await queue.post();
     await queue.receive();
-    const [succeeded] = await sendBatch(queue, 1);
+    const [succeeded] = await sendBatch(queue, 2);
     const delayed = await queue.post({ delayMs: HOUR_MS });
     // The queue does not read ahead of this many.
     for (let batch = 0; batch < 3; batch++) await queue.sendAll(Array.from({ length: 4000 }, () => "a"));

@@ -93,7 +93,7 @@ class Queue:
             key_concurrency_max: The most jobs of one key that they run at a time.
             rate_max: The most deliveries in any `rate_period`.
             rate_period: 1 s by default.
-            history_max: For how many finished jobs the queue remembers how they ended, 1,000 by default.
+            history_max: For how many jobs of each outcome the queue remembers how they ended, 1,000 by default.
             source: The stream or topic that holds the jobs, `/{name}` by default.
             start: With `now`, the records that the source already has are skipped.
             trim: Removes finished jobs from the source. It is the default if the queue creates its source.

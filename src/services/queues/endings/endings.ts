@@ -11,7 +11,7 @@ import type { Removal } from "../output-streams.ts";
 import type { LastRun } from "../queue-service.ts";
 import type { Entry } from "../state/entries.ts";
 import type { PartialOrigin } from "../state/message-ids.ts";
-import { PurgedSpans } from "../state/purged-spans.ts";
+import { EndedSpans } from "../state/spans.ts";
 import type { QueueState } from "../state/state.ts";
 import { type EndingJob, isComplete, jobOfEntry, originOfEntry } from "./ending-job.ts";
 import { isCreatedThroughSqs } from "./sqs-queue.ts";
@@ -150,7 +150,7 @@ export function freeIds(state: QueueState, isFreed: (digest: string) => boolean)
 
 /** Applies endings, and collects the work that is cheaper when it is done for many jobs together. */
 class Exit {
-  #purged: PurgedSpans | null = null;
+  #purged: EndedSpans | null = null;
   /** The jobs that have an output stream, by their offsets. */
   #followed: Map<number, JobOrigin[]> | null = null;
 
@@ -225,7 +225,7 @@ class Exit {
   #notePurged({ segmentId, offset, timestampMs }: PartialOrigin, count: number): void {
     const sentFromMs = timestampMs ?? this.sentFromMs;
     if (!this.state.canStoreVersion3 || segmentId === null || sentFromMs === undefined) return;
-    this.#purged ??= new PurgedSpans();
+    this.#purged ??= new EndedSpans();
     this.#purged.add({ segmentId, offset, count, sentFromMs });
   }
 

@@ -1,6 +1,9 @@
 /**
  * How a queue's latest jobs have ended. Pure.
  *
+ * Each outcome has a ring of `historyMax` ends, so that a thousand successes or duplicates do not push out the one job that was cancelled.
+ * The ends of all rings share one sequence of numbers, which gives the order of a list.
+ *
  * Invariants:
  * - A job has an outcome only if the queue saw that end. Whatever is in doubt is forgotten, because no outcome is better than a wrong one.
  * - A row does not grow once it has been taken for a record, and its number gives its order. So a replay may meet rows twice and in any
@@ -10,8 +13,9 @@
  */
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
-import type { PurgedSpans, Span } from "./purged-spans.ts";
+import { EndRing } from "./end-ring.ts";
 import type { EndsRow, HistoryRow, PurgeRow, QueueRecord } from "./record.ts";
+import { covers, cutRows, type EndedSpans, type Span } from "./spans.ts";
 
 export const PURGED_RANGES_MAX = 1000;
 /** A record's time may come from another node than that of the purge. */
@@ -32,9 +36,8 @@ export interface HistoryPage {
 }
 
 export class History {
-  /** Oldest first. Those before `#firstIndex` are forgotten, and are removed once they are half of all. */
-  #ends: EndsRow[] = [];
-  #firstIndex = 0;
+  readonly #ringOf: Readonly<Record<End["outcome"], EndRing>>;
+  readonly #rings: readonly EndRing[];
   #nextNumber = 0;
   #purges: PurgeRow[] = [];
   #changedEnds: EndsRow[] = [];
@@ -44,7 +47,10 @@ export class History {
   readonly #loadedPurges = new Map<number, PurgeRow>();
 
   /** `limit` returns the queue's `historyMax`. */
-  constructor(private readonly limit: () => number) {}
+  constructor(private readonly limit: () => number) {
+    this.#ringOf = { succeeded: new EndRing(limit), duplicate: new EndRing(limit), cancelled: new EndRing(limit) };
+    this.#rings = Object.values(this.#ringOf);
+  }
 
   get changedCount(): number {
     return this.#changedEnds.length;
@@ -55,27 +61,23 @@ export class History {
     return this.#purges.at(-1)?.endedAtMs;
   }
 
-  /** The number of the oldest end that is remembered. */
-  get #firstNumber(): number {
-    return this.#nextNumber - this.limit();
-  }
-
   add(end: End): void {
     if (this.limit() === 0) return;
+    const ring = this.#ringOf[end.outcome];
     const last = this.#changedEnds.at(-1);
-    if (last !== undefined && last.number + last.count === this.#nextNumber && continues(last, end)) last.count += 1;
+    if (last !== undefined && last.number + last.count === this.#nextNumber && continues(last, end)) ring.grow(last);
     else {
       const { segmentId, offset, timestampMs } = end.origin;
       const { outcome, endedAtMs, attempts, owesEvent, duplicateOf } = end;
       const number = this.#nextNumber;
       const row = { number, segmentId, offset, count: 1, timestampMs, outcome, endedAtMs, attempts, owesEvent, duplicateOf };
-      this.#ends.push(row);
+      ring.push(row);
       this.#changedEnds.push(row);
     }
     this.#nextNumber += 1;
   }
 
-  addPurged(spans: PurgedSpans, endedAtMs: number): void {
+  addPurged(spans: EndedSpans, endedAtMs: number): void {
     if (this.limit() === 0) return;
     for (const { segmentId, offset, count, sentFromMs } of spans.joined().slice(-PURGED_RANGES_MAX)) {
       const number = (this.#purges.at(-1)?.number ?? -1) + 1;
@@ -87,12 +89,9 @@ export class History {
 
   /** Returns null if the job's end is not remembered. */
   find(origin: JobOrigin): EndedJob | null {
-    const firstNumber = this.#firstNumber;
-    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
-      const row = this.#ends[index];
-      if (row === undefined || row.timestampMs !== origin.timestampMs || !covers(row, origin)) continue;
-      const position = origin.offset - row.offset;
-      return row.number + position >= firstNumber ? jobOf(row, position) : null;
+    for (const ring of this.#rings) {
+      const job = ring.find(origin);
+      if (job !== null) return job;
     }
     const purge = this.limit() === 0 ? undefined : this.#purges.findLast((row) => covers(row, origin));
     if (purge === undefined || origin.timestampMs < purge.sentFromMs || origin.timestampMs > purge.endedAtMs + CLOCK_MARGIN_MS) return null;
@@ -101,32 +100,21 @@ export class History {
 
   /** Lists the ends whose numbers are below `before`, latest first. Purged jobs are not listed. */
   list(before: number, limit: number): HistoryPage {
-    const firstNumber = this.#firstNumber;
-    const jobs: EndedJob[] = [];
-    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
-      const row = this.#ends[index];
-      if (row === undefined) break;
-      const lowest = Math.max(row.number, firstNumber);
-      for (let number = Math.min(row.number + row.count, before) - 1; number >= lowest; number--) {
-        if (jobs.length === limit) return { jobs, next: number + 1 };
-        jobs.push(jobOf(row, number - row.number));
-      }
-    }
-    return { jobs, next: null };
+    // One end more than the page holds shows whether there is a next page.
+    const ends = this.#rings.flatMap((ring) => [...ring.latestFirst(before).take(limit + 1)]);
+    ends.sort((left, right) => right.number - left.number);
+    const firstOfNextPage = ends[limit];
+    return { jobs: ends.slice(0, limit).map(({ job }) => job), next: firstOfNextPage === undefined ? null : firstOfNextPage.number + 1 };
   }
 
-  /** Yields the jobs that have ended from `sinceMs` on and whose streams needed an event, latest first. */
-  *owingEvents(sinceMs: number): Generator<EndedJob> {
-    for (let index = this.#ends.length - 1; index >= this.#firstIndex; index--) {
-      const row = this.#ends[index];
-      if (row === undefined || row.endedAtMs < sinceMs) return;
-      for (let position = 0; row.owesEvent && position < row.count; position++) yield jobOf(row, position);
-    }
+  /** Returns the jobs that have ended from `sinceMs` on and whose output streams needed an event, latest first. */
+  owingEvents(sinceMs: number): EndedJob[] {
+    return this.#rings.flatMap((ring) => [...ring.owingEvents(sinceMs)]).sort((left, right) => right.endedAtMs - left.endedAtMs);
   }
 
   /** Forgets the ends of these offsets, and any later ones that share a row with them. */
   forget(span: Span): void {
-    this.#changedEnds = this.#changedEnds.concat(cutRows(this.#ends, span));
+    this.#changedEnds = this.#changedEnds.concat(this.#rings.flatMap((ring) => ring.forget(span)));
     this.#changedPurges = this.#changedPurges.concat(cutRows(this.#purges, span));
   }
 
@@ -142,20 +130,13 @@ export class History {
   }
 
   #dropOldEnds(): void {
-    const firstNumber = this.#firstNumber;
-    for (let row = this.#ends[this.#firstIndex]; row !== undefined; row = this.#ends[this.#firstIndex]) {
-      if (row.number + row.count > firstNumber) break;
-      this.#firstIndex += 1;
-    }
-    if (2 * this.#firstIndex < this.#ends.length) return;
-    this.#ends = this.#ends.slice(this.#firstIndex);
-    this.#firstIndex = 0;
+    for (const ring of this.#rings) ring.dropOld();
   }
 
   /** Yields the rows that exist at the first call. Later ones are in the records that are written meanwhile. */
   *allEnds(): Generator<EndsRow> {
     this.#dropOldEnds();
-    yield* this.#ends.slice(this.#firstIndex);
+    yield* this.#rings.flatMap((ring) => ring.rows());
   }
 
   allPurges(): PurgeRow[] {
@@ -169,20 +150,17 @@ export class History {
 
   finishLoad(): void {
     const byNumber = (left: HistoryRow, right: HistoryRow): number => left.number - right.number;
-    this.#ends = Array.from(this.#loadedEnds.values()).sort(byNumber);
+    const ends = Array.from(this.#loadedEnds.values()).sort(byNumber);
     this.#purges = Array.from(this.#loadedPurges.values()).sort(byNumber).slice(-PURGED_RANGES_MAX);
     this.#loadedEnds.clear();
     this.#loadedPurges.clear();
-    const last = this.#ends.at(-1);
+    for (const row of ends) this.#ringOf[row.outcome].push(row);
+    const last = ends.at(-1);
     if (last === undefined) return;
     // A row that has been removed keeps its number, so that the numbers of all rows differ.
     this.#nextNumber = last.number + Math.max(1, last.count);
     this.#dropOldEnds();
   }
-}
-
-function covers(row: Span, { segmentId, offset }: JobOrigin): boolean {
-  return row.segmentId === segmentId && row.offset <= offset && offset < row.offset + row.count;
 }
 
 function continues(row: EndsRow, { origin, outcome, endedAtMs, attempts, owesEvent, duplicateOf }: End): boolean {
@@ -196,15 +174,4 @@ function continues(row: EndsRow, { origin, outcome, endedAtMs, attempts, owesEve
     row.owesEvent === owesEvent &&
     row.duplicateOf === duplicateOf
   );
-}
-
-/** Ends each row that overlaps the span where the span begins. Returns those rows. */
-function cutRows<Cut extends HistoryRow>(rows: readonly Cut[], { segmentId, offset, count }: Span): Cut[] {
-  const cut = rows.filter((row) => row.segmentId === segmentId && row.offset < offset + count && offset < row.offset + row.count);
-  for (const row of cut) row.count = Math.max(0, offset - row.offset);
-  return cut;
-}
-
-function jobOf({ segmentId, offset, timestampMs, outcome, endedAtMs, attempts, duplicateOf }: EndsRow, position: number): EndedJob {
-  return { origin: { segmentId, offset: offset + position, timestampMs }, outcome, endedAtMs, attempts, duplicateOf };
 }

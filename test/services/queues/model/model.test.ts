@@ -148,6 +148,10 @@ const SEQUENCES = {
     { source: "own", letters: "policy" },
     [...die("a"), CRASH, { do: "recreate", queue: "letters" }, CRASH, RECEIVE],
   ],
+  "successes do not push a cancelled job out of the history": [
+    { source: "own", historyMax: 2 },
+    [send("a"), ...on("a", "cancel"), ...["b", "c", "d"].flatMap((job) => [send(job), RECEIVE, ...on(job, "ack")]), CRASH],
+  ],
   "an invalid limit of attempts frees the id": [OWN, [send("a", { id: "x", header: ["pico-attempts-max", "many"] })]],
   "a retry beyond the retention makes a dead letter": [
     { source: "own", retention: true },

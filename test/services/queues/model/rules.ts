@@ -125,7 +125,9 @@ export class QueueModel {
     if (job.end === null || job.end === "purged") return false;
     const mayBeLater = (other) => other.endedAtMs >= job.endedAtMs || other.end === "duplicate" || other.record.isRemoved;
     const others = this.jobs.filter((other) => other !== job && REMEMBERED_ENDS.includes(other.end));
-    return others.filter(mayBeLater).length >= this.settings.historyMax;
+    // Each kind of end is remembered apart, so that a frequent one cannot push a rare one out.
+    const isInSameRing = (other) => other.end === job.end;
+    return others.filter(isInSameRing).filter(mayBeLater).length >= this.settings.historyMax;
   }
 
   isSnoozed(job) {

@@ -1,0 +1,96 @@
+/** The latest ends with one outcome. `History` has a ring for each outcome, and states the invariants. Pure. */
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { EndedJob } from "../queue-service.ts";
+import type { EndsRow } from "./record.ts";
+import { covers, cutRows, type Span } from "./spans.ts";
+
+export interface NumberedEnd {
+  readonly number: number;
+  readonly job: EndedJob;
+}
+
+export class EndRing {
+  /** Oldest first. Those before `#firstIndex` are forgotten, and are removed once they are half of all. */
+  #rows: EndsRow[] = [];
+  #firstIndex = 0;
+  /** The number of jobs in the rows from `#firstIndex` on. It exceeds the limit if the oldest row is only partly forgotten. */
+  #jobCount = 0;
+
+  /** `limit` returns the queue's `historyMax`. */
+  constructor(private readonly limit: () => number) {}
+
+  push(row: EndsRow): void {
+    this.#rows.push(row);
+    this.#jobCount += row.count;
+  }
+
+  /** Adds the next offset to a row of this ring. */
+  grow(row: EndsRow): void {
+    row.count += 1;
+    this.#jobCount += 1;
+  }
+
+  find(origin: JobOrigin): EndedJob | null {
+    let laterCount = 0;
+    for (let index = this.#rows.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#rows[index];
+      if (row === undefined) break;
+      if (row.timestampMs === origin.timestampMs && covers(row, origin)) {
+        const position = origin.offset - row.offset;
+        return laterCount + row.count - position <= this.limit() ? jobOf(row, position) : null;
+      }
+      laterCount += row.count;
+    }
+    return null;
+  }
+
+  /** Yields the remembered ends whose numbers are below `before`, latest first. */
+  *latestFirst(before: number): Generator<NumberedEnd> {
+    let room = this.limit();
+    for (let index = this.#rows.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#rows[index];
+      if (row === undefined) break;
+      const firstRemembered = Math.max(0, row.count - room);
+      for (let position = Math.min(row.count, before - row.number) - 1; position >= firstRemembered; position--) {
+        yield { number: row.number + position, job: jobOf(row, position) };
+      }
+      room -= row.count;
+    }
+  }
+
+  *owingEvents(sinceMs: number): Generator<EndedJob> {
+    for (let index = this.#rows.length - 1; index >= this.#firstIndex; index--) {
+      const row = this.#rows[index];
+      if (row === undefined || row.endedAtMs < sinceMs) return;
+      for (let position = 0; row.owesEvent && position < row.count; position++) yield jobOf(row, position);
+    }
+  }
+
+  /** Returns the rows that it has shortened. */
+  forget(span: Span): EndsRow[] {
+    const cut = cutRows(this.#rows, span);
+    if (cut.length > 0) this.#jobCount = this.rows().reduce((sum, { count }) => sum + count, 0);
+    return cut;
+  }
+
+  /** Drops the rows whose jobs are all beyond the limit. */
+  dropOld(): void {
+    const limit = this.limit();
+    for (let row = this.#rows[this.#firstIndex]; row !== undefined; row = this.#rows[this.#firstIndex]) {
+      if (this.#jobCount - row.count < limit) break;
+      this.#jobCount -= row.count;
+      this.#firstIndex += 1;
+    }
+    if (2 * this.#firstIndex <= this.#rows.length) return;
+    this.#rows = this.rows();
+    this.#firstIndex = 0;
+  }
+
+  rows(): EndsRow[] {
+    return this.#rows.slice(this.#firstIndex);
+  }
+}
+
+function jobOf({ segmentId, offset, timestampMs, outcome, endedAtMs, attempts, duplicateOf }: EndsRow, position: number): EndedJob {
+  return { origin: { segmentId, offset: offset + position, timestampMs }, outcome, endedAtMs, attempts, duplicateOf };
+}
