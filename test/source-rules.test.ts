@@ -217,7 +217,7 @@ const EDGES: readonly { readonly call: RegExp; readonly allowed: readonly string
 const QUEUE_OWNERS: readonly { readonly call: RegExp; readonly owner: string }[] = [
   { call: /\bentries\.(remove|kill)\(|\bblocks\.remove\(/, owner: "endings/endings.ts" },
   { call: /\bids\.free\w*\(/, owner: "endings/endings.ts" },
-  { call: /\.notices\.push\(|\bhistory\.add\w*\(/, owner: "endings/endings.ts" },
+  { call: /\.notices\.push\(|\b(history|losses)\.add\w*\(/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\blost\b/, owner: "endings/endings.ts" },
   { call: /\bsetTotals\(\{[^}]*\b(dead|appended)\b|\.moveLetterCursor\(/, owner: "state/letter-ledger.ts" },
 ];

@@ -62,3 +62,11 @@ def test_a_retry_that_arrives_after_the_next_wait_has_begun_changes_nothing(node
 
     assert not Client(start_proxy(rule).url).queue(queue.name).job(job.ref).retry()
     assert job.describe().waiting_for == "second"
+
+
+def test_a_job_whose_source_was_deleted_is_lost(pico, queue):
+    job = queue.job(queue.send(1))
+    assert not job.describe().lost
+    pico.stream(f"/{queue.name}").delete()
+    status = job.describe()
+    assert (status.state, status.outcome, status.lost) == ("done", None, True)

@@ -12,6 +12,7 @@ const PREVIEW_CHARACTERS = 200;
 const TEXT_CHARACTERS_MAX = 20_000;
 const RETRY_LABELS = { delayed: "Run now", dead: "Redrive" };
 const UNKNOWN_END = "The queue no longer holds this job, and does not remember how it ended.";
+const LOST = "Retention, a trim or a delete removed this job before it had finished.";
 
 /** Returns `{ node, show(job, isOpen) }`. */
 export function makeJobRow(name, refresh, signal) {
@@ -119,7 +120,7 @@ export function makeJobRow(name, refresh, signal) {
     details.open ||= isOpen;
     if (isDone) {
       tag.hidden = false;
-      showOutcome(tag, job.outcome ?? "done");
+      showOutcome(tag, job.outcome ?? (job.lost ? "lost" : "done"));
     } else showDelayReason(tag, job);
     setText(preview, isDone ? job.ref : bodyOf(job).slice(0, PREVIEW_CHARACTERS));
     setText(facts, isDone ? factsOfEnd(job, Date.now()) : factsOf(job, Date.now()));
@@ -157,7 +158,8 @@ function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt,
   return facts.filter(Boolean).join(" · ");
 }
 
-function factsOfEnd({ outcome, endedAt, attempts, duplicateOf }, nowMs) {
+function factsOfEnd({ outcome, lost, endedAt, attempts, duplicateOf }, nowMs) {
+  if (lost) return LOST;
   if (outcome === undefined) return duplicateOf === undefined ? UNKNOWN_END : `duplicate of ${duplicateOf}`;
   const facts = [
     `ended ${formatMoment(endedAt, nowMs)}`,

@@ -82,6 +82,7 @@ async function printResult(job: PicoJob, { self }: CommandCall): Promise<void> {
 async function describeJob(job: PicoJob, call: CommandCall): Promise<void> {
   const status = await job.describe();
   await printJob(call, status);
+  if (status.lost === true) printNote(call.self, "the job was lost: retention, a trim or a delete removed it before it had finished");
   const { waits = [] } = status;
   if (waits.length < 2 || call.values.isOn("--json")) return;
   const names = waits.map(({ type, name }) => `${type} ${JSON.stringify(name)}`);
@@ -102,10 +103,25 @@ function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknow
 
 function toJson(job: JobStatus): string {
   const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message } = job;
-  const { isSnoozed: snoozed, wait, waits } = job;
+  const { isSnoozed: snoozed, wait, waits, lost } = job;
   const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
   const payload = message?.payload ?? undefined;
-  return JSON.stringify({ ref, state, attempts, dueAt, error, outcome, endedAt, duplicateOf, ...record, payload, snoozed, wait, waits });
+  return JSON.stringify({
+    ref,
+    state,
+    attempts,
+    dueAt,
+    error,
+    outcome,
+    endedAt,
+    duplicateOf,
+    ...record,
+    payload,
+    snoozed,
+    wait,
+    waits,
+    lost,
+  });
 }
 
 function toLine({ ref, state, attempts, dueAtMs, error, outcome, endedAtMs, duplicateOf, message, wait }: JobStatus): string {

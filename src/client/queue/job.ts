@@ -45,6 +45,8 @@ export interface JobStatus<Value = unknown> {
   readonly state: JobState;
   /** How a job that is `done` has ended. Absent if the queue does not know, which does not mean that it failed. */
   readonly outcome?: JobOutcome;
+  /** Present if retention, a trim or a delete removed the job before it had finished. It is then `done`, without an `outcome`. */
+  readonly lost?: true;
   /** When it ended, in milliseconds since 1970. Present with `outcome`. */
   readonly endedAtMs?: number;
   /** The reference of the job in whose favour a `duplicate` was dropped. */
@@ -210,6 +212,7 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ref,
     state,
     ...(outcome !== undefined && { outcome }),
+    ...(item.lost === true && { lost: true }),
     ...(endedAtMs !== null && { endedAtMs }),
     ...(duplicateOf !== undefined && { duplicateOf }),
     attempts,

@@ -224,8 +224,10 @@ export interface EndedPage {
   readonly next: string | null;
 }
 
-/** `ended` is null if the queue does not remember how the job has ended. It may still know the original of a duplicate. */
-export type FoundJob = Job | { readonly state: "done"; readonly ended: EndedJob | null; readonly duplicateOf?: JobOrigin };
+/** `ended` is null if the queue does not remember how the job has ended. It may still know of a loss, or the original of a duplicate. */
+export type FoundJob =
+  | Job
+  | { readonly state: "done"; readonly ended: EndedJob | null; readonly duplicateOf?: JobOrigin; readonly isLost?: true };
 
 /** `routes/queues/job-output.ts` explains the fields. The values are JSON texts, because parsing them would round their numbers. */
 export interface Report {

@@ -334,6 +334,15 @@ test("a command gets the reference from the send, also after a redrive from a de
   expect(readFileSync(pathOf("moved"), "utf8")).toBe(ref);
 });
 
+test("job says that a job was lost, and keeps its columns", async () => {
+  await start("create trimmed-away");
+  const ref = await client.queue("trimmed-away").send("order");
+  await fetch(`${node.picoUrl}/trimmed-away`, { method: "POST", headers: { "pico-trim-seq": "1" } });
+  const { output, errors } = await start(`job trimmed-away ${ref}`);
+  expect([output, errors]).toEqual([`${ref}\tdone\t0\t-\t-\t-\n`, expect.stringContaining("the job was lost")]);
+  expect(JSON.parse((await start(`job trimmed-away ${ref} --json`)).output).lost).toBe(true);
+});
+
 test("job names all open waits, and retry says that it has timed them out", async () => {
   await start("create raced");
   const queue = client.queue("raced");

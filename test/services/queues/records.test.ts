@@ -134,6 +134,18 @@ test("a hold and its release are written as the golden text of version 5, and a 
   expect(textOf(loaded.takeChange(2001))).toBe('{"version":5,"atMs":2001,"keyHolds":[[7,3,5,null]]}');
 });
 
+test("losses are written as the golden text of version 5 once every node can read it, and a snapshot keeps the latest", () => {
+  const state = load([configOf(1)]);
+  endUnread(state, { streamId: STREAM, from: 0, to: 20 }, "lost", 1800);
+  endUnread(state, { streamId: STREAM, from: 20, to: 24 }, "lost", 1900);
+  expect(Math.max(...[state.takeChange(2000), ...state.snapshot(() => 2000)].map(versionOfRecord))).toBe(3);
+  state.canStoreVersion5 = true;
+  const record = state.takeChange(2000);
+  expect([versionOfRecord(record), JSON.stringify(encode(record))]).toEqual([5, '{"losses":[[1,2,20,4,0,1900]]}']);
+  const { losses } = load(state.snapshot(() => 2000).map(encode));
+  expect([19, 20, 23, 24].map((offset) => losses.has({ ...ORIGINAL, offset }))).toEqual([false, true, true, false]);
+});
+
 test("each new member alone makes a record version 3", () => {
   const { version: _version, settled, ...members } = JSON.parse(GOLDEN);
   const records = [configOf(5), ...Object.entries(members).map(([name, value]) => ({ [name]: value }))];

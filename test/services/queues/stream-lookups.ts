@@ -2,5 +2,11 @@
 import type { StreamLookups } from "../../../src/services/queues/state/state.ts";
 
 export function lookupsOfSegment(segmentId = 0): StreamLookups {
-  return { segmentIdOf: () => segmentId, startOffsetOf: () => 0, retentionMsOf: () => null, followedJobs: () => [] };
+  return {
+    segmentIdOf: () => segmentId,
+    startOffsetOf: () => 0,
+    retentionMsOf: () => null,
+    createdAtMsOf: () => 0,
+    followedJobs: () => [],
+  };
 }

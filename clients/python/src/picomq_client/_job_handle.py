@@ -51,6 +51,8 @@ class JobStatus:
     duplicate_of: str | None
     #: All open sleeps and waits of a job that sleeps, oldest first. A server of 0.6.0 names only one.
     waits: tuple[Wait, ...] = ()
+    #: Whether the queue knows that retention, a trim or a delete removed the job before it had finished. It then has no outcome.
+    lost: bool = False
 
 
 @dataclass(frozen=True)
@@ -167,6 +169,7 @@ class JobHandle:
             waiting_for=job.get("wait", {}).get("name"),
             duplicate_of=job.get("duplicateOf"),
             waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
+            lost=job.get("lost", False),
         )
 
     def steps(self) -> list[Step]:

@@ -15,6 +15,7 @@ export function streamLookupsOf(view: View, streamName: string): StreamLookups {
     },
     startOffsetOf: (streamId) => liveEntry(view, streamId)?.startOffset ?? Number.POSITIVE_INFINITY,
     retentionMsOf: (streamId) => retentionInForce(view.streamById(streamId)?.settings ?? {})?.ms ?? null,
+    createdAtMsOf: (streamId) => view.streamById(streamId)?.createdAtMs ?? null,
     followedJobs() {
       const queue = view.streamByName(streamName);
       return queue === null ? [] : listOutputs(view, sourceOfQueue(queue), queue.streamId).map(({ origin }) => origin);

@@ -151,6 +151,7 @@ export function freeIds(state: QueueState, isFreed: (digest: string) => boolean)
 /** Applies endings, and collects the work that is cheaper when it is done for many jobs together. */
 class Exit {
   #purged: EndedSpans | null = null;
+  #lost: EndedSpans | null = null;
   /** The jobs that have an output stream, by their offsets. */
   #followed: Map<number, JobOrigin[]> | null = null;
 
@@ -176,6 +177,7 @@ class Exit {
     if (job.origin === null) return;
     const owesEvent = job.hasOutput === true && entry?.result !== "stored";
     this.#remember(job, job.origin, ending, owesEvent);
+    if (ending.total === "lost" && job.position !== null) this.#noteLost(job.position.streamId, job.origin, 1);
     if (ending.freesId) this.#freeIds(job, job.origin, entry);
     if (job.hasOutput === null || !isComplete(job.origin)) this.#notifyIfFollowed(job.origin, ending);
     else if (owesEvent) this.#notify(job.origin, ending);
@@ -191,9 +193,10 @@ class Exit {
     // Only the records of redriven jobs say where these were sent.
     if (!state.isSource(streamId)) return count;
     const segmentId = state.segmentIdOf(streamId);
-    if (ending.outcome === "purged" && isBounded) {
-      for (const run of state.marks.runsLeft(streamId, from, to))
-        this.#notePurged({ segmentId, offset: run.offset, timestampMs: null }, run.count);
+    for (const run of isBounded ? state.marks.runsLeft(streamId, from, to) : []) {
+      const first = { segmentId, offset: run.offset, timestampMs: null };
+      if (ending.outcome === "purged") this.#notePurged(first, run.count);
+      else this.#noteLost(streamId, first, run.count);
     }
     const marks = state.marks.of(streamId);
     for (const origin of state.lookups.followedJobs()) {
@@ -206,6 +209,7 @@ class Exit {
 
   finish(): void {
     if (this.#purged !== null) this.state.history.addPurged(this.#purged, this.nowMs);
+    if (this.#lost !== null) this.state.losses.add(this.#lost, this.nowMs);
   }
 
   #count({ total }: Ending, count: number): void {
@@ -227,6 +231,17 @@ class Exit {
     if (!this.state.canStoreVersion3 || segmentId === null || sentFromMs === undefined) return;
     this.#purged ??= new EndedSpans();
     this.#purged.add({ segmentId, offset, count, sentFromMs });
+  }
+
+  /** Notes nothing if the range could also match other jobs, such as those of an earlier source with the same name. */
+  #noteLost(streamId: number, first: PartialOrigin, count: number): void {
+    const { lookups, loadedSourceIds } = this.state;
+    // The segment is unknown if its stream was deleted before the queue was loaded. If that was the only stream, 0 names it or no job.
+    const segmentId = first.segmentId ?? (loadedSourceIds.length === 1 && loadedSourceIds.includes(streamId) ? 0 : null);
+    const sentFromMs = first.timestampMs ?? lookups.createdAtMsOf(streamId);
+    if (segmentId === null || sentFromMs === null) return;
+    this.#lost ??= new EndedSpans();
+    this.#lost.add({ segmentId, offset: first.offset, count, sentFromMs });
   }
 
   #noteRun(entry: Entry, outcome: LastRun["outcome"]): void {

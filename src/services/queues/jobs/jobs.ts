@@ -45,7 +45,9 @@ export class Jobs {
     if (found !== null && (await this.#statusOf(found)) === "listed") return found.job;
     const { state } = this.context;
     const duplicateOf = state.originalOf(origin);
-    return { state: "done", ended: state.history.find(origin), ...(duplicateOf !== null && { duplicateOf }) };
+    const ended = state.history.find(origin);
+    if (ended === null && duplicateOf === null && state.losses.has(origin)) return { state: "done", ended, isLost: true };
+    return { state: "done", ended, ...(duplicateOf !== null && { duplicateOf }) };
   }
 
   /**
@@ -217,6 +219,7 @@ export class Jobs {
     // the job's time. `purged` does not, because a purge is remembered only as a range of offsets.
     const outcome = state.history.find(origin)?.outcome;
     if (outcome !== undefined && outcome !== "purged") return null;
+    if (state.losses.has(origin)) return null;
     throw new PicoError("not_found", "the queue has no job with this reference; its source may have been created again or restored");
   }
 

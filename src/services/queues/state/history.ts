@@ -14,7 +14,7 @@
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
 import { EndRing } from "./end-ring.ts";
-import type { EndsRow, HistoryRow, PurgeRow, QueueRecord } from "./record.ts";
+import type { EndsRow, HistoryRow, QueueRecord, SpanRow } from "./record.ts";
 import { covers, cutRows, type EndedSpans, type Span } from "./spans.ts";
 
 export const PURGED_RANGES_MAX = 1000;
@@ -39,12 +39,12 @@ export class History {
   readonly #ringOf: Readonly<Record<End["outcome"], EndRing>>;
   readonly #rings: readonly EndRing[];
   #nextNumber = 0;
-  #purges: PurgeRow[] = [];
+  #purges: SpanRow[] = [];
   #changedEnds: EndsRow[] = [];
-  #changedPurges: PurgeRow[] = [];
+  #changedPurges: SpanRow[] = [];
   /** The stored rows by number, until `finishLoad`. */
   readonly #loadedEnds = new Map<number, EndsRow>();
-  readonly #loadedPurges = new Map<number, PurgeRow>();
+  readonly #loadedPurges = new Map<number, SpanRow>();
 
   /** `limit` returns the queue's `historyMax`. */
   constructor(private readonly limit: () => number) {
@@ -125,7 +125,7 @@ export class History {
     return rows;
   }
 
-  takeChangedPurges(): PurgeRow[] {
+  takeChangedPurges(): SpanRow[] {
     return this.#changedPurges.splice(0);
   }
 
@@ -139,7 +139,7 @@ export class History {
     yield* this.#rings.flatMap((ring) => ring.rows());
   }
 
-  allPurges(): PurgeRow[] {
+  allPurges(): SpanRow[] {
     return [...this.#purges];
   }
 

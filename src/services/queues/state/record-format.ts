@@ -18,11 +18,11 @@ import type {
   KeyHoldRow,
   MarkRow,
   OriginalRow,
-  PurgeRow,
   QueueConfig,
   QueueRecord,
   RangeRow,
   ScheduleChange,
+  SpanRow,
   StoredSchedule,
   TickBatch,
   Totals,
@@ -37,7 +37,7 @@ export const QUEUE_RECORD_VERSION = 5;
  * `creationTimes` or `steps`, which come together, and 5 `fifthQueueRecord`.
  */
 export function versionOfRecord(record: QueueRecord): number {
-  if (record.keyHolds !== undefined) return 5;
+  if (record.keyHolds !== undefined || record.losses !== undefined) return 5;
   if (record.ids?.some(hasCreationTime) || record.entries?.some(hasTraitsOfSteps)) return 4;
   if (needsVersion3(record)) return 3;
   return needsVersion2(record) ? 2 : 1;
@@ -285,6 +285,8 @@ const ENDS: Codec<EndsRow, StoredEnds> = {
   },
 };
 
+const SPAN = columns<SpanRow>("number", "segmentId", "offset", "count", "sentFromMs", "endedAtMs");
+
 const UNIQUE: Codec<UniqueRow, [digest: string, holder?: UniqueHolder]> = {
   encode: ({ digest, holder }) => (holder === null ? [digest] : [digest, holder]),
   decode: ([digest, holder = null]) => ({ digest, holder }),
@@ -315,7 +317,8 @@ export const QUEUE_RECORD: Codec<QueueRecord, object> = objectOf<QueueRecord>({
   details: listOf(DETAILS),
   originals: listOf(ORIGINAL),
   ends: listOf(ENDS),
-  purged: listOf(columns<PurgeRow>("number", "segmentId", "offset", "count", "sentFromMs", "endedAtMs")),
+  purged: listOf(SPAN),
   uniques: listOf(UNIQUE),
   keyHolds: listOf(KEY_HOLD),
+  losses: listOf(SPAN),
 });

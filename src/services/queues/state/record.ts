@@ -200,8 +200,8 @@ export interface EndsRow extends HistoryRow {
   readonly duplicateOf: JobOrigin | null;
 }
 
-/** Offsets that a purge has discarded. These rows have a sequence of numbers of their own. */
-export interface PurgeRow extends HistoryRow {
+/** Offsets that a purge has discarded, or that were lost. Each of the two kinds has its own sequence of numbers. */
+export interface SpanRow extends HistoryRow {
   /** None of the jobs was sent before this time. */
   readonly sentFromMs: number;
 }
@@ -267,8 +267,9 @@ export interface QueueRecord {
   /** These four are since version 3. */
   readonly attempts?: AttemptCounts;
   readonly ends?: readonly EndsRow[];
-  readonly purged?: readonly PurgeRow[];
+  readonly purged?: readonly SpanRow[];
   readonly uniques?: readonly UniqueRow[];
-  /** Since version 5. */
+  /** These two are since version 5. */
   readonly keyHolds?: readonly KeyHoldRow[];
+  readonly losses?: readonly SpanRow[];
 }

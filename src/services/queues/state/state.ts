@@ -18,6 +18,7 @@ import { EntryTable, type Position } from "./entries.ts";
 import { fromEntryRow, type LoadedEntry, toEntryRows, toRanges } from "./entry-rows.ts";
 import { History } from "./history.ts";
 import { inOrderOfTaking } from "./load-order.ts";
+import { Losses } from "./losses.ts";
 import { Marks } from "./marks.ts";
 import { MessageIds } from "./message-ids.ts";
 import { Originals } from "./originals.ts";
@@ -37,6 +38,8 @@ export interface StreamLookups {
   startOffsetOf(streamId: number): number;
   /** Returns the age at which retention removes the stream's records, or null. */
   retentionMsOf(streamId: number): number | null;
+  /** Returns when the stream was created, or null if it is gone. */
+  createdAtMsOf(streamId: number): number | null;
   /** Returns the jobs of this queue that have an output stream. */
   followedJobs(): readonly JobOrigin[];
 }
@@ -61,7 +64,8 @@ export class QueueState {
   readonly details = new Details();
   readonly originals: Originals;
   readonly duplicateLinks = new DuplicateLinks((original) => this.#whereIs(original));
-  readonly history = new History(() => this.config.settings.historyMax ?? ADDED_DEFAULTS.historyMax);
+  readonly history = new History(() => this.#historyMax);
+  readonly losses = new Losses(() => this.#historyMax);
   readonly uniques: UniqueNames;
   /** With this many entries, the queue takes no new messages. */
   readonly entriesMax: number;
@@ -78,7 +82,7 @@ export class QueueState {
   canStoreVersion3 = false;
   /** Likewise. Until then, an id's window counts from the append of its record, and jobs have no steps. */
   canStoreVersion4 = false;
-  /** Likewise. Until then, the holds on keys are only in memory. */
+  /** Likewise. Until then, the holds on keys and the losses are only in memory. */
   canStoreVersion5 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
@@ -111,7 +115,7 @@ export class QueueState {
   }
 
   get isWaitingForVersion5(): boolean {
-    return !this.canStoreVersion5 && this.entries.holds.hasChanges;
+    return !this.canStoreVersion5 && (this.entries.holds.hasChanges || this.losses.hasChanges);
   }
 
   /** Whether the queue holds no message, and no id, name or hold that it must forget in time. The source may still have a backlog. */
@@ -128,6 +132,10 @@ export class QueueState {
   get config(): QueueConfig {
     assert(this.#config !== null, "the first record of a queue has its settings");
     return this.#config;
+  }
+
+  get #historyMax(): number {
+    return this.config.settings.historyMax ?? ADDED_DEFAULTS.historyMax;
   }
 
   get totals(): Totals {
@@ -293,6 +301,7 @@ export class QueueState {
     put("ends", this.history.takeChangedEnds());
     put("purged", this.history.takeChangedPurges());
     put("uniques", this.uniques.takeChanged());
+    if (this.canStoreVersion5 && this.losses.hasChanges) put("losses", this.losses.takeChanged());
     if (this.canStoreVersion5 && this.entries.holds.hasChanges) {
       record.atMs = nowMs;
       record.keyHolds = this.entries.holds.takeChanged();
@@ -329,6 +338,7 @@ export class QueueState {
     if (this.canStoreVersion2) for (const originals of chunksOf(this.originals.current())) yield { originals };
     for (const originals of chunksOf(this.duplicateLinks.current())) yield { originals };
     for (const ends of chunksOf(this.history.allEnds())) yield { ends };
+    if (this.canStoreVersion5) for (const losses of chunksOf(this.losses.all())) yield { losses };
     for (const uniques of chunksOf(this.uniques.current())) yield { uniques };
     for (const schedules of this.schedules.snapshot()) yield { schedules };
   }
@@ -370,6 +380,7 @@ export class QueueState {
     }
     Object.assign(this.#attempts, record.attempts);
     this.history.apply(record);
+    for (const row of record.losses ?? []) this.losses.put(row);
     for (const row of record.uniques ?? []) this.uniques.put(row);
     for (const row of record.keyHolds ?? []) {
       if ("isReleased" in row) this.entries.holds.remove(row);
@@ -394,6 +405,7 @@ export class QueueState {
     for (const { entry, kind } of inOrderOfTaking(fromSource, redriven)) this.entries.add(entry, kind, nowMs);
     this.entries.finishLoad();
     this.history.finishLoad();
+    this.losses.finishLoad();
     this.#loaded.clear();
     this.#loadedDetails.clear();
     this.details.takeChanged();

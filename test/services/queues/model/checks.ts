@@ -27,6 +27,9 @@ export async function checkLookup(api, queue, job) {
   const outcome = !found.outcome && queue.mayHaveForgotten(job) ? null : outcomeOf(queue, job);
   expectEqual(`the lookup of a ${job.end ?? state} job`, subject, [found.state, found.outcome ?? null], [state, outcome]);
   if (state !== "done") expectEqual("a job's attempts", subject, found.attempts, job.attempts);
+  // A queue that has never read the job knows nothing of it but its offset.
+  const mayNotKnowOfLoss = job.end === "lost" && (job.deliveries.length === 0 || queue.mayHaveForgotten(job));
+  if (!mayNotKnowOfLoss) expectEqual("whether a job shows as lost", subject, found.lost === true, job.end === "lost");
   checkWait(queue, job, found);
   const mayBeForgotten = outcome === null && queue.steps.ownerOf(job) === null;
   if (job.duplicateOf !== undefined && !mayBeForgotten)

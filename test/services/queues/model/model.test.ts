@@ -67,6 +67,7 @@ const SEQUENCES = {
       ...on("b", "cancel"),
     ],
   ],
+  "a lookup says that a job was lost, also after a restart": [OWN, [send("a"), RECEIVE, ...on("a", "release", "trim", "lookUp"), CRASH]],
   "a late acknowledgement does not depend on whether the queue has noticed a trim": [
     OWN,
     [send("a"), RECEIVE, ...on("a", "release", "trim", "ack")],

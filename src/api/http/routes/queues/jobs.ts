@@ -44,6 +44,7 @@ const JobDocument = t.Object(
     retryTag: t.Optional(t.String({ description: "Identifies this delay or death, for the `tag` of a retry" })),
     outcome: t.Optional(OneOf(JOB_OUTCOMES, "How a job that is done has ended. Absent if the queue does not remember that")),
     endedAt: t.Optional(Timestamp("When it got that outcome")),
+    lost: t.Optional(t.Boolean({ description: "Retention, a trim or a delete removed it before it was settled. It has no `outcome`" })),
     duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
     ...t.Partial(t.Object(recordFields)).properties,
   },
@@ -178,6 +179,7 @@ const find = route({
     if (job.state === "done") {
       const { state, ended, duplicateOf } = job;
       if (ended !== null) return endedDocument(queue, ended);
+      if (job.isLost === true) return { ref, state, lost: true };
       return { ref, state, ...(duplicateOf !== undefined && { duplicateOf: formatRef(refPrefixOf(queue), duplicateOf) }) };
     }
     return {

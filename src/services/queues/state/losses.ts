@@ -1,0 +1,65 @@
+/**
+ * The jobs that retention, a trim or a delete has removed before they were settled. Pure.
+ *
+ * They are kept as ranges of offsets, because retention may remove millions of jobs that the queue has never read. A range does not know
+ * its jobs' timestamps, only their bounds. So ask here last, about a job that is neither in the queue nor in its `History`.
+ */
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { SpanRow } from "./record.ts";
+import { covers, type EndedSpans } from "./spans.ts";
+
+export class Losses {
+  /** Oldest first. */
+  #rows: SpanRow[] = [];
+  /** How many of the latest rows have not been stored. */
+  #unstoredCount = 0;
+  /** The stored rows by number, until `finishLoad`. A snapshot repeats rows, and may come after later ones. */
+  readonly #loaded = new Map<number, SpanRow>();
+
+  /** `limit` returns the queue's `historyMax`, which here counts ranges. */
+  constructor(private readonly limit: () => number) {}
+
+  get hasChanges(): boolean {
+    return this.#unstoredCount > 0;
+  }
+
+  has(job: JobOrigin): boolean {
+    const index = this.#rows.findLastIndex(
+      (row) => covers(row, job) && row.sentFromMs <= job.timestampMs && job.timestampMs <= row.endedAtMs,
+    );
+    return index >= this.#firstIndex;
+  }
+
+  add(spans: EndedSpans, endedAtMs: number): void {
+    if (this.limit() === 0) return;
+    for (const span of spans.joined()) {
+      this.#rows.push({ ...span, number: (this.#rows.at(-1)?.number ?? -1) + 1, endedAtMs });
+      this.#unstoredCount += 1;
+    }
+    if (this.#rows.length > 2 * this.limit()) this.#rows = this.all();
+  }
+
+  takeChanged(): SpanRow[] {
+    const rows = this.#rows.slice(Math.max(this.#firstIndex, this.#rows.length - this.#unstoredCount));
+    this.#unstoredCount = 0;
+    return rows;
+  }
+
+  all(): SpanRow[] {
+    return this.#rows.slice(this.#firstIndex);
+  }
+
+  put(row: SpanRow): void {
+    this.#loaded.set(row.number, row);
+  }
+
+  finishLoad(): void {
+    this.#rows = [...this.#loaded.values()].sort((left, right) => left.number - right.number);
+    this.#loaded.clear();
+  }
+
+  /** The rows before this index are forgotten. They are removed once they are half of all. */
+  get #firstIndex(): number {
+    return Math.max(0, this.#rows.length - this.limit());
+  }
+}
