@@ -135,6 +135,7 @@ def test_ids_and_unique_names_drop_duplicates(queue):
     queue.send_many([NewJob(3, unique="u"), NewJob(4, unique="u")])
     assert [job.json() for job in drain(queue)] == [1, 3]
     assert queue.job(duplicate).describe().duplicate_of == original
+    assert (queue.describe().deduplication_kept, queue.describe().forgotten_ids) == (300, 0)
 
 
 def test_a_handler_may_pass_its_headers_on_to_several_jobs(queue):

@@ -10,6 +10,8 @@ import { printLines } from "../output/stream-lines.ts";
 import { openQueueClient, QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 import { describeQueueSettings } from "./setting-flags.ts";
 
+const MORE_ROOM = "give the node more memory, or use several queues";
+
 export const QUEUE_LS_COMMAND: CommandDefinition = {
   name: "ls",
   summary: "list the queues",
@@ -56,6 +58,11 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
       await printLines(call.self, call.values.isOn("--json") ? [JSON.stringify(status)] : lines);
       if (blocked > 0) printNote(call.self, `blocked by an earlier message of the same key: ${blocked} of the ${ready} ready`);
       if (stalled !== null) printNote(call.self, `the queue is stalled: ${stalled}`);
+      const { deduplicationMs = 0, deduplicationKeptMs = deduplicationMs, forgottenIds = 0 } = status;
+      if (deduplicationKeptMs < deduplicationMs) {
+        const kept = `${formatDuration(deduplicationKeptMs - (deduplicationKeptMs % 1000))} instead of ${formatDuration(deduplicationMs)}`;
+        printNote(call.self, `ids are remembered for only ${kept}; ${MORE_ROOM}`);
+      } else if (forgottenIds > 0) printNote(call.self, `${forgottenIds} ids or unique names were forgotten early; ${MORE_ROOM}`);
       if (status.held) {
         const { bytes, seq, segment } = status.held;
         const position = segment === null ? seq : `${seq} of partition ${segment}`;

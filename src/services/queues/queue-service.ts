@@ -52,6 +52,9 @@ export interface QueueCounts {
   /** Both are absent if the coordinator runs an older release. */
   readonly succeeded?: number;
   readonly failed?: number;
+  /** Both are absent if the coordinator runs 0.6.0 or older. */
+  readonly deduplicationKeptMs?: number;
+  readonly forgottenIds?: number;
   readonly stalled: string | null;
   /** Absent if the coordinator runs an older release. */
   readonly held?: Held | null;

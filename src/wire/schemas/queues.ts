@@ -158,6 +158,10 @@ const statusFields = {
   lost: Count("Messages that a trim, retention or a delete removed from the source before they were settled"),
   succeeded: t.Optional(Count("Messages that have been acknowledged. Absent while an older release coordinates the queue")),
   failed: t.Optional(Count("Attempts that have failed or whose lease has expired. Absent likewise")),
+  deduplicationKeptMs: t.Optional(
+    Count("How far back ids are really remembered: `deduplicationMs`, or less for lack of room. Absent likewise"),
+  ),
+  forgottenIds: t.Optional(Count("Ids and unique names that were forgotten early since the queue was loaded. Absent likewise")),
   stalled: Nullable(Text("Why the queue cannot take new messages or store dead letters"), "if it can"),
   held: Nullable(
     t.Object(

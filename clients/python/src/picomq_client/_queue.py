@@ -29,7 +29,7 @@ from ._worker.worker import Worker
 
 @dataclass(frozen=True)
 class QueueStatus:
-    """The number of a queue's jobs in each state."""
+    """The number of a queue's jobs in each state. Two statuses are equal if those four numbers are."""
 
     #: Jobs that wait for a worker, or for an earlier job of their key.
     ready: int
@@ -39,6 +39,10 @@ class QueueStatus:
     delayed: int
     #: Dead letters that have not been redriven or purged.
     dead: int
+    #: For how many seconds the queue really remembers ids. That is below its setting if they do not all fit, and None up to server 0.6.0.
+    deduplication_kept: float | None = dataclasses.field(default=None, compare=False)
+    #: The ids and unique names that were forgotten early, since the queue was last loaded.
+    forgotten_ids: int = dataclasses.field(default=0, compare=False)
 
 
 class Queue:
@@ -126,9 +130,14 @@ class Queue:
 
     def describe(self) -> QueueStatus:
         """Counts the queue's jobs."""
-        states = [field.name for field in dataclasses.fields(QueueStatus)]
+        states = ("ready", "leased", "delayed", "dead")
         status = self._transport.call(Request("GET", self._path), lambda response: response.document(*states))
-        return QueueStatus(**{state: status[state] for state in states})
+        kept_ms = status.get("deduplicationKeptMs")
+        return QueueStatus(
+            **{state: status[state] for state in states},
+            deduplication_kept=None if kept_ms is None else kept_ms / 1000,
+            forgotten_ids=status.get("forgottenIds", 0),
+        )
 
     def send(
         self,

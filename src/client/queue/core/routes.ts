@@ -53,6 +53,10 @@ export interface QueueStatus extends QueueSettings {
   readonly succeeded?: number;
   /** Attempts that have failed so far. Absent if the server is too old. */
   readonly failed?: number;
+  /** How far back the queue really remembers ids. It is below `deduplicationMs` if they do not all fit. Servers up to 0.6.0 lack it. */
+  readonly deduplicationKeptMs?: number;
+  /** The ids and unique names that were forgotten early, since the queue was last loaded. Servers up to 0.6.0 lack it. */
+  readonly forgottenIds?: number;
   /** Why the queue cannot take new messages or store dead letters, or null if it can. */
   readonly stalled: string | null;
   /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */

@@ -76,7 +76,8 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
   protected async sample({ queues }: SampledCore, queue: string): Promise<Sample> {
     const description = await queues.describe(queue);
     const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, succeeded = 0, failed = 0, createdAtMs } = description;
-    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, succeeded, failed, createdAtMs };
+    const { forgottenIds = 0 } = description;
+    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, succeeded, failed, forgottenIds, createdAtMs };
   }
 
   protected override async sampleOthers(core: SampledCore, first: readonly string[]): Promise<Sample[]> {

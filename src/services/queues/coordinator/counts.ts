@@ -29,5 +29,19 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
   }
   const taken = state.count(nowMs());
   const { blocked } = state.entries.counts;
-  return { ...taken, ...state.attempts, ready: taken.ready + untaken, blocked, dead, lost: state.totals.lost, held, busiestKey };
+  const deduplication = {
+    deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.horizonMs),
+    forgottenIds: state.ids.forgottenEarly + state.uniques.forgottenEarly,
+  };
+  return {
+    ...taken,
+    ...deduplication,
+    ...state.attempts,
+    ready: taken.ready + untaken,
+    blocked,
+    dead,
+    lost: state.totals.lost,
+    held,
+    busiestKey,
+  };
 }

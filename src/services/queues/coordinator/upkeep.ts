@@ -25,6 +25,7 @@ interface UpkeepParts {
 export class Upkeep {
   #isTrimming = false;
   #lastStall: string | null = null;
+  #hasLoggedForgottenIds = false;
 
   constructor(
     private readonly context: QueueContext,
@@ -68,6 +69,7 @@ export class Upkeep {
     inBackground(scheduler.keepUp());
     inBackground(stepCleaner.keepUp());
     deadLetters.mark.setInBackground();
+    this.#logForgottenIds();
     this.#forgetOldIds();
     this.#logNewStall();
     this.#startTrim();
@@ -79,6 +81,17 @@ export class Upkeep {
     const takenUntilMs = this.parts.intake.horizonMs - UPKEEP_MS;
     state.ids.expireBefore(takenUntilMs - state.config.settings.deduplicationMs);
     state.uniques.forgetBefore(takenUntilMs);
+  }
+
+  #logForgottenIds(): void {
+    const { queue, state } = this.context;
+    const { ids, uniques } = state;
+    if (this.#hasLoggedForgottenIds || ids.forgottenEarly + uniques.forgottenEarly === 0) return;
+    this.#hasLoggedForgottenIds = true;
+    const { deduplicationMs } = state.config.settings;
+    const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.horizonMs);
+    const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or use several queues";
+    this.deps.log.warn(message, { queue, ids: ids.forgottenEarly, names: uniques.forgottenEarly, deduplicationMs, keptMs });
   }
 
   #logNewStall(): void {

@@ -1,5 +1,6 @@
 /** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { IdRow, TakenId } from "./record.ts";
 
@@ -51,10 +52,15 @@ function toRow(digest: string, { timestampMs, createdAtMs }: JobTimes, position?
 }
 
 export class MessageIds {
+  /** How many ids were forgotten for lack of room while their window was still open, since the queue was loaded. */
+  forgottenEarly = 0;
+  /** When the job was sent whose id was last forgotten for lack of room. */
+  #evictedSentAtMs = Number.NEGATIVE_INFINITY;
+  #latestSentAtMs = 0;
   /** By digest, in the order in which they were taken. */
   readonly #rows = new Map<string, TakenId>();
   /** One iterator for all evictions, because a new one would pass over the deleted slots again. */
-  #oldest: MapIterator<string> | null = null;
+  #oldest: MapIterator<TakenId> | null = null;
   #added: IdRow[] = [];
   /** The digests whose removal has not been stored. */
   readonly #removed: string[] = [];
@@ -101,18 +107,34 @@ export class MessageIds {
     const holder = this.timesOf(digest);
     if (holder !== null && isWithinWindow(times, holder, windowMs)) return false;
     const row = toRow(digest, times, position);
-    this.put(row);
+    const evicted = this.put(row);
+    if (evicted !== null && times.timestampMs - evicted.timestampMs < windowMs) this.forgottenEarly += 1;
     this.#added.push(row);
     return true;
   }
 
-  put(row: IdRow): void {
+  /** Returns the id that had to make room for this one, or null if there was room. */
+  put(row: IdRow): TakenId | null {
     this.#rows.delete(row.digest);
-    if ("isFreed" in row) return;
+    if ("isFreed" in row) return null;
     this.#rows.set(row.digest, row);
-    if (this.#rows.size <= this.idsMax) return;
-    this.#oldest ??= this.#rows.keys();
-    this.#rows.delete(this.#oldest.next().value ?? "");
+    this.#latestSentAtMs = row.timestampMs;
+    if (this.#rows.size <= this.idsMax) return null;
+    this.#oldest ??= this.#rows.values();
+    const evicted = this.#oldest.next().value;
+    assert(evicted !== undefined, "a full table has an oldest id");
+    this.#rows.delete(evicted.digest);
+    this.#evictedSentAtMs = evicted.timestampMs;
+    return evicted;
+  }
+
+  /** Returns how far back the queue really remembers ids, which is at most `windowMs`. It has taken the records up to `horizonMs`. */
+  keptMs(windowMs: number, horizonMs: number): number {
+    // A snapshot does not say that ids were evicted, but a full table shows it.
+    const oldest = this.#rows.size < this.idsMax ? undefined : this.#rows.values().next().value;
+    const completeSinceMs = oldest?.timestampMs ?? this.#evictedSentAtMs;
+    const spanMs = Math.max(horizonMs, this.#latestSentAtMs) - completeSinceMs;
+    return Math.max(0, Math.min(windowMs, spanMs));
   }
 
   free(isFreed: (digest: string, row: TakenId) => boolean): void {

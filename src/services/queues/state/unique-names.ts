@@ -14,6 +14,8 @@ const DOUBT_MS = 1000;
 const EVICTED_NAMES = 1000;
 
 export class UniqueNames {
+  /** How many names were forgotten for lack of room while they could still have dropped a duplicate, since the queue was loaded. */
+  forgottenEarly = 0;
   /** By digest, in the order in which they were taken. Some may have left the queue since. */
   readonly #undelivered = new Map<string, UniqueHolder>();
   /** By digest, in the order of their first deliveries. */
@@ -39,8 +41,10 @@ export class UniqueNames {
   admit(name: Uint8Array, job: Omit<UniqueHolder, "leasedAtMs">, sentAtMs: number = job.timestampMs): UniqueHolder | null {
     const digest = digestOf(name);
     const holder = this.holderAt(digest, sentAtMs);
-    if (holder === null) this.#change(digest, { ...job, leasedAtMs: 0 });
-    return holder;
+    if (holder !== null) return holder;
+    this.#change(digest, { ...job, leasedAtMs: 0 });
+    this.#evictIfFull(job.timestampMs);
+    return null;
   }
 
   /** Returns the job of which one with this name, sent at this time, is a duplicate. Returns null if there is none. */
@@ -78,14 +82,27 @@ export class UniqueNames {
     }
   }
 
+  /** Applies a stored row. */
   put({ digest, holder }: UniqueRow): void {
+    this.#set(digest, holder);
+    this.#evictIfFull(null);
+  }
+
+  #set(digest: string, holder: UniqueHolder | null): void {
     this.#undelivered.delete(digest);
     this.#delivered.delete(digest);
     if (holder === null) return;
     (holder.leasedAtMs === 0 ? this.#undelivered : this.#delivered).set(digest, holder);
+  }
+
+  /** `sentAtMs` is the time of the job that needs the room. It is null during a load, which only repeats earlier evictions. */
+  #evictIfFull(sentAtMs: number | null): void {
     if (this.#undelivered.size + this.#delivered.size <= this.namesMax) return;
     const larger = this.#delivered.size > this.#undelivered.size ? this.#delivered : this.#undelivered;
-    for (const oldest of larger.keys().take(EVICTED_NAMES)) larger.delete(oldest);
+    for (const oldest of larger.keys().take(EVICTED_NAMES)) {
+      if (sentAtMs !== null && this.holderAt(oldest, sentAtMs) !== null) this.forgottenEarly += 1;
+      larger.delete(oldest);
+    }
   }
 
   takeChanged(): UniqueRow[] {
@@ -108,7 +125,7 @@ export class UniqueNames {
   }
 
   #change(digest: string, holder: UniqueHolder | null): void {
-    this.put({ digest, holder });
+    this.#set(digest, holder);
     this.#changed.add(digest);
   }
 }

@@ -153,10 +153,11 @@ function queueDocument({ exchange }: AnyCall, queue: string, description: QueueD
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const shown = { ...ADDED_DEFAULTS, ...settings, source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
   const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, held: description.held ?? null, nodeId };
-  const { succeeded, failed, partitions } = description;
+  const { succeeded, failed, partitions, deduplicationKeptMs, forgottenIds = 0 } = description;
   const totals = succeeded === undefined || failed === undefined ? {} : { succeeded, failed };
+  const ids = deduplicationKeptMs === undefined ? {} : { deduplicationKeptMs, forgottenIds };
   const forSenders = { ...(partitions !== undefined && { partitions }), refPrefix: refPrefixOf(queue) };
-  return { queue: access.listedName(queue), ...counts, ...totals, createdAtMs, updatedAtMs, ...shown, ...forSenders };
+  return { queue: access.listedName(queue), ...counts, ...totals, ...ids, createdAtMs, updatedAtMs, ...shown, ...forSenders };
 }
 
 /** Only the result shows what a change of settings has done, so its acts are logged afterwards. */
