@@ -89,15 +89,6 @@ test("while a node of 0.6.0 is live, the key is held in memory only", async () =
   expect(await (await queue.restart()).refsReceived()).toEqual([next]);
 });
 
-test("neither the cancel of a waiting job nor the delete of a busy queue prevents going back to 0.6.0", async () => {
-  await using cluster = new PayloadCluster();
-  const { queue } = await withRunningJob(cluster, { ordered: true });
-  await queue.cancel(await queue.post(KEYED));
-  expect((await queue.fetch("DELETE", "")).ok).toBe(true);
-  await cluster.clock.advance(15_000);
-  expect(queue.node.core.metadata.view.commandVersion).toBe(12);
-});
-
 test("a worker frees the key when its cancelled handler ends", async () => {
   await using cluster = new PayloadCluster();
   const queue = await JobRequests.create(cluster, { ordered: true });

@@ -321,9 +321,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   #endIfIdle(isBusy: boolean): void {
     if (isBusy) this.markUsed();
     this.#write();
-    const enabling = this.#enableVersion5();
-    if (enabling !== null) this.#context.inBackground(enabling.then(() => this.#write()));
-    if (isBusy || enabling !== null || this.deps.clock.monotonicMs() < this.idleAtMs) return;
+    if (isBusy || this.deps.clock.monotonicMs() < this.idleAtMs) return;
     assert(this.state.entries.counts.leased === 0, "a coordinator stays in memory while a message is leased");
     this.end();
   }
@@ -357,22 +355,11 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
         throw error;
       };
     }
-    const enabling = this.#enableVersion5();
-    if (enabling !== null) await enabling;
     return this.#respondNow(outcome);
   }
 
-  /** Returns null if there is nothing to wait for. A queue that is being deleted has no use for what that version stores. */
-  #enableVersion5(): Promise<void> | null {
-    return this.#isBeingDeleted ? null : this.#versions.enableVersion5();
-  }
-
-  get #isBeingDeleted(): boolean {
-    return this.#isDeleteExpected && !this.deps.cluster.exists(this.state.config.settings.source);
-  }
-
   /**
-   * Prepares for a request. The first one after an upgrade waits until version 4 of the record is enabled, because the older versions
+   * Prepares for a request. The first one after an upgrade waits until the newest record version is enabled, because the older versions
    * cannot store everything about its jobs, such as their outcomes.
    */
   async #begin(): Promise<void> {
@@ -405,7 +392,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const count = this.state.totals.lost - this.#loggedLost;
     if (count <= 0) return;
     this.#loggedLost += count;
-    if (this.#isBeingDeleted) return;
+    if (this.#isDeleteExpected && !this.deps.cluster.exists(this.state.config.settings.source)) return;
     const fields = { queue: this.#context.queue, source: this.state.config.settings.source, count };
     this.deps.log.warn("a queue lost unfinished messages to retention, a trim or a delete of its source", fields);
   }

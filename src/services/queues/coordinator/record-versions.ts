@@ -30,16 +30,11 @@ export class RecordVersions {
   enable(): Promise<void> | null {
     const { state } = this;
     this.followView();
-    // A send cannot wait for this feature, but a sender describes the queue first.
+    // A send cannot wait for this feature, but a sender describes the queue first. `fifthQueueRecord` comes with it.
     const forSenders = this.#tryEnable("senderPositions");
     if (forSenders !== null || state.canStoreVersion4) return forSenders;
     const enabling = this.#tryEnable("creationTimes") ?? this.#tryEnable("thirdQueueRecord");
     return enabling ?? (state.isWaitingForVersion2 ? this.#tryEnable("secondQueueRecord") : null);
-  }
-
-  /** Like `enable`. Version 5 prevents going back to 0.6.0, so this enables it only once the state has something that needs it. */
-  enableVersion5(): Promise<void> | null {
-    return this.state.isWaitingForVersion5 ? this.#tryEnable("fifthQueueRecord") : null;
   }
 
   /** The queue must work without the database, so it waits only once for each feature, and briefly. */

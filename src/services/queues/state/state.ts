@@ -114,10 +114,6 @@ export class QueueState {
     return !this.canStoreVersion2 && (this.details.hasChanges || this.originals.hasChanges);
   }
 
-  get isWaitingForVersion5(): boolean {
-    return !this.canStoreVersion5 && (this.entries.holds.hasChanges || this.losses.hasChanges);
-  }
-
   /** Whether the queue holds no message, and no id, name or hold that it must forget in time. The source may still have a backlog. */
   get isEmpty(): boolean {
     if (this.entries.holds.size > 0) return false;

@@ -114,6 +114,11 @@ const SEQUENCES = {
     ORDERED,
     [...FIRST_OF_KEY_RUNS, ...on("a", "cancel"), PAUSE, { do: "extend", job: "a", forMs: LONG_MS }, CRASH, RECEIVE, PAUSE, RECEIVE],
   ],
+  "a crash during a cancel does not separate the job's end from its hold": [
+    { source: "topic", ordered: true },
+    [send("a", { key: "k", output: true }), RECEIVE, send("b", { key: "k" }), { do: "cancel", job: "a", crashAt: 3 }, RECEIVE],
+  ],
+  "a loss is stored with the settlement that causes it": [OWN, [send("a"), RECEIVE, ...on("a", "trim", "release"), CRASH]],
   "a cancelled job holds its key no longer than its lease": [
     ORDERED,
     [...FIRST_OF_KEY_RUNS, { do: "cancel", job: "a", endsLeaseSoon: true }, RECEIVE, PAUSE, RECEIVE],
