@@ -89,32 +89,31 @@ export class RandomSteps {
     for (;;) {
       const step = this.#planned.shift() ?? this.#tryStep();
       if (step === null) continue;
-      if (this.#planned.length === 0) this.#planned = this.#sequelsOf(step).filter(() => !this.#oneIn(4));
-      if (MAY_CRASH.includes(step.do) && this.#oneIn(12)) step.crashAt = 1 + this.random.below(6);
+      if (step.do === "send" && this.#planned.length === 0) this.#planned = this.#sequelsOf(step).filter(() => !this.#oneIn(8));
+      const crashAt = MAY_CRASH.includes(step.do) && this.#oneIn(12) ? 1 + this.random.below(6) : undefined;
       // Through JSON, the step loses the members that are undefined.
-      return JSON.parse(JSON.stringify(step));
+      return JSON.parse(JSON.stringify({ ...step, crashAt }));
     }
   }
 
-  /** Some rules show only after several steps that concern one job, which chance seldom lines up. Returns such steps to follow this one. */
-  #sequelsOf(step) {
+  /** Some rules show only after several steps that concern one job, which chance seldom lines up. Returns such steps to follow a send. */
+  #sequelsOf({ name: job, key, id, losesResponse }) {
     const { random } = this;
     const queue = this.session.world.queues.get("jobs");
-    if (step.queue !== undefined) return [];
     const restart = { do: random.pick(["crash", "stop", "describe"]) };
     const receive = { do: "receive" };
-    if (step.losesResponse && this.#oneIn(2)) return [receive, { do: "ack", job: step.name }, { do: "idle" }, restart];
-    const running = queue.inState("leased").find(({ key }) => key !== null);
-    if (queue.settings.ordered && running !== undefined && this.#oneIn(5)) {
-      const { name: job, key } = running;
+    if (losesResponse && this.#oneIn(2)) return [receive, { do: "ack", job }, { do: "idle" }, restart];
+    if (queue.settings.ordered && key !== undefined && this.#oneIn(2)) {
       const cancel = { do: "cancel", job, endsLeaseSoon: this.#sometimes(3, true) };
       const settle = { do: random.pick(["ack", "retry", "reject", "release", "snooze", "extend", "checkLease"]), job, forMs: LONG_MS };
       const next = { do: "send", name: this.#nextName(), key };
-      return [next, cancel, restart, this.#oneIn(3) ? { do: "pause" } : settle, receive, { do: "pause" }, { ...receive }];
+      return [receive, next, cancel, restart, this.#oneIn(3) ? { do: "pause" } : settle, receive, { do: "pause" }, receive];
     }
-    const dead = queue.inState("dead").find(({ id }) => id !== null);
-    if (queue.movesLetters && dead !== undefined && this.#oneIn(6)) {
-      return [{ do: "redrive" }, restart, { do: random.pick(["trim", "trim", "cancel"]), job: `${dead.name}#2` }];
+    if (queue.deadLetterQueue !== null && this.#oneIn(id === undefined ? 5 : 2)) {
+      const take = random.pick([{ do: "redrive" }, { do: "redrive" }, { do: "runNow", job }, { do: "cancel", job }, { do: "purgeDead" }]);
+      const end = { do: random.pick(["trim", "trim", "cancel"]), job: queue.movesLetters ? `${job}#2` : job };
+      const again = { do: "send", name: this.#nextName(), key, id };
+      return [receive, { do: "reject", job }, take, restart, end, again, { do: "lookUp", job: again.name }];
     }
     return [];
   }

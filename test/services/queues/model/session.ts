@@ -86,7 +86,8 @@ export class Session {
   /** Checks everything. Then it finishes all jobs, to see that each is delivered, and that nothing else is. */
   async finish() {
     await this.senders.resend();
-    const queues = [...this.world.queues.values()];
+    // "twin" comes last, because it also gets the jobs that are sent to "jobs" here.
+    const queues = ["letters", "jobs", "twin"].flatMap((name) => this.world.queues.get(name) ?? []);
     await this.#readInvalidJobs();
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
     await checkStoredSteps(this);
