@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { PermanentError, PicoClient, type PicoQueue } from "../../../src/client/index.ts";
 import { Details } from "../../../src/services/queues/state/details.ts";
-import { Entry } from "../../../src/services/queues/state/entries.ts";
+import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { QUEUE_RECORD } from "../../../src/services/queues/state/record-format.ts";
 import type { ListedState } from "../../../src/wire/jobs.ts";
 import { MemoryNode } from "../../support/memory-node.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { encodeStateRecord } from "../../../src/services/coordination/state-log.ts";
 import { endEntry, endUnread } from "../../../src/services/queues/endings/endings.ts";
-import { Entry } from "../../../src/services/queues/state/entries.ts";
+import { Entry } from "../../../src/services/queues/state/entry.ts";
 import { PURGED_RANGES_MAX } from "../../../src/services/queues/state/history.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../../../src/services/queues/state/record-format.ts";
 import { QueueState } from "../../../src/services/queues/state/state.ts";

@@ -6,7 +6,7 @@ import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { BusiestKey, Held } from "../queue-service.ts";
 import { countOf } from "../state/delayed-blocks.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 
 /** Measuring a stream may read the store, so it is done only for a message that is this old, or this far from being due. */
 const HOLD_MS_MIN = 600_000;

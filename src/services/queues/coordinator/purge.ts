@@ -7,7 +7,7 @@ import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { hasUnknownResult, learnResults } from "../messages/stored-result.ts";
 import { isRedriving } from "../state/cursors.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 
 const PAGE_RECORDS = 2000;
 /**

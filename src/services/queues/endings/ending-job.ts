@@ -6,7 +6,7 @@ import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
 import type { SentMessage } from "../queue-service.ts";
 import { offsetsOf } from "../state/delayed-blocks.ts";
-import type { Entry, Position } from "../state/entries.ts";
+import type { Entry, Position } from "../state/entry.ts";
 import { digestOf, type PartialOrigin } from "../state/message-ids.ts";
 import type { QueueState } from "../state/state.ts";
 

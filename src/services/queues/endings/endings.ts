@@ -9,7 +9,7 @@
 import type { JobOrigin, JobOutcome } from "../../../wire/jobs.ts";
 import type { Removal } from "../output-streams.ts";
 import type { LastRun } from "../queue-service.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import type { PartialOrigin } from "../state/message-ids.ts";
 import { EndedSpans } from "../state/spans.ts";
 import type { QueueState } from "../state/state.ts";

@@ -4,7 +4,8 @@ import { QUEUE_ERROR_CHARACTERS_MAX, type QueueSettings } from "../../../wire/qu
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { Settlement } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
-import { type Entry, LEASE_EXPIRED } from "../state/entries.ts";
+import { LEASE_EXPIRED } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import type { QueueState } from "../state/state.ts";
 import { jobOfEntry } from "./ending-job.ts";
 import { endEntry, endJobs, endWithoutRecords } from "./endings.ts";

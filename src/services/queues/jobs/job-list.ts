@@ -11,7 +11,8 @@ import { type Located, messageOfEntry, parsePageCursor, type QueueContext } from
 import { delaysOf } from "../messages/delays.ts";
 import type { EndedPage, Job, JobPage } from "../queue-service.ts";
 import { formatReceipt } from "../receipt.ts";
-import { type Entry, LEASE_EXPIRED, SHOWN_STATES } from "../state/entries.ts";
+import { LEASE_EXPIRED } from "../state/entries.ts";
+import { type Entry, SHOWN_STATES } from "../state/entry.ts";
 import { RUN_OFFSETS } from "../state/offset-index.ts";
 import type { QueueState } from "../state/state.ts";
 

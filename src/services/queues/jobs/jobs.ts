@@ -20,7 +20,7 @@ import { type Located, noteOrigin, type QueueContext } from "../messages/context
 import type { Intake } from "../messages/intake.ts";
 import { hasUnknownResult, learnResults } from "../messages/stored-result.ts";
 import type { FoundJob, Job } from "../queue-service.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import type { Mark } from "../state/record.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
 import { retryTagOf } from "./retry-tag.ts";

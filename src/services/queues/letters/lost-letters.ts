@@ -17,7 +17,7 @@ import type { StateLog } from "../../coordination/state-log.ts";
 import { isKnownLetterStream } from "../directory.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { fromDeadLetter, isDeadLetterOf, originOf } from "../message-format.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import { fromEntryRow } from "../state/entry-rows.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
 import type { QueueRecord } from "../state/record.ts";

@@ -10,7 +10,7 @@ import { jobAtPosition } from "../endings/ending-job.ts";
 import { endWithoutRecords } from "../endings/endings.ts";
 import { firstOriginOf, fromDeadLetter, hasMoveHeaders, scheduleOf, wantsOutput } from "../message-format.ts";
 import type { QueueInfo, SentMessage } from "../queue-service.ts";
-import type { Entry, Position } from "../state/entries.ts";
+import type { Entry, Position } from "../state/entry.ts";
 import type { LetterLedger } from "../state/letter-ledger.ts";
 import type { JobTraits } from "../state/record.ts";
 import type { MessageStatus, QueueState } from "../state/state.ts";

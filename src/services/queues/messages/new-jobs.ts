@@ -13,7 +13,7 @@ import {
   uniqueNameOf,
   wantsOutput,
 } from "../message-format.ts";
-import { Entry } from "../state/entries.ts";
+import { Entry } from "../state/entry.ts";
 import { keyHashOf } from "../state/key-slots.ts";
 import { messageOfEntry, noteOrigin, type QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";

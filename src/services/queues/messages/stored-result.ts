@@ -14,7 +14,7 @@ import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { fromEventRecord, outputName } from "../output-streams.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import type { QueueContext } from "./context.ts";
 
 const CONCURRENT_READS_MAX = 100;

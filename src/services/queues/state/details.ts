@@ -2,7 +2,7 @@
  * The last error and the own limit of attempts, for the entries that have either. A million jobs can fail with one text, so entries with
  * equal details share them, in memory and in a record. Pure.
  */
-import type { Entry } from "./entries.ts";
+import type { Entry } from "./entry.ts";
 import type { DetailsRow } from "./record.ts";
 
 /** Once the distinct errors have this many characters, new ones are shortened. At twice as many, they are not kept. */

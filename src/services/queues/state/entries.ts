@@ -11,6 +11,8 @@
 
 import { IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { ReceiveRequest } from "../queue-service.ts";
+import { type Entry, type EntryState, SHOWN_STATES } from "./entry.ts";
+import { firstExpiredOfKey, headOf, isKeyFree, isOut } from "./key-chains.ts";
 import { KeyHolds } from "./key-holds.ts";
 import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
@@ -29,71 +31,6 @@ const KEY_HOLD_MS_MAX = 60_000;
 export const LEASE_EXPIRED = "the lease expired";
 
 type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
-
-/**
- * - `blocked`: due, but waits for an earlier message of its key.
- * - `reserved`: a receive is reading its record, and will then lease it. It is stored as waiting.
- * - `dead`: waits to be appended to the dead letters.
- */
-export type EntryState = "ready" | "blocked" | "delayed" | "reserved" | "leased" | "dead" | "settled";
-
-/** The list in which users find an entry. */
-export const SHOWN_STATES = {
-  ready: "ready",
-  blocked: "ready",
-  reserved: "ready",
-  delayed: "delayed",
-  leased: "leased",
-  dead: "dead",
-  settled: null,
-} as const;
-
-/** Where a record is. */
-export interface Position {
-  readonly streamId: number;
-  readonly offset: number;
-}
-
-export class Entry {
-  state: EntryState = "settled";
-  attempts = 0;
-  /** That of the latest delivery, or 0 if there has been none. */
-  leaseId = 0;
-  /** The end of the delay or of the lease. */
-  dueAtMs = 0;
-  /** The batch of dead letters that a dead entry belongs to, or 0 if it has none yet. */
-  batchNumber = 0;
-  firstReceivedAtMs = 0;
-  /** The timestamp in the job's reference. It is 0, and the traits are unknown, if an older release has stored the entry. */
-  sentAtMs = 0;
-  traits: JobTraits | null = null;
-  /** Whether the job's result is stored. That is `unknown` if another coordinator, or a write that has not returned, may have stored it. */
-  result: "none" | "unknown" | "stored" = "none";
-  /** Why a dead entry has died. */
-  error: string | null = null;
-  isSuspect = false;
-  /** The entry is delayed because its worker asked for that, and not by a backoff or by its sender. */
-  isSnoozed = false;
-  /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
-  pauseCount = 0;
-  /** Ready entries are delivered in this order. */
-  rank = 0;
-  heapIndex = -1;
-  isChanged = false;
-  previous: Entry | null = null;
-  next: Entry | null = null;
-  /** The hash of the message's key for `KeySlots`. It is 0 if the message has no key, or the queue has no `keyConcurrencyMax`. */
-  slotKey = 0;
-
-  constructor(
-    readonly streamId: number,
-    readonly offset: number,
-    /** The message's age counts from here: when it first became due, was redriven, or reaches the end of its latest snooze. */
-    public sinceMs: number,
-    /** The hash of the message's key for its chain. It is 0 if the message has no key, or the queue is not ordered. */
-    readonly keyHash: number,
-  ) {}
-}
 
 export class EntryTable {
   /** How many more entries the queue's limits allow to be reserved now. */
@@ -464,31 +401,4 @@ export class EntryTable {
 
 function isRetry({ attempts }: Entry): boolean {
   return attempts > 0;
-}
-
-function isOut({ state }: Pick<Entry, "state">): boolean {
-  return state === "reserved" || state === "leased";
-}
-
-/** The leases of a run end at the same time. Ending them from the first on keeps their order if they become dead letters. */
-function firstExpiredOfKey(expired: Entry, nowMs: number): Entry {
-  let first = expired;
-  for (let entry = expired.previous; entry !== null; entry = entry.previous) {
-    if (entry.state === "leased" && entry.pauseCount === 0 && entry.dueAtMs <= nowMs) first = entry;
-  }
-  return first;
-}
-
-function headOf(entry: Entry): Entry {
-  let head = entry;
-  while (head.previous !== null) head = head.previous;
-  return head;
-}
-
-function isKeyFree(head: Entry): boolean {
-  for (let entry = head.next; entry !== null; entry = entry.next) {
-    if (isOut(entry)) return false;
-    if (entry.leaseId === 0) break;
-  }
-  return true;
 }

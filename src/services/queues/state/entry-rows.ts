@@ -1,5 +1,5 @@
 /** Converts between entries and the rows that describe them in a record. Pure. */
-import { Entry, type Position } from "./entries.ts";
+import { Entry, type Position } from "./entry.ts";
 import type { EntriesRow, RangeRow } from "./record.ts";
 
 export interface LoadedEntry {

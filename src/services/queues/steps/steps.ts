@@ -17,7 +17,7 @@ import { advance, unknownReceipt } from "../endings/settlement.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job, NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
 import { parseReceipt, type Receipt } from "../receipt.ts";
-import type { Entry } from "../state/entries.ts";
+import type { Entry } from "../state/entry.ts";
 import { formatStep, formatStepWithoutMarks, isSameValue } from "./step-format.ts";
 import type { StepOwner, StepOwners } from "./step-owners.ts";
 import type { StepStreams } from "./step-streams.ts";
