@@ -16,7 +16,7 @@ export interface EndingJob {
   /** Where it was sent. Null for a redriven job whose entry an older release has stored. */
   readonly origin: PartialOrigin | null;
   readonly attempts: number;
-  /** Null if that is not known. */
+  /** Whether the job was sent with `output`, or null if that is not known. */
   readonly hasOutput: boolean | null;
   /** Null if the record has not been read. The job's id is then found by its origin, which takes a scan of all ids. */
   readonly ids: RecordIds | null;
@@ -44,7 +44,7 @@ export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
   };
 }
 
-/** For a job that is an entry or a bit in a delayed block. */
+/** Describes a job whose record is not at hand. It must be an entry, or a bit in a delayed block. */
 export function jobAtPosition(state: QueueState, position: Position): EndingJob {
   const entry = state.entries.find(position.streamId, position.offset);
   if (entry !== undefined) return jobOfEntry(state, entry);
@@ -52,7 +52,7 @@ export function jobAtPosition(state: QueueState, position: Position): EndingJob 
   return { position, origin, attempts: 0, hasOutput: null, ids: null };
 }
 
-/** The result does not refer to the record, so it does not keep the record's page in memory. */
+/** Describes a job from its record. The result does not refer to the record, so it does not keep the record's page in memory. */
 export function jobOfMessage(queue: string, message: SentMessage, position: Position | null, attempts: number): EndingJob {
   const { record } = message;
   const id = messageIdOf(record);

@@ -2,7 +2,8 @@
  * The one way out of a queue. Whatever ends a job names the cause, and `ENDINGS` says what follows from that. No other file removes an
  * entry, frees an id, adds to the history or leaves a notice, which `test/source-rules.test.ts` enforces. Pure.
  *
- * All but the notice and the deletion of steps go into the record that settles the job, so a crash cannot separate an end from its outcome.
+ * The outcome, the freed id and the totals go into the record that settles the job, so a crash cannot separate them from its end. Two
+ * effects follow later: a `Notice` adds the last event to the job's output, and `StepEnds` has its steps deleted.
  *
  * A job's unique name needs nothing here. It is taken only for as long as the job waits.
  */
@@ -23,7 +24,10 @@ export interface Ending {
   readonly freesId: boolean;
   /** What the job's output gets, unless it has a result. With `dead`, the job's entry stays until its dead letter is stored. */
   readonly event: Removal | "dead";
-  /** Whether the output gets its event even if nobody follows the job yet, because its sender may ask after the history has moved on. */
+  /**
+   * Whether the job's output stream is created for the event if it does not exist yet. The sender may ask for the result only after the
+   * history has forgotten the job, and the stream then still tells how it ended.
+   */
   readonly createsOutput: boolean;
   /** The running total that counts it. */
   readonly total: "succeeded" | "lost" | null;
@@ -190,7 +194,7 @@ class Exit {
     const count = isBounded ? state.marks.countLeft(streamId, from, to) : 0;
     this.#count(ending, count);
     state.stepEnds.end(null);
-    // Only the records of redriven jobs say where these were sent.
+    // The references of redriven jobs are only in their unread letters, so such jobs get neither an outcome nor a notice.
     if (!state.isSource(streamId)) return count;
     const segmentId = state.segmentIdOf(streamId);
     for (const run of isBounded ? state.marks.runsLeft(streamId, from, to) : []) {
@@ -268,7 +272,10 @@ class Exit {
     if (firstOrigin !== undefined) taken.freeOfJob(firstOrigin);
   }
 
-  /** A job of which the queue knows this little has an output stream only if a reader has asked for it. */
+  /**
+   * Leaves a notice for a job whose timestamp or `output` option the queue does not know, so that it cannot name the output stream. If a
+   * reader has asked for the job, that stream exists, and is found by its offset.
+   */
   #notifyIfFollowed({ segmentId, offset }: PartialOrigin, ending: Ending): void {
     this.#followed ??= Map.groupBy(this.state.lookups.followedJobs(), (origin) => origin.offset);
     for (const origin of this.#followed.get(offset) ?? []) {

@@ -5,7 +5,10 @@ import type { QueueState } from "../state/state.ts";
 import { takenJobs } from "./ending-job.ts";
 import { endUnread, endWithoutRecords } from "./endings.ts";
 
-/** A worker that has a job can still settle it. The job is lost only if it comes back. */
+/**
+ * Ends the jobs below the new trim point as lost. A leased job is left alone, because its worker has the record and can still finish it.
+ * That job is lost only if its worker does not acknowledge it.
+ */
 export function followTrim(state: QueueState, streamId: number, startOffset: number, nowMs: number): void {
   const jobs = takenJobs(state, streamId, (offset, entry) => offset < startOffset && entry?.state !== "leased");
   endWithoutRecords(state, jobs, "lost", nowMs);
@@ -15,7 +18,10 @@ export function followTrim(state: QueueState, streamId: number, startOffset: num
   state.moveCursor(streamId, startOffset);
 }
 
-/** Only a redrive has an end, so the unread jobs of a source cannot be counted. */
+/**
+ * Ends all jobs of a deleted stream as lost, and forgets the stream. The jobs that the queue had not read are counted only for a redrive,
+ * whose cursor says where they end. A source's tail is gone with the source.
+ */
 export function followDelete(state: QueueState, streamId: number, nowMs: number): void {
   const cursor = state.cursors.get(streamId);
   if (cursor?.kind === "source") locateOutputs(state, streamId);

@@ -22,7 +22,10 @@ export interface SettledQueue {
   readonly isDeleted: (queueId: number) => boolean;
 }
 
-/** `fraction` returns a random number in [0, 1). Returns the receipts that had no effect. Changes nothing if it throws. */
+/**
+ * Applies the outcomes and extensions of one request, and returns the *stale* receipts, which name no current lease. All receipts are
+ * parsed before the first change, so nothing has changed if it throws. `fraction` returns a random number in [0, 1).
+ */
 export function applySettlement(
   state: QueueState,
   { queueId, isDeleted }: SettledQueue,
@@ -33,6 +36,7 @@ export function applySettlement(
   const { entries } = state;
   const stale: string[] = [];
   const steps: (() => void)[] = [];
+  // Parses the receipt now, and adds a step that applies the change if the receipt is still valid when its turn comes.
   const plan = (
     text: string,
     isValid: (entry: Entry, leaseId: number) => boolean,
@@ -121,7 +125,10 @@ export function extendedEntries({ entries }: QueueState, { extend = [] }: Settle
   });
 }
 
-/** Whether a worker whose lease has ended can have it back. It must be next in its key, or follow a message of the same receive. */
+/**
+ * Whether an SQS worker whose lease has ended can have it back without breaking the order of a key. The message must not have been
+ * delivered since, and must be next in its key, or follow a message that the same receive still has.
+ */
 function keepsKeyOrder({ keyHash, leaseId: latest, state, previous }: Entry, leaseId: number): boolean {
   if (keyHash === 0) return true;
   return leaseId === latest && (state === "ready" || (previous?.state === "leased" && previous.leaseId === leaseId));
@@ -136,15 +143,11 @@ export function advance(state: QueueState, nowMs: number): void {
 export function releaseLease(state: QueueState, entry: Entry, nowMs: number, delayMs = 0): void {
   entry.attempts -= 1;
   const wait = entry.traits?.wait;
-  putBack(
-    state,
-    entry,
-    nowMs,
-    delayMs,
-    wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`,
-  );
+  const reason = wait === undefined ? "the job was snoozed" : `the job reached its ${wait.type} ${quoteInput(wait.name)}`;
+  putBack(state, entry, nowMs, delayMs, reason);
 }
 
+/** Counts a failed attempt. The job becomes a dead letter if that was its last, and otherwise waits `delayMs` for the next. */
 function fail(state: QueueState, entry: Entry, error: string, nowMs: number, delayMs: number): void {
   const { entries, config, details } = state;
   const attemptsMax = details.of(entry)?.attemptsMax ?? config.settings.attemptsMax;
@@ -170,7 +173,10 @@ function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number
   return true;
 }
 
-/** Returns when the entry's record was appended. For a dead letter, or in an entry of an older release, only a later time is known. */
+/**
+ * Returns when the entry's record was appended, from which retention counts. For a redriven job, or an entry that an older release has
+ * stored, that is not known, so it returns the time of the first delivery, which is later.
+ */
 function storedByMs(state: QueueState, entry: Entry): number {
   return entry.sentAtMs !== 0 && state.isSource(entry.streamId) ? entry.sentAtMs : entry.firstReceivedAtMs;
 }

@@ -15,7 +15,10 @@ export interface Block {
   readonly base: number;
   mask: number;
   dueAtMs: number;
-  /** Only this bit's message may be due before `othersDueAtMs`, so the others need not be read with it. Neither is stored. */
+  /**
+   * The bit of the message that is due first. No other is due before `othersDueAtMs`, so until then only that one record is read. These two
+   * fields are not stored, so after a load the whole block is read once.
+   */
   firstBit: number;
   othersDueAtMs: number;
   /** -1 while the block's records are being read. */
@@ -28,7 +31,7 @@ export class DelayedBlocks {
   readonly #byDueTime = new IndexedHeap<Block>((block) => block.dueAtMs);
   readonly #changed = new Set<Block>();
 
-  /** Does not count the blocks that are being read. */
+  /** The number of blocks, without those whose records are being read. */
   get size(): number {
     return this.#byDueTime.size;
   }
@@ -79,9 +82,10 @@ export class DelayedBlocks {
     block.mask = mask;
     block.dueAtMs = dueAtMs;
     this.#changed.add(block);
-    if (blocks.has(base) === (mask === 0)) this.index.count(streamId, base, mask === 0 ? -1 : 1);
-    if (mask === 0) blocks.delete(base);
-    else {
+    if (mask === 0) {
+      if (blocks.delete(base)) this.index.count(streamId, base, -1);
+    } else {
+      if (!blocks.has(base)) this.index.count(streamId, base, 1);
       blocks.set(base, block);
       this.#byDueTime.push(block);
     }
@@ -90,7 +94,7 @@ export class DelayedBlocks {
     return block;
   }
 
-  /** Removes one message, if it is in a block. The block keeps its due time, and is only read in vain if that was this message's. */
+  /** Removes one message, if it is in a block. The block keeps its due time, so at worst its records are read once too early. */
   remove(streamId: number, offset: number): void {
     const block = this.find(streamId, offset);
     if (block === undefined) return;
@@ -108,7 +112,7 @@ export class DelayedBlocks {
     if (block.mask !== 0) this.put({ streamId: block.streamId, base: block.base, mask, dueAtMs });
   }
 
-  /** Keeps only these offsets, none of which is due before its given time. */
+  /** Keeps only the offsets in `dueTimes`, which gives for each the earliest time at which it can be due. */
   reschedule(block: Block, dueTimes: ReadonlyMap<number, number>): void {
     const messages = Array.from(dueTimes, ([offset, dueAtMs]) => ({ offset, dueAtMs }));
     const [first, second] = messages.sort((left, right) => left.dueAtMs - right.dueAtMs);

@@ -1,6 +1,6 @@
 /**
- * The last error and the own limit of attempts, for the entries that have either. A million jobs can fail with one text, so entries with
- * equal details share them, in memory and in a record. Pure.
+ * An entry's *details* are its last error, and the limit of attempts that its sender has set. Most entries have neither, so they are kept
+ * here. A million jobs can fail with one text, so entries with equal details share them, in memory and in a record. Pure.
  */
 import type { Entry } from "./entry.ts";
 import type { DetailsRow } from "./record.ts";
@@ -14,6 +14,7 @@ interface Shared {
   readonly key: string;
   readonly error: string | null;
   readonly attemptsMax: number | null;
+  /** The number of entries that have these details. */
   users: number;
 }
 
@@ -43,7 +44,8 @@ export class Details {
     if (this.#byEntry.get(entry)?.key === key) return;
     this.delete(entry);
     const shared = this.#byKey.get(key) ?? { key, error, attemptsMax, users: 0 };
-    if (shared.users++ === 0) this.#characters += key.length;
+    if (shared.users === 0) this.#characters += key.length;
+    shared.users += 1;
     this.#byKey.set(key, shared);
     this.#byEntry.set(entry, shared);
     this.#changed.add(entry);
@@ -54,7 +56,10 @@ export class Details {
     if (shared === undefined) return;
     this.#byEntry.delete(entry);
     this.#changed.delete(entry);
-    if (--shared.users === 0 && this.#byKey.delete(shared.key)) this.#characters -= shared.key.length;
+    shared.users -= 1;
+    if (shared.users > 0) return;
+    this.#byKey.delete(shared.key);
+    this.#characters -= shared.key.length;
   }
 
   takeChanged(): DetailsRow[] {

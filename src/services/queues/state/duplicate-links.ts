@@ -9,7 +9,10 @@ import type { OriginalOfDuplicate } from "./record.ts";
 export const DUPLICATE_LINKS_MAX = 50_000;
 const LINKS_AFTER_EVICTION = 0.9 * DUPLICATE_LINKS_MAX;
 
-/** A job that has left the source is `unknown` if it may be a dead letter, or may have been redriven. */
+/**
+ * Where an original is. Once it has left the source, it is known to have `ended` only if the queue has never had a dead letter. Otherwise
+ * it may be one, or may have been redriven, so it is `unknown`.
+ */
 export type Whereabouts = "source" | "unknown" | "ended";
 
 export class DuplicateLinks {
@@ -30,7 +33,7 @@ export class DuplicateLinks {
     this.#added.push(row);
   }
 
-  /** It evicts nothing, because a queue that is being loaded does not know yet where its jobs are. */
+  /** Applies a row. It evicts nothing, because a queue that is being loaded does not know yet where its jobs are. */
   put({ duplicateRef, original }: OriginalOfDuplicate): void {
     this.#originals.set(duplicateRef, original);
   }

@@ -3,7 +3,7 @@
  *
  * In an ordered queue, the entries of one key form a chain, oldest first:
  * - Only the head of a chain can be ready, and only while no entry of the chain is reserved or leased, and `KeyHolds` lacks its key.
- * - The entries that are reserved or have ever been leased form a prefix of the chain. It is no longer than one receive.
+ * - The entries that are reserved or have ever been leased form a prefix of the chain. That prefix has at most the messages of one receive.
  *
  * A *suspect* is an entry whose lease has expired, and which has one attempt left. It may have crashed its worker, or only have run next
  * to a message that did. So it is reserved alone.
@@ -18,11 +18,13 @@ import { KeySlots } from "./key-slots.ts";
 import { OffsetIndex } from "./offset-index.ts";
 import type { DeliveryId, JobTraits } from "./record.ts";
 
-/** A suspect whose lease has been extended by this much no longer holds up the others, because its handler may hang. */
+/** Once the lease of a running suspect has been extended by this much, the next suspect may start, because the handler may hang. */
 const ISOLATION_MS_MAX = 600_000;
 /**
- * Suspects run one at a time, so only this many may wait. A single expiry is weak evidence, because any kill of a worker causes it. The
- * higher limit is for programs that report every failure by letting the lease expire.
+ * Suspects run one at a time, which is slow, so only this many may wait. Further entries are retried like any other.
+ *
+ * The limit is low for a job whose first attempt has expired, because any kill of a worker does that to all its jobs. After several
+ * attempts the evidence is stronger. A limit is needed even then, because some programs report every failure by letting the lease expire.
  */
 const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
 /** A lease may last for hours, and a cancel must remain the way to free a key whose handler hangs. */
@@ -37,23 +39,26 @@ export class EntryTable {
   allowance = (): number => Number.POSITIVE_INFINITY;
   readonly slots = new KeySlots<Entry>();
   readonly holds = new KeyHolds();
-  /** In the order in which they died. */
+  /** The entries whose dead letters have not been appended yet, in the order in which they died. */
   readonly dead = new Set<Entry>();
   readonly counts: Record<EntryState, number> = { ready: 0, blocked: 0, delayed: 0, reserved: 0, leased: 0, dead: 0, settled: 0 };
   readonly indexes = { ready: new OffsetIndex(), leased: new OffsetIndex(), delayed: new OffsetIndex(), dead: new OffsetIndex() };
   readonly #byStream = new Map<number, Map<number, Entry>>();
-  /** The ready entries that have had no attempt, and those that have. */
+  /** Each ready entry is in one of three heaps: `#fresh` before its first attempt, and afterwards `#retries` or `#suspects`. */
   readonly #fresh = new IndexedHeap<Entry>((entry) => entry.rank);
   readonly #retries = new IndexedHeap<Entry>((entry) => entry.rank);
   readonly #suspects = new IndexedHeap<Entry>((entry) => entry.rank);
-  /** The suspect that was last reserved, until its lease ends or is extended beyond `#isolatedUntilMs`. */
+  /** The running suspect, for which the other suspects wait. It stops counting if its lease goes beyond `#isolatedUntilMs`. */
   #isolated: Entry | null = null;
   #isolatedUntilMs = 0;
-  /** The last suspect had the queue's only worker, so the other messages come before the next one. */
+  /**
+   * Set if nothing else was leased when the last suspect ended, which suggests that the queue has only one worker. The next receive then
+   * gets ordinary messages, so that a series of suspects cannot starve them.
+   */
   #isOthersTurn = false;
   /** Retries normally come first. After they have filled a whole receive they come last in the next, so that they cannot starve the others. */
   #isFreshTurn = false;
-  /** The delayed and the leased entries. */
+  /** The delayed and the leased entries, by the time at which the delay or the lease ends. */
   readonly #timers = new IndexedHeap<Entry>((entry) => entry.dueAtMs);
   readonly #chainTails = new Map<number, Entry>();
   #changed: Entry[] = [];
@@ -74,7 +79,8 @@ export class EntryTable {
 
   /** Whether a receive of `max` messages should first look for more in the source. */
   isShort(max: number): boolean {
-    return (this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size) < Math.min(max, this.allowance());
+    const readyCount = this.#isFreshTurn ? this.#fresh.size : this.#fresh.size + this.#retries.size;
+    return readyCount < Math.min(max, this.allowance());
   }
 
   /** The number of ready entries, without the suspects that must wait for their turn. */
@@ -112,6 +118,7 @@ export class EntryTable {
     if (entries.size === 0) this.#byStream.set(entry.streamId, entries);
     entries.set(entry.offset, entry);
     this.#size += 1;
+    // A new entry has the state `settled`, from whose count the move below takes it.
     this.counts.settled += 1;
     entry.rank = this.#nextRank++;
     if (entry.keyHash !== 0 && kind !== "dead") this.#link(entry);
@@ -119,7 +126,7 @@ export class EntryTable {
     this.#noteChange(entry);
   }
 
-  /** Ends the holds and delays that are over, and calls `onExpired` for each lease that is. That must end the lease. */
+  /** Ends the holds and delays that are over. It passes each expired lease to `onExpired`, which must end it, or the loop never stops. */
   advance(nowMs: number, onExpired: (entry: Entry) => void): void {
     for (let hold = this.holds.earliest; hold !== undefined && hold.untilMs <= nowMs; hold = this.holds.earliest) this.releaseKey(hold);
     for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
@@ -132,7 +139,7 @@ export class EntryTable {
     return this.#suspects.size < (attempts === 1 ? SUSPECTS_MAX.afterOneAttempt : SUSPECTS_MAX.afterSeveral);
   }
 
-  /** Returns null unless it is the turn of a suspect. */
+  /** Reserves the next suspect. Returns null if there is none, or if it must wait for another suspect, other messages or a limit. */
   reserveSuspect(demand: Demand): [Entry] | null {
     const suspect = this.#nextSuspect(demand);
     if (suspect === undefined || this.#isOthersTurn || this.allowance() === 0) return null;
@@ -149,7 +156,8 @@ export class EntryTable {
     if (suspect !== null) return suspect;
     if (max > 0) this.#isOthersTurn = false;
     const reserved: Entry[] = [];
-    const [first, second] = this.#isFreshTurn ? [this.#fresh, this.#retries] : [this.#retries, this.#fresh];
+    const first = this.#isFreshTurn ? this.#fresh : this.#retries;
+    const second = this.#isFreshTurn ? this.#retries : this.#fresh;
     const nextHead = () => first.peek() ?? second.peek();
     for (let head = nextHead(); head !== undefined && reserved.length < max; head = nextHead()) {
       let entry: Entry | null = head;
@@ -176,7 +184,10 @@ export class EntryTable {
     this.#noteChange(entry);
   }
 
-  /** Stops the time of these leases until the returned function is called. The later ends are not worth a write of their own. */
+  /**
+   * Keeps these leases from expiring until the returned function is called, which adds the length of the pause to each. The new ends are
+   * not marked as changes, because that would cost every receive a second write.
+   */
   pauseLeases(entries: readonly Entry[]): (pausedMs: number) => void {
     const paused = entries.filter(({ state }) => state === "leased");
     for (const entry of paused) {
@@ -191,12 +202,15 @@ export class EntryTable {
     };
   }
 
-  /** Makes each lease last until `untilMs` at least. The later ends are not worth a write. */
+  /** Makes each lease last until `untilMs` at least. This is not stored, because every load does it again. */
   prolongLeases(untilMs: number): void {
     for (const entry of this.all()) if (entry.state === "leased" && entry.dueAtMs < untilMs) this.#move(entry, "leased", untilMs);
   }
 
-  /** Moves the end of each lease, hold, backoff and snooze. These are durations, whereas the delay of a new message ends at a given time. */
+  /**
+   * Follows a step of the clock, by moving the end of each lease, hold, backoff and snooze. These are meant as durations. The delay of a
+   * message that was never delivered stays, because its sender asked for a point in time.
+   */
   shiftTimers(byMs: number): void {
     for (const hold of [...this.holds.all()]) this.holds.put({ ...hold, untilMs: hold.untilMs + byMs });
     for (const entry of this.all()) {
@@ -210,7 +224,8 @@ export class EntryTable {
   /** Ends a reservation or a lease. */
   putBack(entry: Entry, nowMs: number, delayMs: number): void {
     if (entry.state === "leased") this.#noteChange(entry);
-    this.#move(entry, delayMs > 0 ? "delayed" : entry.keyHash === 0 ? "ready" : "blocked", delayMs > 0 ? nowMs + delayMs : 0);
+    if (delayMs > 0) this.#move(entry, "delayed", nowMs + delayMs);
+    else this.#move(entry, entry.keyHash === 0 ? "ready" : "blocked", 0);
     this.#unblock(headOf(entry));
   }
 
@@ -227,22 +242,22 @@ export class EntryTable {
     this.reschedule(entry, Math.min(entry.sinceMs, nowMs), 0, nowMs);
   }
 
-  /** Forgets the failures of a job that has got further, so that the latest attempt is its first. */
+  /** Makes the latest attempt count as the first. A job that has stored a step has made progress, so its earlier failures do not count. */
   countAsFirstAttempt(entry: Entry): void {
     entry.attempts = Math.min(entry.attempts, 1);
-    // A suspect that waits is filed as one, and stays so until its next failure.
+    // A suspect that waits may be in the heap `#suspects`, where only this flag finds it. So it stays a suspect until its next failure.
     if (entry.state === "leased") entry.isSuspect = false;
     this.#noteChange(entry);
   }
 
-  /** Entries share their traits, so this makes new ones. A member that is undefined is removed. */
+  /** Replaces the entry's traits with a changed copy, because entries may share one object. A member that is undefined is removed. */
   changeTraits(entry: Entry, changes: JobTraits): void {
     const members = Object.entries({ ...entry.traits, ...changes }).filter(([, value]) => value !== undefined);
     entry.traits = members.length === 0 ? null : Object.fromEntries(members);
     this.#noteChange(entry);
   }
 
-  /** Call it just before an entry ends without its worker's doing. If it is leased, and its key limits other jobs, the key stays busy. */
+  /** Keeps the key of a leased entry busy, if that key limits other jobs. Call it just before anything but its worker ends the entry. */
   holdKey({ state, streamId, offset, leaseId, keyHash, slotKey, dueAtMs }: Entry, nowMs: number): void {
     const limitsOthers = keyHash !== 0 || (slotKey !== 0 && this.slots.isTracking);
     if (state !== "leased" || !limitsOthers) return;
@@ -281,6 +296,7 @@ export class EntryTable {
     this.counts.settled -= 1;
   }
 
+  /** Takes the entry out of the order of deliveries, and lets the next entry of its key go ahead. */
   #leave(entry: Entry, state: "dead" | "settled"): void {
     const { previous, next, keyHash } = entry;
     const isChained = keyHash !== 0 && entry.state !== "dead";
@@ -340,6 +356,7 @@ export class EntryTable {
     for (const { slotKey } of due) this.#fillSlot(slotKey);
   }
 
+  /** Gives its key to an entry that the queue took before it had a `keyConcurrencyMax`. */
   assignSlotKey(entry: Entry, slotKey: number): void {
     if (slotKey === 0 || entry.slotKey !== 0 || entry.state === "settled") return;
     const { state, dueAtMs } = entry;
@@ -355,15 +372,18 @@ export class EntryTable {
     if (next !== undefined) this.#setState(next, "ready", next.dueAtMs);
   }
 
+  /** Changes the entry's state. If that frees a slot of its key, the key's oldest blocked entry gets it. */
   #move(entry: Entry, state: EntryState, dueAtMs: number = entry.dueAtMs): void {
     this.#setState(entry, state, dueAtMs);
     if (entry.slotKey !== 0) this.#fillSlot(entry.slotKey);
   }
 
+  /** Moves the entry between the heaps, counts and indexes. It becomes `blocked` instead of `ready` if its key has no free slot. */
   #setState(entry: Entry, wanted: EntryState, dueAtMs: number): void {
     if (entry.slotKey !== 0) this.slots.leave(entry);
     if (entry.state === "dead") this.dead.delete(entry);
-    else (entry.state === "ready" ? this.#readyHeapOf(entry) : this.#timers).remove(entry);
+    else if (entry.state === "ready") this.#readyHeapOf(entry).remove(entry);
+    else this.#timers.remove(entry);
     const state = entry.slotKey === 0 ? wanted : this.slots.enter(entry, wanted);
     this.#trackIsolation(entry, state, dueAtMs);
     this.counts[entry.state] -= 1;
@@ -380,7 +400,7 @@ export class EntryTable {
     else if (state === "dead") this.dead.add(entry);
   }
 
-  /** Call it before the entry changes to `state`. */
+  /** Keeps `#isolated` up to date. Call it before the entry changes to `state`. */
   #trackIsolation(entry: Entry, state: EntryState, dueAtMs: number): void {
     if (entry.isSuspect && entry.state !== "leased" && isOut({ state })) {
       this.#isolated = entry;

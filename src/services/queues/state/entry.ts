@@ -8,7 +8,7 @@ import type { JobTraits } from "./record.ts";
  */
 export type EntryState = "ready" | "blocked" | "delayed" | "reserved" | "leased" | "dead" | "settled";
 
-/** The list in which users find an entry. */
+/** The state under which users see an entry, in lookups and lists. */
 export const SHOWN_STATES = {
   ready: "ready",
   blocked: "ready",
@@ -28,7 +28,7 @@ export interface Position {
 export class Entry {
   state: EntryState = "settled";
   attempts = 0;
-  /** That of the latest delivery, or 0 if there has been none. */
+  /** Identifies the latest delivery, and is part of its receipt. It is 0 if the message has never been delivered. */
   leaseId = 0;
   /** The end of the delay or of the lease. */
   dueAtMs = 0;
@@ -42,15 +42,18 @@ export class Entry {
   result: "none" | "unknown" | "stored" = "none";
   /** Why a dead entry has died. */
   error: string | null = null;
+  /** The message may have crashed its worker, so its last attempt runs alone. `entries.ts` defines this. */
   isSuspect = false;
   /** The entry is delayed because its worker asked for that, and not by a backoff or by its sender. */
   isSnoozed = false;
-  /** The number of responses with its lease that wait for a write. The lease does not run meanwhile. */
+  /** How many responses that grant or extend this lease are waiting for a write. The lease cannot expire meanwhile. */
   pauseCount = 0;
   /** Ready entries are delivered in this order. */
   rank = 0;
   heapIndex = -1;
+  /** Whether the entry is already listed for the queue's next record. */
   isChanged = false;
+  /** This and `next` link the entries of one key in an ordered queue, oldest first. */
   previous: Entry | null = null;
   next: Entry | null = null;
   /** The hash of the message's key for `KeySlots`. It is 0 if the message has no key, or the queue has no `keyConcurrencyMax`. */

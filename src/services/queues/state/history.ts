@@ -18,7 +18,7 @@ import type { EndsRow, HistoryRow, QueueRecord, SpanRow } from "./record.ts";
 import { covers, cutRows, type EndedSpans, type Span } from "./spans.ts";
 
 export const PURGED_RANGES_MAX = 1000;
-/** A record's time may come from another node than that of the purge. */
+/** A purged job's timestamp may be this much later than the purge, because the two times may come from different nodes. */
 const CLOCK_MARGIN_MS = 1000;
 
 /** The end of a single job. */
@@ -112,7 +112,10 @@ export class History {
     return this.#rings.flatMap((ring) => [...ring.owingEvents(sinceMs)]).sort((left, right) => right.endedAtMs - left.endedAtMs);
   }
 
-  /** Forgets the ends of these offsets, and any later ones that share a row with them. */
+  /**
+   * Forgets the ends of these offsets, because a restore has undone them. A row can only be shortened, so any later offsets in the same row
+   * are forgotten too.
+   */
   forget(span: Span): void {
     this.#changedEnds = this.#changedEnds.concat(this.#rings.flatMap((ring) => ring.forget(span)));
     this.#changedPurges = this.#changedPurges.concat(cutRows(this.#purges, span));

@@ -1,11 +1,15 @@
 /** Walks the chain of entries that share a key in an ordered queue. `entries.ts` states the invariants of a chain. Pure. */
 import type { Entry } from "./entry.ts";
 
+/** Whether a worker has the entry, or is about to get it. */
 export function isOut({ state }: Pick<Entry, "state">): boolean {
   return state === "reserved" || state === "leased";
 }
 
-/** The leases of a run end at the same time. Ending them from the first on keeps their order if they become dead letters. */
+/**
+ * Returns the oldest entry of the chain whose lease has expired. One SQS receive may lease several jobs of a key, and those leases expire
+ * together. Ending the oldest first keeps the jobs in order if they become dead letters.
+ */
 export function firstExpiredOfKey(expired: Entry, nowMs: number): Entry {
   let first = expired;
   for (let entry = expired.previous; entry !== null; entry = entry.previous) {
@@ -20,6 +24,7 @@ export function headOf(entry: Entry): Entry {
   return head;
 }
 
+/** Whether no entry after the head is with a worker. Such entries come first, so the search ends at one that was never delivered. */
 export function isKeyFree(head: Entry): boolean {
   for (let entry = head.next; entry !== null; entry = entry.next) {
     if (isOut(entry)) return false;

@@ -6,7 +6,9 @@
 import { hashKey } from "../../../domain/key-hash.ts";
 import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 
-/** Two hashes make 52 bits. Keys that still collide only wait for each other. Returns 0 for no key. */
+/**
+ * Combines two hashes into 52 bits, which a number holds exactly. Keys that still collide only wait for each other. Returns 0 for no key.
+ */
 export function keyHashOf(key: Uint8Array | null): number {
   return key === null ? 0 : 1 + hashKey(key) * 2 ** 20 + (Bun.hash.crc32(key) >>> 12);
 }
@@ -18,7 +20,7 @@ export class KeySlots<Entry extends HeapItem & { readonly slotKey: number; reado
   readonly #used = new Map<number, number>();
   readonly #waiting = new Map<number, IndexedHeap<Entry>>();
 
-  /** Call it before the entry leaves its state. */
+  /** Gives up the entry's slot, or its place among those that wait for one. Call it before the entry's state changes. */
   leave(entry: Entry): void {
     const waiting = entry.state === "blocked" ? this.#waiting.get(entry.slotKey) : undefined;
     waiting?.remove(entry);

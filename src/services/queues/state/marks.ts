@@ -1,8 +1,11 @@
-/** What has been done to single records beyond a cursor, until the cursor passes them. Pure. */
+/**
+ * A user can cancel or retry a job that the queue has not read yet, or a single dead letter. Such a record has no entry to change, so it
+ * gets a *mark*. The queue obeys the mark when its cursor reaches the record, and then drops the mark. Pure.
+ */
 import { PicoError } from "../../../lib/errors.ts";
 import type { Mark, MarkRow } from "./record.ts";
 
-/** For each stream. */
+/** The most marks in one stream. */
 export const MARKS_MAX = 100_000;
 
 export class Marks {
@@ -17,7 +20,7 @@ export class Marks {
     return (this.of(streamId)?.size ?? 0) >= MARKS_MAX;
   }
 
-  /** Call it before a change of a single job that needs a mark. */
+  /** Throws `conflict` if the stream has no room for another mark. Call it before changing anything else about the job. */
   requireRoom(streamId: number): void {
     if (!this.isFull(streamId)) return;
     const problem = `${MARKS_MAX} jobs of the backlog or dead letters have been changed singly, which is the limit`;
@@ -43,7 +46,7 @@ export class Marks {
     return count;
   }
 
-  /** Returns the same offsets as runs of consecutive ones. */
+  /** Returns the offsets in `[from, to)` that are not skipped, as runs of consecutive ones. */
   runsLeft(streamId: number, from: number, to: number): { readonly offset: number; readonly count: number }[] {
     const marks = [...(this.of(streamId) ?? [])];
     const skipped = marks.filter(([offset, mark]) => mark === "skip" && offset >= from && offset < to).map(([offset]) => offset);

@@ -1,11 +1,15 @@
-/** The ids of recent messages, for deduplication. It compares the times at which messages were sent, so a backlog does not defeat it. */
+/**
+ * The ids of recent messages, for deduplication. A message is a duplicate if another with its id was sent within the *window*, which is the
+ * queue's `deduplicationMs`. Only the times of the sends are compared, so it does not matter how long either waited in a backlog. Ids are
+ * kept as digests of a fixed size. Pure.
+ */
 import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { assert } from "../../../lib/assert.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { IdRow, TakenId } from "./record.ts";
 
 const DIGEST_BYTES = 12;
-/** The removals in one record. */
+/** The most freed ids in one record. A purge may free a million, and needs several records for them. */
 const REMOVALS_MAX = 10_000;
 /** The id of a job with a creation time is remembered this much longer, because its duplicates may be held up in an outbox. */
 export const LATE_MS = 10 * 60_000;
@@ -29,8 +33,8 @@ export function digestOf(id: Uint8Array): string {
 }
 
 /**
- * Whether a job is a duplicate of the one that holds its id. The appends are compared too, so that the result does not depend on whether
- * the id has been forgotten yet.
+ * Whether a job is a duplicate of the one that holds its id. A window starts when a job was created, but an id expires by the time of its
+ * append. So the appends are compared too. Otherwise the result would depend on whether `expireBefore` had happened to run.
  */
 export function isWithinWindow(job: JobTimes, holder: JobTimes, windowMs: number): boolean {
   if (Math.abs(job.timestampMs - holder.timestampMs) >= windowMs + lateMsOf(holder)) return false;
@@ -66,7 +70,7 @@ export class MessageIds {
   readonly #removed: string[] = [];
   /** The digests that have expired since the last snapshot, and whose rows are therefore still in the queue's stream. */
   #expired: string[] = [];
-  /** The jobs whose ids are free, but have not been looked for yet. */
+  /** The jobs that were passed to `freeOfJob`, and whose ids the next scan will remove. */
   readonly #endedJobs: PartialOrigin[] = [];
 
   constructor(private readonly idsMax: number = AMPLE_BUDGETS.queueIds) {}
@@ -156,7 +160,7 @@ export class MessageIds {
     this.free((_, row) => row.offset !== null && byOffset.get(row.offset)?.some((job) => isOfJob(row, job)) === true);
   }
 
-  /** Does nothing if another job has the id. */
+  /** Frees an id whose digest is known, which needs no scan. Does nothing if another job has the id. */
   freeOne(digest: string, job: PartialOrigin): void {
     if (!this.isHeldBy(digest, job)) return;
     this.#rows.delete(digest);
@@ -180,6 +184,7 @@ export class MessageIds {
     for (const digest of this.#expired.splice(0)) this.#removed.push(digest);
   }
 
+  /** Returns the rows for the next record: the new ids, and then up to `REMOVALS_MAX` freed ones. */
   takeAdded(): readonly IdRow[] {
     this.#scanForEndedJobs();
     const added = this.#added;
@@ -194,7 +199,10 @@ export class MessageIds {
   }
 }
 
-/** Whatever is unknown on either side matches. The time tells a job from one of an earlier source of the same name. */
+/**
+ * Whether this job has taken the id. A field that either side does not know counts as equal. The timestamp is compared because a source
+ * that was deleted and created again uses the same offsets.
+ */
 function isOfJob({ timestampMs, segmentId, offset }: TakenId, job: PartialOrigin): boolean {
   if ((job.timestampMs ?? timestampMs) !== timestampMs) return false;
   return offset === null || (offset === job.offset && (job.segmentId ?? segmentId) === segmentId);

@@ -1,4 +1,7 @@
-/** Counts items in each run of offsets, so that a list can skip the runs that have none. Pure. */
+/**
+ * Counts entries or blocks in each *run* of 512 consecutive offsets. A list of jobs in one state goes through the offsets in order, and
+ * uses this to skip the runs that have no such job. Pure.
+ */
 
 export const RUN_OFFSETS = 512;
 

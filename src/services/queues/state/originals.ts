@@ -1,9 +1,12 @@
-/** Leads from a job that was dropped as a duplicate to its original, whose output it shares. It holds only jobs with output. Pure. */
+/**
+ * If a job with output is dropped as a duplicate, its sender reads the output of the *original*, which is the earlier job with that id or
+ * name. This table finds that original. It holds only jobs with output, whereas `DuplicateLinks` has any duplicate. Pure.
+ */
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { digestOf, type MessageIds } from "./message-ids.ts";
 import type { OriginalRow } from "./record.ts";
 
-/** Beyond this, the oldest tenth is forgotten. */
+/** Beyond this many rows, the oldest tenth is forgotten. */
 export const ORIGINALS_MAX = 50_000;
 
 export class Originals {

@@ -22,7 +22,7 @@ export interface EarlierDelay {
 export interface QueueConfig {
   readonly settings: QueueSettings;
   readonly hasCreatedSource: boolean;
-  /** The stream that the queue created. Absent until just after that. */
+  /** The id of the source, if the queue has created it. The queue's first record lacks it, and `adoptSource` adds it. */
   readonly sourceId?: number;
   /** Oldest first. Since version 2. */
   readonly earlierDelays?: readonly EarlierDelay[];
@@ -38,7 +38,9 @@ export interface Totals {
   readonly lastBatch: number;
   /** The number of partitions that the latest batch is routed over. Since version 3. */
   readonly batchPartitionCount?: number;
-  /** All dead letters that the queue has ever appended to the stream, or to the topic with this first segment, that it last used. */
+  /**
+   * The stream of dead letters that the queue last used, and how many it has ever appended there. A topic is named by its first segment.
+   */
   readonly appended?: { readonly streamId: number; readonly count: number };
   /** The recent deliveries, if the queue has a rate limit. Since version 2. */
   readonly rate?: readonly RateBucket[];
@@ -51,7 +53,7 @@ export interface RateBucket {
   count: number;
 }
 
-/** The message's bytes are in base64. */
+/** A schedule, with the message that each tick sends. The key, the body and the values of the headers are in base64. */
 export interface StoredSchedule {
   readonly name: string;
   readonly timing: Timing;
@@ -71,7 +73,7 @@ export interface ScheduleCost {
   readonly bytesPerSec: number;
 }
 
-/** The latest batch. It has no ticks once they are appended. */
+/** The ticks that the queue has last decided to send. It is stored before they are appended, and again without ticks afterwards. */
 export interface TickBatch {
   readonly epoch: number;
   readonly ticks: readonly { readonly name: string; readonly atMs: number }[];
@@ -229,7 +231,7 @@ export interface OriginalOfDuplicate {
 
 export type OriginalRow = OutputOfId | OriginalOfDuplicate;
 
-/** `skip` is for a record that was cancelled, or redriven by itself. `now` ignores a message's delay. */
+/** `skip` makes the queue pass over a record: a cancelled job, a known duplicate, or a dead letter that has left. `now` ends a delay. */
 export type Mark = "skip" | "now";
 
 export interface MarkRow {

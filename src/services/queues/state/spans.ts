@@ -24,7 +24,7 @@ export class EndedSpans {
     append(this.#spans, span);
   }
 
-  /** Returns them in the order of segments and offsets. */
+  /** Returns the spans in the order of segments and offsets, with all consecutive ones joined. */
   joined(): EndedSpan[] {
     const joined: EndedSpan[] = [];
     for (const span of this.#spans.toSorted((left, right) => left.segmentId - right.segmentId || left.offset - right.offset)) {

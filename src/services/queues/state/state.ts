@@ -1,8 +1,9 @@
 /**
  * What a queue stores, and its conversion to and from records. Pure.
  *
- * For each stream there is a cursor, which is the first offset that the queue has not taken. A message below the cursor is either an
- * entry, or a bit in a delayed block, or settled. So a backlog costs nothing, and a message that is stuck costs one entry.
+ * For each stream there is a cursor, which is the first offset that the queue has not *taken*, that is, read into this state. A message
+ * below the cursor is either an `Entry`, or a bit in `DelayedBlocks`, or settled. So a backlog costs nothing, and a message that is stuck
+ * costs one entry.
  */
 
 import { AMPLE_BUDGETS, type MemoryBudgets } from "../../../domain/memory/memory-budgets.ts";
@@ -70,20 +71,26 @@ export class QueueState {
   readonly uniques: UniqueNames;
   /** With this many entries, the queue takes no new messages. */
   readonly entriesMax: number;
-  /** The coordinator takes these. They are not stored. */
+  /** The ends that the coordinator has yet to announce in the jobs' output streams. They are not stored. */
   readonly notices: Notice[] = [];
   readonly stepEnds = new StepEnds();
-  /** Set when jobs have ended that may have output. A reader may be waiting for one that has no stream yet, and so gets no notice. */
+  /**
+   * Set when jobs have ended of which the queue cannot tell whether they have output. A reader may be waiting for such a job, and would get
+   * no notice. So all waiting readers must look again.
+   */
   hasEndedUnknownJobs = false;
-  /** Set when a job has lost its record, and has been made dead so that its result is looked for. */
+  /** Set when a job has lost its record, but may have stored a result. `endWithoutRecords` explains how that is decided. */
   hasUndecidedLosses = false;
-  /** False while an older node may have to read the records. Until then, details and originals are only in memory. */
+  /**
+   * Each of these flags becomes true once the cluster admits only nodes that can read that version of the record. While this one is false,
+   * details and originals are only in memory.
+   */
   canStoreVersion2 = false;
-  /** Likewise. Until then, the queue remembers no ends, counts no attempts and ignores unique names. */
+  /** While this is false, the queue remembers no ends, counts no attempts and ignores unique names. */
   canStoreVersion3 = false;
-  /** Likewise. Until then, an id's window counts from the append of its record, and jobs have no steps. */
+  /** While this is false, an id's window counts from the append of its record, and jobs have no steps. */
   canStoreVersion4 = false;
-  /** Likewise. Until then, the holds on keys and the losses are only in memory. */
+  /** While this is false, the holds on keys and the losses are only in memory. */
   canStoreVersion5 = false;
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
@@ -184,7 +191,7 @@ export class QueueState {
     else this.#setCursor(streamId, { kind: "source", position });
   }
 
-  /** Only `LetterLedger` calls this. */
+  /** Sets the cursor of a stream of dead letters. Only `LetterLedger` calls this, because it keeps the count of letters in step. */
   moveLetterCursor(streamId: number, position: number, end: number): void {
     this.#setCursor(streamId, { kind: "letters", position, end });
   }
@@ -309,7 +316,10 @@ export class QueueState {
     return record;
   }
 
-  /** Take each record directly after `takeChange`. The state may change between two of them. */
+  /**
+   * Yields records that together hold the whole state. The state may change between two of them. Write those changes (`takeChange`) before
+   * taking the next record, which could otherwise store half of a change.
+   */
   *snapshot(nowMs: () => number): Generator<QueueRecord> {
     const hasAttempts = this.#attempts.succeeded + this.#attempts.failed > 0;
     const purged = this.history.allPurges();
@@ -385,11 +395,12 @@ export class QueueState {
     }
   }
 
+  /** Builds the entries from their last stored rows. That waits until now because each key's entries must be added in order. */
   finishLoad(nowMs: number): void {
     this.loadedSourceIds = [...this.#cursors.keys()].filter((streamId) => this.isSource(streamId)).sort((left, right) => left - right);
     const fromSource: LoadedEntry[] = [];
     const redriven: LoadedEntry[] = [];
-    // A parent segment has a lower id than its children.
+    // After a topic's segment has split, a key's older jobs are in the parent, which has a lower id than its children.
     const depthOf = (streamId: number): number => this.segmentIdOf(streamId) ?? 0;
     for (const [streamId, rows] of [...this.#loaded].sort(([left], [right]) => depthOf(left) - depthOf(right))) {
       for (const [offset, row] of [...rows].sort(([left], [right]) => left - right)) {
@@ -405,6 +416,7 @@ export class QueueState {
     this.losses.finishLoad();
     this.#loaded.clear();
     this.#loadedDetails.clear();
+    // Loading has marked these as changed, although they are stored already.
     this.details.takeChanged();
     this.marks.takeChanged();
     this.entries.takeChanged();

@@ -1,6 +1,10 @@
 /**
- * What the ends of jobs mean for their steps, until `StepCleaner` acts on it. Jobs are known by where they were first sent. None of this is
- * stored, because a new coordinator begins with a sweep. Pure.
+ * Collects the jobs whose steps can be deleted, until `StepCleaner` does so. A job is named by where it was first sent, because its steps
+ * keep that name if a redrive moves it. Pure.
+ *
+ * If it is not known which jobs have ended, the cleaner makes a *sweep*: it *doubts* the jobs that have steps, keeps those that it finds in
+ * the queue or among the dead letters, and deletes the steps of the rest. Nothing here is stored, because a new coordinator begins with a
+ * sweep.
  */
 import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 
@@ -10,7 +14,7 @@ const ENDED_MAX = 100_000;
 export class StepEnds {
   /** False while no job of the queue has steps. Ends then cost nothing here. */
   isTracking = false;
-  /** Set if jobs have ended that are not among the remembered ones. */
+  /** Set if jobs have ended that `takeEnded` will not return. */
   needsSweep = false;
   #ended: JobOrigin[] = [];
   /** The jobs that have steps, and that the sweep in progress has not found yet. */

@@ -8,7 +8,10 @@ import { AMPLE_BUDGETS } from "../../../domain/memory/memory-budgets.ts";
 import { digestOf } from "./message-ids.ts";
 import type { UniqueHolder, UniqueRow } from "./record.ts";
 
-/** The times of a record and of a lease may come from two nodes. Within this margin both jobs run, because dropping one could lose a run. */
+/**
+ * A job's timestamp and the time of the holder's delivery may come from the clocks of two nodes. If they are this close, the job may really
+ * have been sent after the delivery, so it is not dropped.
+ */
 const DOUBT_MS = 1000;
 /** At the limit, this many of the oldest names are forgotten together. */
 const EVICTED_NAMES = 1000;
@@ -16,9 +19,9 @@ const EVICTED_NAMES = 1000;
 export class UniqueNames {
   /** How many names were forgotten for lack of room while they could still have dropped a duplicate, since the queue was loaded. */
   forgottenEarly = 0;
-  /** By digest, in the order in which they were taken. Some may have left the queue since. */
+  /** The holders that have had no delivery, by the digest of their name, oldest first. Some may have been cancelled or lost since. */
   readonly #undelivered = new Map<string, UniqueHolder>();
-  /** By digest, in the order of their first deliveries. */
+  /** The other holders, in the order of their first deliveries. */
   readonly #delivered = new Map<string, UniqueHolder>();
   readonly #changed = new Set<string>();
 
@@ -74,7 +77,10 @@ export class UniqueNames {
     }
   }
 
-  /** Call it once the queue has taken every record that is older than `horizonMs`. The removals need not be stored. */
+  /**
+   * Forgets the holders that were delivered before `horizonMs`. Call it once the queue has taken every older record. No later record can be
+   * their duplicate, so it is harmless if a load brings them back, and the removals are not stored.
+   */
   forgetBefore(horizonMs: number): void {
     for (const [digest, { leasedAtMs }] of this.#delivered) {
       if (leasedAtMs >= horizonMs) return;
