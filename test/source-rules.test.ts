@@ -90,6 +90,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/queues/jobs",
   "services/queues/steps",
   "services/queues/schedules",
+  "services/queues/trimming",
   "services/queues/coordinator",
   "services/queues/service",
   "services/transactions",

@@ -55,6 +55,7 @@ import { StepCleaner } from "../steps/step-cleaner.ts";
 import { StepOwners } from "../steps/step-owners.ts";
 import { StepStreams } from "../steps/step-streams.ts";
 import { Steps } from "../steps/steps.ts";
+import { durableFloors, type TrimmerDeps } from "../trimming/trimmer.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Driver } from "./driver.ts";
@@ -64,7 +65,6 @@ import { purgeMessages } from "./purge.ts";
 import { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
 import { changeSettings } from "./settings-change.ts";
-import { durableFloors, type TrimmerDeps } from "./trimmer.ts";
 import { Upkeep } from "./upkeep.ts";
 
 export interface CoordinatorDeps extends StateLogDeps, RestoreCheckDeps, TrimmerDeps, Pick<LoadDeps, "budgets"> {

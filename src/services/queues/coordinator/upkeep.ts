@@ -6,8 +6,8 @@ import type { Intake } from "../messages/intake.ts";
 import type { Scheduler } from "../schedules/scheduler.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
 import type { StepCleaner } from "../steps/step-cleaner.ts";
+import { mayNeedTrim, type TrimmerDeps, trimSettled } from "../trimming/trimmer.ts";
 import type { Receivers } from "./receivers.ts";
-import { mayNeedTrim, type TrimmerDeps, trimSettled } from "./trimmer.ts";
 
 /** The interval between two runs, while there is anything to do. */
 export const UPKEEP_MS = 10_000;
