@@ -80,6 +80,7 @@ const FOLDER_ORDER: readonly string[] = [
   "services/export/iceberg",
   "services/export",
   "services/coordination",
+  "services/readers",
   "services/groups/classic",
   "services/groups",
   "services/queues",

@@ -302,13 +302,19 @@ groups:
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueuebehind
 
       - alert: PicoQueueHoldsStorage
-        expr: max by (queue) (pico_queue_held_bytes{job="picomq"}) > 2^30
+        expr: >-
+          max by (queue) (pico_queue_held_bytes{job="picomq"}) > 2^30
+          or max by (queue, kind, reader) (pico_queue_unread_bytes{job="picomq"}) > 2^30
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "A delayed or stuck message of the queue {{ $labels.queue }} keeps {{ $value | humanize1024 }}B of finished ones stored."
-          remedy: pico queue describe names the message. Send messages with long delays to a queue of their own.
+          summary: >-
+            The queue {{ $labels.queue }} keeps {{ $value | humanize1024 }}B of finished messages stored
+            {{ if $labels.reader }}for the {{ $labels.kind }} {{ $labels.reader }}{{ else }}after a delayed or stuck one{{ end }}.
+          remedy: >-
+            {{ if $labels.reader }}Let the {{ $labels.kind }} catch up, or run pico {{ $labels.kind }} delete if it is no longer used.
+            {{- else }}Send messages with long delays to a queue of their own.{{ end }} pico queue describe has the details.
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueueholdsstorage
 
       # This alert and the next last for an hour after a count exceeds its previous value, on whichever node. A queue without a previous

@@ -212,6 +212,21 @@ tests:
           - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
 
+  - name: the alert on kept bytes names the group that is behind
+    interval: 1m
+    input_series:
+      - { series: 'pico_queue_held_bytes{job="picomq", instance="a", queue="orders"}', values: 0x20 }
+      - { series: 'pico_queue_unread_bytes{job="picomq", instance="a", queue="orders", kind="group", reader="audit"}', values: 2147483648x20 }
+    alert_rule_test:
+      - alertname: PicoQueueHoldsStorage
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, queue: orders, kind: group, reader: audit }
+            exp_annotations:
+              summary: The queue orders keeps 2GiB of finished messages stored for the group audit.
+              remedy: Let the group catch up, or run pico group delete if it is no longer used. pico queue describe has the details.
+              runbook: docs/operate/recovery/delivery-alerts.md#picoqueueholdsstorage
+
   - name: a new queue has dead and lost messages at its first scrape, and its alerts last an hour, through a failover
     interval: 1m
     input_series:

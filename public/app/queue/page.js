@@ -114,12 +114,21 @@ function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoff
   ];
 }
 
-function warningsOf({ paused, stalled, lost, held }) {
+/** A healthy reader is often a few seconds behind, which needs no warning. */
+function readerWarning({ kind, name, stream, messages, bytes, idleMs }) {
+  if (idleMs < 60_000 && bytes < 100 * 2 ** 20) return null;
+  const reader = name === null ? `a ${kind}` : `the ${kind} ${name}`;
+  const kept = `${stream} keeps ${formatNumberOf(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}, which is behind.`;
+  return `${kept} Let it catch up, or delete it if it is no longer used.`;
+}
+
+function warningsOf({ paused, stalled, lost, held, slowestReader }) {
   return [
     paused && "The queue is paused, so its workers get no jobs.",
     stalled !== null && `The queue is stalled: ${stalled}.`,
     held &&
       `${formatBytes(held.bytes)} of finished messages stay stored until the one at seq ${held.seq}${held.segment === null ? "" : ` of partition ${held.segment}`} is finished.`,
+    slowestReader && readerWarning(slowestReader),
     lost > 0 && `A trim, retention or a delete removed ${formatNumberOf(lost, "unfinished message")} from the source.`,
   ].filter(Boolean);
 }

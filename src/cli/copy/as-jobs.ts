@@ -78,7 +78,7 @@ function noteJobsWithoutRecords({ source, original, problems }: CopyPlan, jobs: 
   problems.push(`${problem}; finish such jobs on a copy from pico restore --rehearsal`);
 }
 
-/** A job whose record the source still has is left out. That loses it if it was purged, and the trim is late or waits for another reader. */
+/** A job whose record the source still has is left out. That loses it if it was purged, and the trim is late or waits for another queue. */
 async function noteUntrimmedJobs(plan: CopyPlan, trimmed: Original, jobs: UnfinishedJobs, here: readonly ReadingQueue[]): Promise<void> {
   const { target, problems, report } = plan;
   let count = 0;
@@ -94,7 +94,7 @@ async function noteUntrimmedJobs(plan: CopyPlan, trimmed: Original, jobs: Unfini
       target.get<{ readonly outcome?: string }>(`${queuePath(queue)}/messages/${formatRef(refPrefixOf(queue), origin)}`),
     );
     if (!states.some(({ outcome }) => outcome === "purged")) continue;
-    const remedy = "repeat the command in 10 s, or once its other readers have passed them";
+    const remedy = "repeat the command in 10 s, or once its other queues have passed them";
     problems.push(`queue ${queue} has purged jobs whose records ${target.name} has not trimmed yet; ${remedy}`);
   }
 }

@@ -1,4 +1,6 @@
 /** `pico queue ls` and `pico queue describe`. */
+
+import type { QueueStatus } from "../../client/queue/core/routes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
@@ -68,6 +70,7 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
         const position = segment === null ? seq : `${seq} of partition ${segment}`;
         printNote(call.self, `${formatBytes(bytes)} of finished messages stay stored until the one at seq ${position} is finished`);
       }
+      if (status.slowestReader) printNote(call.self, describeSlowestReader(status.slowestReader));
       if (lost > 0)
         printNote(
           call.self,
@@ -75,3 +78,10 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
         );
     }),
 };
+
+function describeSlowestReader({ kind, name, root, stream, messages, bytes, idleMs }: NonNullable<QueueStatus["slowestReader"]>): string {
+  const reader = name === null ? `a ${kind}` : `${kind} ${JSON.stringify(name)}${root ? ` under ${root}` : ""}`;
+  const kept = `${stream} keeps ${formatCount(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}`;
+  const state = idleMs < 60_000 ? "is behind" : `has made no progress for ${formatDuration(idleMs - (idleMs % 60_000))}`;
+  return `${kept}, which ${state}; let it catch up, or run pico ${kind} delete if it is no longer used`;
+}

@@ -105,7 +105,9 @@ export class StreamTable {
 
   #store(before: StreamEntry | null, entry: StreamEntry): StreamEntry {
     const { streamId, name, createdAtMs, streamEpoch, isClosed } = entry;
-    const settings = before?.settings === entry.settings ? entry.settings : this.#internSettings(entry.settings);
+    // A queue keeps changing the options of its hidden stream. Interning those would use up the room for settings that streams do share.
+    const isCoordinatorChange = before !== null && entry.segment === undefined && !name.startsWith("/");
+    const settings = before?.settings === entry.settings || isCoordinatorChange ? entry.settings : this.#internSettings(entry.settings);
     const owner = entry.owner === null ? null : this.internOwner(entry.owner);
     const stored = isPlain(entry) ? { name, settings, createdAtMs, streamEpoch, owner, isClosed } : { ...entry, settings, owner };
     this.#streams.set(streamId, stored);

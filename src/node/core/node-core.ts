@@ -60,6 +60,7 @@ import { ViewRouter } from "../../services/ownership/view-router.ts";
 import { Payloads } from "../../services/payloads/payloads.ts";
 import { isOutputOfQueue } from "../../services/queues/service/output-expiry.ts";
 import { Queues } from "../../services/queues/service/queues.ts";
+import { ClusterReaders } from "../../services/readers/cluster-readers.ts";
 import { type SchemaScope, Schemas } from "../../services/schemas/schemas.ts";
 import { Cleaner } from "../../services/streams/cleaning/cleaner.ts";
 import type { OwnershipGate } from "../../services/streams/ownership-gate.ts";
@@ -292,11 +293,13 @@ export class NodeCore {
     const groups = new Groups({ ...shared, zoneOf: this.liveness.zoneOf });
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };
+    // Kafka's clients use a cluster in any routing mode. A marker that cannot leave its node would block readers for good, and a group that
+    // cannot be asked would keep every queue from trimming.
+    const peerRouter = settings.routing === "local" ? new ViewRouter({ ...routing, mode: "redirect" }) : router;
     this.transactions = new Transactions({
       ...shared,
       ...participants,
-      // Kafka's clients use a cluster in any routing mode, and a marker that cannot leave its node would block readers for good.
-      router: settings.routing === "local" ? new ViewRouter({ ...routing, mode: "redirect" }) : router,
+      router: peerRouter,
       peers,
       isOwn,
       isBroker: (name) => this.kafkaAddressOf(name) !== null,
@@ -322,8 +325,9 @@ export class NodeCore {
       webhooks: isOpenedBackup ? undefined : context.webhooks,
       secret: context.secret,
     });
-    const { budgets } = context;
-    this.queues = new Queues({ ...shared, budgets, router, peers, isOwn, onFatal, isOpenedBackup, onTickStored: context.onTickStored });
+    const { budgets, onTickStored } = context;
+    const readers = new ClusterReaders({ ...shared, router: peerRouter, peers }, [groups.readers, this.subscriptions.readers]);
+    this.queues = new Queues({ ...shared, readers, budgets, router, peers, isOwn, onFatal, isOpenedBackup, onTickStored });
     const outbox = isRehearsal(metadata.view) ? undefined : context.outbox;
     this.outbox = outbox === undefined ? null : new OutboxRelay({ ...shared, ...outbox, budgets, isAllowed, onFatal });
     const { fileStore = new MemoryObjectStore(clock, "file"), openBuilder = openLocalBuilder } = context;
@@ -350,7 +354,7 @@ export class NodeCore {
       this.balancer.loop,
       this.topics.worker.loop,
       this.subscriptions.loop,
-      this.queues.loop,
+      ...this.queues.loops,
       ...(this.outbox === null ? [] : [this.outbox]),
       this.exporter.loop,
       this.tableCommitter.loop,

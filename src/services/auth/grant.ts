@@ -138,6 +138,9 @@ export function requireConsume(grant: Grant): void {
 /** Throws unless the token may look at groups, queues and subscriptions. One that is meant for web pages must also allow `create`. */
 export function requireViewOfConsumers(grant: Grant): void {
   grant.require("view");
-  if (grant.kind !== "stored" && !grant.allows("create"))
-    throw grant.refusal("may use groups and subscriptions only if it also allows create");
+  if (!mayViewConsumers(grant)) throw grant.refusal("may use groups and subscriptions only if it also allows create");
+}
+
+export function mayViewConsumers(grant: Grant): boolean {
+  return grant.allows("view") && (grant.kind === "stored" || grant.allows("create"));
 }

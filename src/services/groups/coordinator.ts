@@ -80,7 +80,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     public classic: ClassicMembership,
     readonly offsets: GroupOffsets,
     readonly pending: PendingOffsets,
-    private readonly trimmed: TrimmedSegments,
+    readonly trimmed: TrimmedSegments,
   ) {
     super(deps.clock, log);
   }

@@ -5,6 +5,7 @@ import { liveEntry, sourceName } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { findUnit, unitName, unitsOf } from "../cluster/units.ts";
+import type { ReaderKind } from "../readers/reader.ts";
 import type { StreamService } from "../streams/stream-service.ts";
 import { ClassicGroups } from "./classic-groups.ts";
 import { ConsumerGroups } from "./consumer-groups.ts";
@@ -47,7 +48,8 @@ export class Groups implements GroupService {
 
   constructor(
     private readonly deps: GroupsDeps,
-    private readonly lookup = new GroupLookup(deps, hostGroups(deps)),
+    private readonly hosted = hostGroups(deps),
+    private readonly lookup = new GroupLookup(deps, hosted.host),
   ) {
     this.classic = new ClassicGroups(deps, lookup);
     this.consumer = new ConsumerGroups(deps, lookup);
@@ -55,12 +57,16 @@ export class Groups implements GroupService {
     this.directory = new GroupDirectory(deps, lookup);
   }
 
+  get readers(): ReaderKind {
+    return this.hosted.readers;
+  }
+
   guardedBy(guard: GroupGuard): GroupService {
-    return new Groups(this.deps, this.lookup.guardedBy(guard));
+    return new Groups(this.deps, this.hosted, this.lookup.guardedBy(guard));
   }
 
   forClient(clientGone: AbortSignal): GroupService {
-    return new Groups(this.deps, this.lookup.forClient(clientGone));
+    return new Groups(this.deps, this.hosted, this.lookup.forClient(clientGone));
   }
 
   async join(group: string, request: JoinRequest, signal: AbortSignal): Promise<Assignment> {

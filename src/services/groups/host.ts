@@ -4,10 +4,16 @@ import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
+import { GroupReaders } from "./group-readers.ts";
 
 export type GroupHostDeps = HostDeps & Omit<CoordinatorDeps, "view" | "watch">;
 
-export function hostGroups(deps: GroupHostDeps): CoordinatorHost<Coordinator> {
+export interface HostedGroups {
+  readonly host: CoordinatorHost<Coordinator>;
+  readonly readers: GroupReaders;
+}
+
+export function hostGroups(deps: GroupHostDeps): HostedGroups {
   const { clock, metadata } = deps;
   const index = new WatchIndex<Coordinator>();
   const outdated = new Set<Coordinator>();
@@ -21,9 +27,12 @@ export function hostGroups(deps: GroupHostDeps): CoordinatorHost<Coordinator> {
     }
   });
   const coordinatorDeps: CoordinatorDeps = { ...deps, view: metadata.view, watch: (coordinator, names) => index.set(coordinator, names) };
-  return new CoordinatorHost(deps, {
+  const host: CoordinatorHost<Coordinator> = new CoordinatorHost(deps, {
     load: (name) => Coordinator.load(coordinatorDeps, name),
     limit: { max: GROUPS_IN_MEMORY_MAX, noun: "groups" },
+    onAdded: (coordinator) => readers.follow(coordinator),
     onRemoved: (coordinator) => index.set(coordinator, []),
   });
+  const readers = new GroupReaders(metadata, host);
+  return { host, readers };
 }

@@ -28,6 +28,11 @@ export class TrimmedSegments {
     return this.#totals.size > 0;
   }
 
+  /** The elastic topics for which the group has committed, even if only in segments that have been removed since. */
+  topicNames(): string[] {
+    return [...this.#totals.keys()].flatMap((topicId) => this.view.topics.byId(topicId)?.name ?? []);
+  }
+
   apply(totals: readonly StoredTotal[]): void {
     for (const [topicId, total] of totals) this.#totals.set(topicId, total);
   }

@@ -10,6 +10,7 @@ import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, St
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
+import type { ReaderName } from "../readers/reader.ts";
 import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
@@ -58,9 +59,19 @@ export interface QueueCounts {
   readonly stalled: string | null;
   /** Absent if the coordinator runs an older release. */
   readonly held?: Held | null;
+  /** Absent if no group or subscription keeps finished jobs stored. */
+  readonly slowestReader?: SlowestReader | undefined;
   /** The node that coordinates the queue. */
   readonly nodeId: number;
 }
+
+/** The group or subscription that is furthest behind. `QueueReader` in the wire's schemas describes the fields. */
+export type SlowestReader = ReaderName & {
+  readonly stream: string;
+  readonly messages: number;
+  readonly bytes: number;
+  readonly idleMs: number;
+};
 
 export interface ScheduleInput {
   readonly name: string;

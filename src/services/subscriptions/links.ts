@@ -161,6 +161,11 @@ export class Links {
     });
   }
 
+  /** Returns the first offset that is not acknowledged. */
+  acknowledgedIn(streamId: number): number {
+    return this.#cursors.get(streamId)?.position ?? 0;
+  }
+
   isProgress(cursors: readonly StoredCursor[]): boolean {
     return cursors.some(([streamId, position]) => position > (this.#cursors.get(streamId)?.position ?? 0));
   }

@@ -10,6 +10,7 @@ import { enableFeature } from "../../metadata/log/enable-feature.ts";
 import { refreshView, requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import { encodeStateRecord } from "../coordination/state-log.ts";
 import { requireClient } from "../ownership/client-gone.ts";
+import type { ReaderKind } from "../readers/reader.ts";
 import type { Streams } from "../streams/service/streams.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
 import { SubscriptionKeys } from "./keys.ts";
@@ -18,6 +19,7 @@ import { type StoredCursor, snapshotRecords, versionOfRecord } from "./record-fo
 import { INITIAL_STATE, type Runner } from "./runner.ts";
 import { RunnerTable, type RunnerTableDeps } from "./runner-table.ts";
 import { checkExplicitCount, Selection, streamIdsOfName } from "./selection.ts";
+import { subscriptionReaders } from "./subscription-readers.ts";
 import {
   type Ack,
   type LinkPageRequest,
@@ -69,6 +71,7 @@ export interface SubscriptionStats {
 export class Subscriptions implements SubscriptionService {
   /** It must run while the node is serving. */
   readonly loop: BackgroundLoop;
+  readonly readers: ReaderKind;
   readonly #keys: SubscriptionKeys;
   readonly #webhooks: WebhookTransport;
   readonly #notifier: Notifier;
@@ -82,6 +85,7 @@ export class Subscriptions implements SubscriptionService {
     this.#notifier = new Notifier({ ...deps, keys, webhooks });
     this.#table = new RunnerTable({ ...deps, view: metadata.view, keys, notifier: this.#notifier, feed: streams.tailFeed });
     this.loop = this.#table.loop;
+    this.readers = subscriptionReaders(this.#table.host);
   }
 
   get stats(): SubscriptionStats {

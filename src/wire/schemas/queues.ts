@@ -147,6 +147,19 @@ export const DeadLetters = t.Object(
   { $id: "QueueDeadLetters" },
 );
 
+export const QueueReader = t.Object(
+  {
+    kind: t.Union([t.Literal("group"), t.Literal("subscription")], { description: "What kind of reader it is" }),
+    name: Nullable(Text("The group's name, or the subscription's id"), "if the token may not list it"),
+    root: t.Optional(Text("The root of a subscription")),
+    stream: Text("What it reads: the queue's source, or its stream of dead letters"),
+    messages: Count("The finished messages that are still stored there"),
+    bytes: Count("Their estimated size in the store"),
+    idleMs: Count("For how long it has been behind without progress. After 7 days, the queue stops waiting for it"),
+  },
+  { description: "The reader that is furthest behind, of those that keep finished messages from being trimmed. Absent if there is none" },
+);
+
 const statusFields = {
   queue: Text("The queue's name"),
   ready: Count("Messages that wait for a worker, or for an earlier message of their key"),
@@ -174,6 +187,7 @@ const statusFields = {
     ),
     "if there are few",
   ),
+  slowestReader: t.Optional(QueueReader),
   nodeId: t.Integer({ description: "The node that coordinates the queue" }),
   partitions: t.Optional(Count("The partitions of the source, if it has several")),
   refPrefix: Text("A job's reference is this, its segment or 0, its sequence and its timestamp, joined by hyphens"),

@@ -158,14 +158,23 @@ export class PayloadCluster {
       store,
       wal: new ObjectWal(store, "c"),
       settings: coreSettings({ nodeId, budgets: this.budgets }),
+      secret: () => "the cluster's secret",
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
     });
     this.#cores.set(nodeId, core);
     const register = core.metadata.register.bind(core.metadata);
     if (commandVersion !== undefined) core.metadata.register = (command, ...rest) => register({ ...command, commandVersion }, ...rest);
-    const { topics, payloads, queues, files, router, holds, committed } = core;
-    const context = { ...testContext(core.streams, this.#stopping.signal, { router, committed }), topics, payloads, queues, files, holds };
+    const { topics, payloads, queues, groups, files, router, holds, committed } = core;
+    const context = {
+      ...testContext(core.streams, this.#stopping.signal, { router, committed }),
+      topics,
+      payloads,
+      queues,
+      groups,
+      files,
+      holds,
+    };
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];
     this.#listeners.push(...listeners);
     const [pico = "", durableStreams = ""] = listeners.map((listener) => listener.listen({ hostname: "127.0.0.1", port: 0 }).address);

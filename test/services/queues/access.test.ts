@@ -1,5 +1,7 @@
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import type { Permission, ScopeInput } from "../../../src/domain/auth/scope.ts";
+import { HoldReport } from "../../../src/services/queues/trimming/hold-report.ts";
+import type { ReaderName } from "../../../src/services/readers/reader.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { AUTH, appendPayload, issue, ok, READ_WRITE, ROOT, send, statusOf } from "../auth/secure-cluster.ts";
 
@@ -39,6 +41,22 @@ test("a worker that covers only the source downloads the payload of a redriven m
   expect([await ok(worker, url), await statusOf(await tokenWith(["read"]), url)]).toEqual(["frames", 403]);
   await ok(ROOT, `${queues}/videos?keepSource=true`, { method: "DELETE" });
   expect(await statusOf(worker, url)).toBe(403);
+});
+
+test("a description names its slowest reader only to a token that may list that reader", async () => {
+  const [sender, worker] = [await tokenWith(["append"]), await tokenWith(["read"])];
+  const offsets = { "/own/jobs": { position: 0 } };
+  await ok(ROOT, `${node.pico}/_groups/ours/offsets`, { method: "PUT", body: { offsets } });
+  await ok(ROOT, `${node.pico}/_groups/theirs/offsets`, { method: "PUT", body: { offsets: { ...offsets, "/secret": { position: 0 } } } });
+  using report = spyOn(HoldReport.prototype, "findSlowestReader");
+  const namesShown = (reader: ReaderName) => {
+    report.mockResolvedValue({ ...reader, stream: "/own/jobs", messages: 1, bytes: 1, idleMs: 0 });
+    return Promise.all([ROOT, worker, sender].map(async (token) => (await ok(token, `${queues}/own`)).slowestReader.name));
+  };
+  expect(await namesShown({ kind: "group", name: "ours" })).toEqual(["ours", "ours", null]);
+  expect(await namesShown({ kind: "group", name: "theirs" })).toEqual(["theirs", null, null]);
+  expect(await namesShown({ kind: "subscription", name: "hook", root: "/own" })).toEqual(["hook", "hook", null]);
+  expect(await namesShown({ kind: "subscription", name: "hook", root: "" })).toEqual(["hook", null, null]);
 });
 
 test("a sender may describe the queue, and only a reader may receive", async () => {

@@ -33,6 +33,8 @@ export interface QueueOptions {
   readonly moveEveryMs: number | null;
   /** Whether the queue of the jobs with steps has one, so that a redrive moves them. */
   readonly hasDeadLetterQueue: boolean;
+  /** Whether a consumer group reads the source. */
+  readonly hasGroup: boolean;
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */
@@ -42,7 +44,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
   const prng = new Prng(`queue options ${options.seed}`);
   const sometimes = (): number => (prng.chance(0.7) ? prng.magnitude(0.01, 0.2) : 0);
   const elastic = { minSegments: 1, maxSegments: 4 };
-  const drawn: QueueOptions = {
+  const drawn: Omit<QueueOptions, "hasGroup"> = {
     shape: prng.pick([null, { partitions: 3 }, elastic, elastic]),
     settings: {
       leaseMs: Math.round(prng.magnitude(1000, 20_000)),
@@ -64,6 +66,6 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     hasDeadLetterQueue: prng.chance(0.5),
   };
   const limits = { concurrencyMax: prng.pick([null, null, 6]), keyConcurrencyMax: drawn.settings.ordered ? null : prng.pick([null, 1, 2]) };
-  const queues = { ...drawn, settings: { ...drawn.settings, ...limits }, ...fixed };
+  const queues = { ...drawn, settings: { ...drawn.settings, ...limits }, hasGroup: prng.chance(0.3), ...fixed };
   return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues };
 }

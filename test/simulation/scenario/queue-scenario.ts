@@ -7,6 +7,7 @@ import { CoordinatorMover } from "../actors/groups/coordinator-mover.ts";
 import { JobOperator } from "../actors/queues/job-operator.ts";
 import { QueueKeeper } from "../actors/queues/queue-keeper.ts";
 import { Sender } from "../actors/queues/sender.ts";
+import { SourceGroup } from "../actors/queues/source-group.ts";
 import { QueueWorker } from "../actors/queues/worker.ts";
 import { PeerPartitioner } from "../actors/topics/peer-partitioner.ts";
 import { OutcomeChecker } from "../checkers/outcome-checker.ts";
@@ -65,6 +66,7 @@ export class QueueScenario {
       ...Array.from({ length: options.senders }, (_, at) => new Sender(stage, `sender ${at}`, options, this.#requests)),
       ...Array.from({ length: options.workers }, (_, at) => new QueueWorker(stage, `queue worker ${at}`, options, this.#requests)),
       ...this.#steps.createActors(),
+      ...(options.hasGroup ? [new SourceGroup(this.deps, options.thinkMs * 20)] : []),
     ];
     const { nodes, peers } = cluster;
     if (nodes.length === 1) return actors;

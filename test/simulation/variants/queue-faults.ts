@@ -2,6 +2,7 @@
 import { ClusterStreams } from "../../../src/services/cluster/cluster-streams.ts";
 import { StateLog } from "../../../src/services/coordination/state-log.ts";
 import { EntryTable } from "../../../src/services/queues/state/entries.ts";
+import { ClusterReaders } from "../../../src/services/readers/cluster-readers.ts";
 import { patchMethod } from "./patch-method.ts";
 
 /** A request gets its response as soon as its write has started. The assertion is deceived too, so that a checker must notice. */
@@ -53,4 +54,9 @@ export function loseWake(): () => void {
         changeTraits.call(this, entry, { ...changes, isWoken: undefined });
       },
   );
+}
+
+/** A queue finds no groups on its source. */
+export function ignoreReaders(): () => void {
+  return patchMethod(ClusterReaders.prototype, "progressIn", () => async () => []);
 }

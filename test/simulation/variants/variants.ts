@@ -35,7 +35,7 @@ import { dropTailStates, dropUnexported, dropWhatForksNeed, noteMerging } from "
 import { NoWalFence } from "./no-wal-fence.ts";
 import { OtherBytesOnRetry } from "./other-bytes-on-retry.ts";
 import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
-import { loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
+import { ignoreReaders, loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
@@ -549,6 +549,13 @@ export const VARIANTS: readonly Variant[] = [
     install: skipFailedMessage,
   },
   {
+    name: "queue-trims-past-group",
+    fault: "a queue trims records that a group has not read",
+    factory: composeNodeFactory(),
+    queues: { hasGroup: true, thinkMs: 500, failChance: 0, delayChance: 0, crashChance: 0, stallChance: 0 },
+    install: ignoreReaders,
+  },
+  {
     name: "wake-lost",
     fault: "a job goes to sleep although its signal has come during the lease",
     factory: composeNodeFactory(),
@@ -660,7 +667,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const { cluster, topics, groups, subscriptions } = variant;
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
-  if (variant.queues !== undefined) return withQueues(options, variant.queues);
+  if (variant.queues !== undefined) return withQueues(options, { hasGroup: false, ...variant.queues });
   if (variant.hasPayloads === true) return withPayloads(options);
   if (variant.hasCompaction === true) return withCompaction(options);
   if (variant.hasTransactions === true) return withTransactions(options);

@@ -18,7 +18,7 @@ from ._errors import JobError, LeaseLost, PermanentError, PicoError, RetryLater,
 from ._job_handle import JobHandle, JobStatus, Step, Wait
 from ._new_jobs import NewJob
 from ._payload import Payload
-from ._queue import Queue, QueueStatus
+from ._queue import Queue, QueueReader, QueueStatus
 from ._reader import Reader
 from ._records import Record
 from ._stream import Stream
@@ -38,6 +38,7 @@ __all__ = [
     "PermanentError",
     "PicoError",
     "Queue",
+    "QueueReader",
     "QueueStatus",
     "Reader",
     "Record",

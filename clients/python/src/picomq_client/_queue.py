@@ -28,6 +28,24 @@ from ._worker.worker import Worker
 
 
 @dataclass(frozen=True)
+class QueueReader:
+    """A group or subscription that keeps a queue's finished jobs stored. To free them, let it catch up, or delete it."""
+
+    #: `group` or `subscription`.
+    kind: str
+    #: The group's name, or the subscription's id. None if the token may not list it.
+    name: str | None
+    #: What it reads: the queue's source, or its stream of dead letters.
+    stream: str
+    #: The finished jobs that are still stored there.
+    messages: int
+    #: Their estimated size.
+    bytes: int
+    #: The seconds for which it has been behind without progress. After 7 days, the queue stops waiting for it.
+    idle: float
+
+
+@dataclass(frozen=True)
 class QueueStatus:
     """The number of a queue's jobs in each state. Two statuses are equal if those four numbers are."""
 
@@ -43,6 +61,8 @@ class QueueStatus:
     deduplication_kept: float | None = dataclasses.field(default=None, compare=False)
     #: The ids and unique names that were forgotten early, since the queue was last loaded.
     forgotten_ids: int = dataclasses.field(default=0, compare=False)
+    #: The reader that is furthest behind, if any keeps finished jobs stored.
+    slowest_reader: QueueReader | None = dataclasses.field(default=None, compare=False)
 
 
 class Queue:
@@ -133,10 +153,15 @@ class Queue:
         states = ("ready", "leased", "delayed", "dead")
         status = self._transport.call(Request("GET", self._path), lambda response: response.document(*states))
         kept_ms = status.get("deduplicationKeptMs")
+        slowest = None
+        if reader := status.get("slowestReader"):
+            fields = {name: reader[name] for name in ("kind", "name", "stream", "messages", "bytes")}
+            slowest = QueueReader(**fields, idle=reader["idleMs"] / 1000)
         return QueueStatus(
             **{state: status[state] for state in states},
             deduplication_kept=None if kept_ms is None else kept_ms / 1000,
             forgotten_ids=status.get("forgottenIds", 0),
+            slowest_reader=slowest,
         )
 
     def send(

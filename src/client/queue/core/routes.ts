@@ -61,6 +61,22 @@ export interface QueueStatus extends QueueSettings {
   readonly stalled: string | null;
   /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */
   readonly held?: { readonly bytes: number; readonly seq: number; readonly segment: number | null } | null;
+  /** The group or subscription that is furthest behind, of those that keep finished messages stored. Absent if there is none. */
+  readonly slowestReader?: {
+    readonly kind: "group" | "subscription";
+    /** The group's name, or the subscription's id. Null if the token may not list it. */
+    readonly name: string | null;
+    /** The root of a subscription. */
+    readonly root?: string;
+    /** What it reads: the queue's source, or its stream of dead letters. */
+    readonly stream: string;
+    /** The finished messages that are still stored there. To free them, let the reader catch up, or delete it. */
+    readonly messages: number;
+    /** Their estimated size. */
+    readonly bytes: number;
+    /** For how long it has been behind without progress. After 7 days, the queue stops waiting for it. */
+    readonly idleMs: number;
+  };
   /** The node that coordinates the queue. */
   readonly nodeId: number;
   /** What the references of its jobs begin with. */

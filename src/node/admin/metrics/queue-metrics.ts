@@ -36,6 +36,16 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
     "Bytes of settled messages that an earlier, unsettled one keeps stored",
     ({ held }) => held?.bytes ?? 0,
   ),
+  labelled(
+    "gauge",
+    "pico_queue_unread_bytes",
+    "Bytes of settled messages that a queue keeps for its slowest group or subscription",
+    ["queue", "kind", "reader"],
+    ({ queues }) =>
+      queues.queues.flatMap(({ queue, slowestReader: reader }) =>
+        reader === undefined ? [] : [{ labels: { queue, kind: reader.kind, reader: reader.name }, value: reader.bytes }],
+      ),
+  ),
   gauge("pico_queue_metrics_truncated", "1 if the cluster has more queues than always have metrics", ({ core, queues }) =>
     core === null ? null : Number(queues.isTruncated),
   ),

@@ -76,8 +76,9 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
   protected async sample({ queues }: SampledCore, queue: string): Promise<Sample> {
     const description = await queues.describe(queue);
     const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, succeeded = 0, failed = 0, createdAtMs } = description;
-    const { forgottenIds = 0 } = description;
-    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, succeeded, failed, forgottenIds, createdAtMs };
+    const { forgottenIds = 0, slowestReader } = description;
+    const totals = { succeeded, failed, forgottenIds };
+    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, slowestReader, ...totals, createdAtMs };
   }
 
   protected override async sampleOthers(core: SampledCore, first: readonly string[]): Promise<Sample[]> {
@@ -129,7 +130,8 @@ function byUrgency(left: Checked, right: Checked): number {
 }
 
 /** Returns 2 for what raises a critical alert, 1 for what may raise a warning, and otherwise 0. */
-function severityOf({ sample: { stalled, lost, oldestAgeMs, held }, increase }: Checked): number {
+function severityOf({ sample: { stalled, lost, oldestAgeMs, held, slowestReader }, increase }: Checked): number {
   if (stalled !== null || lost > (increase?.from.lost ?? lost)) return 2;
-  return Number(increase !== null || oldestAgeMs > TROUBLE_AGE_MS || (held?.bytes ?? 0) > TROUBLE_HELD_BYTES);
+  const keptBytes = Math.max(held?.bytes ?? 0, slowestReader?.bytes ?? 0);
+  return Number(increase !== null || oldestAgeMs > TROUBLE_AGE_MS || keptBytes > TROUBLE_HELD_BYTES);
 }

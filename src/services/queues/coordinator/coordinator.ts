@@ -55,13 +55,14 @@ import { StepCleaner } from "../steps/step-cleaner.ts";
 import { StepOwners } from "../steps/step-owners.ts";
 import { StepStreams } from "../steps/step-streams.ts";
 import { Steps } from "../steps/steps.ts";
+import { HoldReport } from "../trimming/hold-report.ts";
 import { durableFloors, type TrimmerDeps } from "../trimming/trimmer.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Driver } from "./driver.ts";
 import { Limiter } from "./limiter.ts";
 import { type LoadDeps, type LoadedQueue, loadQueue } from "./load.ts";
-import { purgeMessages } from "./purge.ts";
+import { purgeDeadLetters, purgeMessages } from "./purge.ts";
 import { Receivers } from "./receivers.ts";
 import type { RecordVersions } from "./record-versions.ts";
 import { changeSettings } from "./settings-change.ts";
@@ -92,6 +93,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #receivers: Receivers;
   readonly #deadLetters: DeadLetters;
   readonly #delivery: Delivery;
+  readonly #holdReport: HoldReport;
   readonly #upkeep: Upkeep;
   readonly #driver: Driver;
   /** A delete of the queue calls `ownedStreams`, and then deletes those streams. The jobs that this removes are not logged as lost. */
@@ -143,6 +145,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const owners = new StepOwners(this.#context, { jobs: this.jobs, intake: this.#intake, letters, streams });
     this.steps = new Steps(this.#context, owners, streams);
     const stepCleaner = new StepCleaner(this.#context, { streams, intake: this.#intake, letters: letters.index });
+    this.#holdReport = new HoldReport(this.#context, deps.readers);
     this.#loggedLost = state.totals.lost;
     this.#upkeep = new Upkeep(this.#context, deps, {
       intake: this.#intake,
@@ -216,8 +219,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       await refreshView(this.deps.metadata);
       await this.#intake.lookAhead();
       const counts = await countMessages(this.#context, this.#intake, this.#deadLetters);
+      const slowestReader = await this.#holdReport.findSlowestReader();
       const stalled = this.#upkeep.stall ?? this.#intake.failure;
-      return { ...this.#info(), ...counts, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
+      return { ...this.#info(), ...counts, slowestReader, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
     });
   }
 
@@ -235,7 +239,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   }
 
   purge(what: "messages" | "dead"): Promise<number> {
-    if (what === "dead") return this.#changeMany(() => this.#deadLetters.taker.takeAll("purge"));
+    if (what === "dead") return this.#changeMany(() => purgeDeadLetters(this.#context, this.#deadLetters));
     const requestedAtMs = this.#context.nowMs();
     return this.#changeMany(() => purgeMessages(this.#context, this.#intake, requestedAtMs));
   }

@@ -14,6 +14,7 @@ import { LetterLedger } from "../state/letter-ledger.ts";
 import type { QueueRecord } from "../state/record.ts";
 import { QueueState } from "../state/state.ts";
 import { wakeAll } from "../steps/waits.ts";
+import { forgetPurgePoints } from "../trimming/purge-points.ts";
 import { openQueueLog } from "./queue-log.ts";
 import { QueueTime } from "./queue-time.ts";
 import { RecordVersions } from "./record-versions.ts";
@@ -57,7 +58,10 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
   const ledger = new LetterLedger(state);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
-  if (isKnownJump(breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs))) wakeAll(state, time.nowMs());
+  if (isKnownJump(breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs))) {
+    wakeAll(state, time.nowMs());
+    forgetPurgePoints(state);
+  }
   const change = state.takeChange(time.nowMs());
   if (change !== null) log.write(change);
   await log.whenDurable();

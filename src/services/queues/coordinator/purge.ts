@@ -2,12 +2,14 @@
 
 import { jobOfEntry, jobOfMessage, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
+import type { DeadLetters } from "../letters/dead-letters.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { hasUnknownResult, learnResults } from "../messages/stored-result.ts";
 import { isRedriving } from "../state/cursors.ts";
 import type { Entry } from "../state/entry.ts";
+import { notePurgedLetters, notePurgePoints } from "../trimming/purge-points.ts";
 
 const PAGE_RECORDS = 2000;
 /**
@@ -46,8 +48,16 @@ export async function purgeMessages(context: QueueContext, intake: Intake, reque
     count += endUnread(state, { streamId, from: position, to: tail }, "purged", nowMs(), sentFromMs);
     state.moveCursor(streamId, tail);
   }
+  notePurgePoints(context, [...tails]);
   intake.noteMove();
   return count + (await purgeAfterReports(context, reporting));
+}
+
+/** Discards the dead letters, and returns their number. The caller must store the change. */
+export async function purgeDeadLetters(context: QueueContext, { taker }: DeadLetters): Promise<number> {
+  const count = await taker.takeAll("purge");
+  notePurgedLetters(context);
+  return count;
 }
 
 /**

@@ -1,5 +1,4 @@
 /** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
-import type { Logger } from "../../../lib/telemetry/log.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
@@ -24,12 +23,14 @@ interface UpkeepParts {
 
 export class Upkeep {
   #isTrimming = false;
+  /** The last trim could not ask the groups and subscriptions. */
+  #mustRepeatTrim = false;
   #lastStall: string | null = null;
   #hasLoggedForgottenIds = false;
 
   constructor(
     private readonly context: QueueContext,
-    private readonly deps: TrimmerDeps & { readonly log: Logger },
+    private readonly deps: TrimmerDeps,
     private readonly parts: UpkeepParts,
   ) {}
 
@@ -53,7 +54,7 @@ export class Upkeep {
     const { entries, schedules } = this.context.state;
     const { receivers, deadLetters, stepCleaner } = this.parts;
     const { leased, reserved, dead } = entries.counts;
-    const hasWorkInProgress = this.#isTrimming || deadLetters.taker.isBusy || stepCleaner.isBusy;
+    const hasWorkInProgress = this.#isTrimming || this.#mustRepeatTrim || deadLetters.taker.isBusy || stepCleaner.isBusy;
     return hasWorkInProgress || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0;
   }
 
@@ -103,9 +104,13 @@ export class Upkeep {
   #startTrim(): void {
     if (this.#isTrimming) return;
     this.#isTrimming = true;
-    const trimmed = trimSettled(this.context, this.deps).finally(() => {
-      this.#isTrimming = false;
-    });
+    const trimmed = trimSettled(this.context, this.deps)
+      .then((result) => {
+        this.#mustRepeatTrim = result === "repeat";
+      })
+      .finally(() => {
+        this.#isTrimming = false;
+      });
     this.context.inBackground(trimmed);
   }
 }

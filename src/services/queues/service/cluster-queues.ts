@@ -16,6 +16,7 @@ import { hasSchedules, queuesOf } from "../directory.ts";
 import type { Floors, OtherQueues } from "../messages/context.ts";
 import { queueStreamName, type ReceiveRequest, type ScheduleInput, type Settlement } from "../queue-service.ts";
 import { ScheduleLimits, type ScheduleLimitsDeps } from "../schedules/schedule-limits.ts";
+import { watchHolds } from "../trimming/hold-watch.ts";
 import { defineJobCalls } from "./job-service.ts";
 import { OrphanedSteps } from "./orphaned-steps.ts";
 import { followRemovals } from "./source-removals.ts";
@@ -74,7 +75,7 @@ export function hostQueues(deps: ClusterQueuesDeps) {
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),
     update: defineHeld("update", (queue, [input]: [QueueSettingsInput]) => queue.update(input)),
-    loop: loader.loop,
+    loops: [loader.loop, watchHolds({ ...deps, queues, isLoaded: (queueId) => host.running.has(queueId) })],
     putSchedule: defineHeld("putSchedule", (queue, [schedule, payers = []]: [ScheduleInput, Payer[]?]) =>
       queue.scheduler.put(schedule, payers),
     ),

@@ -26,6 +26,8 @@ export interface QueueConfig {
   readonly sourceId?: number;
   /** Oldest first. Since version 2. */
   readonly earlierDelays?: readonly EarlierDelay[];
+  /** See `trimming/purge-points.ts`. It needs no version: an older node keeps it, and waits for no reader anyway. */
+  readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }

@@ -1,56 +1,105 @@
-/** Trims the settled messages from a queue's source, and the redriven or purged ones from its own stream of dead letters. */
-import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
-import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
+/**
+ * Frees the storage of finished jobs. It trims the settled messages from a queue's source, and the redriven or purged letters from the
+ * queue's own stream of dead letters. `trim-points.ts` says how far. This file trims, and stores which readers the queue is waiting for.
+ */
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { queuesOf } from "../directory.ts";
-import { findLetterFloors } from "../letters/dead-letter-queue.ts";
 import { ownsDeadLetters } from "../letters/owned-streams.ts";
-import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
+import type { Floors, QueueContext } from "../messages/context.ts";
+import { queueOfStream, queueStreamName } from "../queue-service.ts";
+import { activeHoldsOf, changeOfHolds, type Hold, holdsOf } from "./hold-format.ts";
+import { findTrimPoints, type TrimPointDeps } from "./trim-points.ts";
 
-export interface TrimmerDeps {
-  readonly metadata: Metadata;
-  readonly cluster: Pick<ClusterStreams, "trim">;
-  readonly queues: OtherQueues;
+export interface TrimmerDeps extends TrimPointDeps {
+  readonly log: Logger;
 }
 
+/** Resolves once the settlements behind the floors are durable. Until then a crash could bring a job back, which would need its record. */
 export async function durableFloors({ state, store }: QueueContext): Promise<Floors> {
   const floors = Array.from(state.cursors.keys(), (streamId) => [streamId, state.floorOf(streamId)] as const);
   await store();
   return floors;
 }
 
-/** Whether the queue trims, and has taken records that are still stored. */
+/** Whether the queue trims, and some records below its cursors are still stored. It is cheap, and does not check that they are settled. */
 export function mayNeedTrim({ state, view }: QueueContext): boolean {
   if (!state.config.settings.trim) return false;
   return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
 }
 
 /**
- * Keeps what other queues still need: those that read the same stream, and those whose dead letters are in it. While the database is down,
- * this fails or waits, and nothing else does.
+ * Trims as far as is allowed now. Resolves with `repeat` if the readers could not be asked. No hold then shows that a trim is pending, so
+ * the queue must stay in memory and try again.
+ *
+ * A trim is a command, so this fails or waits while the database is down. Run it in the background, where that delays no job.
  */
-export async function trimSettled(context: QueueContext, { metadata, cluster, queues }: TrimmerDeps): Promise<void> {
-  const { state, view, queueId } = context;
+export async function trimSettled(context: QueueContext, deps: TrimmerDeps): Promise<"done" | "repeat"> {
+  const { state, view, cluster, queueId } = context;
   const { source, deadLetters } = state.config.settings;
-  if (!mayNeedTrim(context) || metadata.isRetentionPaused) return;
-  const own = new Map(await durableFloors(context));
+  if (deps.metadata.isRetentionPaused) return "done";
+  const floors = mayNeedTrim(context) ? await durableFloors(context) : [];
+  const stored = holdsOf(view.streamById(queueId));
+  const current: Hold[] = [];
+  let hasAskedAll = true;
   for (const name of [source, deadLetters]) {
-    const behind = streamsOf(view, name).filter(({ streamId, startOffset }) => (own.get(streamId) ?? 0) > startOffset);
-    if (behind.length === 0 || (name === deadLetters && !(await ownsDeadLetters(context)))) continue;
-    // Another node may have created a queue before these messages were sent.
-    await requireCurrentView(metadata);
-    const others = queuesOf(view, name).filter(({ streamId }) => streamId !== queueId);
-    const readers = await Promise.all(others.map(({ streamId }) => queues.floors(streamId, [])));
-    const readerFloors = readers.flatMap((response) => (response === null ? [] : [new Map(response.result)]));
-    // These come last. A redrive that begins after them leaves out the letters that the readers have settled.
-    const letterFloors = await findLetterFloors(context, queues, name);
-    const trims = behind.map(({ streamId, startOffset }) => {
-      const ofReaders = [own, ...readerFloors].map((floors) => floors.get(streamId) ?? 0);
-      const ofSenders = letterFloors.filter(([id]) => id === streamId).map(([, offset]) => offset);
-      const offset = Math.min(...ofReaders, ...ofSenders);
-      return offset > startOffset ? cluster.trim(streamId, offset) : null;
-    });
-    await Promise.all(trims);
+    const previous = stored.filter(({ stream }) => stream === name);
+    const canTrim = hasSettledRecords(context, name, floors) && (name === source || (await ownsDeadLetters(context)));
+    if (!canTrim) {
+      // No reader holds anything back, but the queue must remember the ones that it has passed over.
+      current.push(...previous.filter(({ isPassedOver }) => isPassedOver));
+      continue;
+    }
+    const { offsets, holds } = await findTrimPoints(context, deps, name, floors);
+    const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
+    await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
+    if (holds === null) hasAskedAll = false;
+    else logPassedOver(context, deps, previous, holds);
+    current.push(...(holds ?? previous));
   }
+  await storeHolds(context, deps, stored, current);
+  return hasAskedAll ? "done" : "repeat";
+}
+
+function hasSettledRecords({ view }: QueueContext, name: string, floors: Floors): boolean {
+  const byStreamId = new Map(floors);
+  return streamsOf(view, name).some(({ streamId, startOffset }) => (byStreamId.get(streamId) ?? 0) > startOffset);
+}
+
+function logPassedOver({ queue }: QueueContext, { log, readers }: TrimmerDeps, before: readonly Hold[], after: readonly Hold[]): void {
+  const loggedIds = new Set(before.filter(({ isPassedOver }) => isPassedOver).map(({ readerId }) => readerId));
+  for (const { readerId, stream, sinceMs, isPassedOver } of after) {
+    const reader = isPassedOver && !loggedIds.has(readerId) ? readers.nameOf(readerId) : null;
+    if (reader === null) continue;
+    const fields = { queue, stream, [reader.kind]: reader.name, behindSince: new Date(sinceMs).toISOString() };
+    log.warn("a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it", fields);
+  }
+}
+
+/** Like a purge, a delete of the queue does not wait for readers. This names those that had not read the finished jobs of a deleted stream. */
+export function logUnreadAtDelete(
+  { log, readers }: Pick<TrimmerDeps, "log" | "readers">,
+  queue: StreamEntry,
+  deletedNames: readonly string[],
+): void {
+  for (const { readerId, stream } of activeHoldsOf(queue)) {
+    const reader = deletedNames.includes(stream) ? readers.nameOf(readerId) : null;
+    if (reader === null) continue;
+    const fields = { queue: queueOfStream(queue.name), stream, [reader.kind]: reader.name };
+    log.warn("a queue was deleted with records that a reader had not read; keepSource would have kept them", fields);
+  }
+}
+
+async function storeHolds(
+  context: QueueContext,
+  { metadata }: TrimmerDeps,
+  before: readonly Hold[],
+  after: readonly Hold[],
+): Promise<void> {
+  const { clock, queue, queueId, ended } = context;
+  const options = changeOfHolds(before, after);
+  if (options === null || ended.aborted) return;
+  // The command is rejected only if the queue has been deleted meanwhile, and then needs no holds.
+  await awaitOutcome(clock, metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} }), queueStreamName(queue));
 }

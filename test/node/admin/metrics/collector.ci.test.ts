@@ -86,6 +86,7 @@ test("each background loop reports its last success", async () => {
     "maintenance",
     "overdue_transactions",
     "payload_sweep",
+    "queue_holds",
     "removal",
     "retention",
     "schedules",

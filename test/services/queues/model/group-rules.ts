@@ -12,6 +12,8 @@ export class GroupModel {
   member = null;
   /** The time of the latest join or commit. */
   usedAtMs;
+  /** By record, the latest time at which an unfinished job is known to have kept it stored. */
+  #neededAtMs = new Map();
 
   constructor(readonly world) {
     this.createdAtMs = world.nowMs;
@@ -31,9 +33,28 @@ export class GroupModel {
     return offset < (this.commits.get(segment)?.position ?? 0);
   }
 
+  /** Whether a queue must keep this record of its source. A group reads the source if it has a member or has committed. */
+  mustHold(record) {
+    const { nowMs } = this.world;
+    const hasMember = this.member !== null && nowMs - this.member.joinedAtMs < SESSION_MS;
+    if (this.hasRead(record) || record.purgedBy.length > 0 || (!hasMember && this.commits.size === 0)) return false;
+    const firstUnread = record.stream.records.find((other) => other.segment === record.segment && !this.hasRead(other));
+    const progressAtMs = this.commits.get(record.segment)?.atMs ?? this.createdAtMs;
+    return nowMs - Math.max(progressAtMs, firstUnread.timestamp) < PATIENCE_MS - HOUR_MS;
+  }
+
+  /** Call after a jump of the clock. A queue begins to wait for the group only once no job keeps it from trimming. */
+  noteUnfinishedJobs() {
+    const unfinished = [...this.world.queues.values()].flatMap((queue) => queue.unfinished);
+    for (const { record } of unfinished) {
+      const kept = record.stream.records.filter(({ segment, offset }) => segment === record.segment && offset >= record.offset);
+      for (const each of kept) this.#neededAtMs.set(each, this.world.nowMs);
+    }
+  }
+
   /** Whether a queue may keep this record of its source for the group, after the record's job has ended. */
   mayHold(record) {
     if (this.hasRead(record) || record.purgedBy.includes("jobs")) return false;
-    return this.world.nowMs - Math.max(this.usedAtMs, record.timestamp) < PATIENCE_MS + HOUR_MS;
+    return this.world.nowMs - Math.max(this.usedAtMs, this.#neededAtMs.get(record) ?? record.timestamp) < PATIENCE_MS + HOUR_MS;
   }
 }

@@ -4,6 +4,7 @@ import { formatFailure, runSeed, runSteps } from "./search.ts";
 import { HOUR_MS, LONG_MS, SHORT_MS, VERY_LONG_MS } from "./set-ups.ts";
 
 const OWN = { source: "own" };
+const WITH_GROUP = { source: "own", group: true };
 const RECEIVE = { do: "receive" };
 const CRASH = { do: "crash" };
 const LOSES_RESPONSE = { via: "client", losesResponse: true };
@@ -12,6 +13,7 @@ const OTHER_STREAM = { do: "set", settings: { deadLetters: "/other-dead" } };
 const send = (name, options = {}) => ({ do: "send", name, ...options });
 const on = (job, ...actions) => actions.map((action) => ({ do: action, job }));
 const die = (name, options = {}) => [send(name, options), RECEIVE, ...on(name, "reject")];
+const finish = (name) => [send(name), RECEIVE, ...on(name, "ack"), { do: "idle" }];
 const finishInLetterQueue = (job) => [{ ...RECEIVE, queue: "letters" }, { do: "ack", queue: "letters", job }, { do: "idle" }];
 
 const ORDERED = { source: "own", ordered: true };
@@ -235,6 +237,19 @@ const SEQUENCES = {
   "a queue trims what a consumer group has read": [
     { source: "topic", group: true },
     [{ do: "joinGroup" }, send("a"), RECEIVE, ...on("a", "ack", "commit")],
+  ],
+  "a trim waits for a group before its first commit": [WITH_GROUP, [{ do: "joinGroup" }, ...finish("a"), CRASH]],
+  "a trim waits for a group that is behind, but not for more than a week": [
+    WITH_GROUP,
+    [...finish("a"), ...on("a", "commit"), ...finish("b"), { do: "weekend" }, CRASH, { do: "weekend", isHoliday: true }],
+  ],
+  "a trim waits for a group that has had nothing to read for more than a week": [
+    WITH_GROUP,
+    [...finish("a"), ...on("a", "commit"), { do: "weekend", isHoliday: true }, ...finish("b")],
+  ],
+  "a trim waits for a group only until a purge": [
+    WITH_GROUP,
+    [...finish("a"), ...on("a", "commit"), ...finish("b"), send("c"), { do: "purge" }, CRASH, ...finish("d")],
   ],
   "a redrive takes its place in the order of a key, and keeps it through a restart": [
     { source: "own", ordered: true },

@@ -245,6 +245,7 @@ export const STEPS = {
     await session.readWhatDependsOnReading();
     if (isStopped) await node.stop();
     await node.jump(isHoliday ? HOLIDAY_MS : WEEKEND_MS);
+    world.group?.noteUnfinishedJobs();
     if (isStopped) await node.start();
     for (const queue of isReadEarly ? world.queues.values() : []) {
       for (const job of queue.unfinished) if (job.followedAt !== undefined) await checkPage(session.api(queue.name), queue, job);

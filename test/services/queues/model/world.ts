@@ -73,6 +73,8 @@ export class World {
   }
 
   #checkNotNeeded(record) {
+    if (record.stream.name === "/jobs" && this.group?.mustHold(record))
+      fail("a trim waits for a consumer group", `/jobs has lost ${record.body}`);
     for (const queue of this.queues.values()) {
       const needing = [
         ...queue.unfinished.filter((job) => job.record === record),

@@ -40,6 +40,7 @@ import type { Call } from "../framework/call.ts";
 import { failure, invalid, RETRY_AFTER } from "../framework/operation-spec.ts";
 import { listDocument, listQuery, parseNameSegment, readListPage } from "../framework/parameters.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
+import { slowestReaderDocument } from "./slowest-reader.ts";
 
 const ROOT = /^\/_sys\/queues(?:\/|$)/;
 const DEAD_LETTERS_DEFAULT = 100;
@@ -148,16 +149,21 @@ function withAbsoluteNames({ exchange: { grant } }: AnyCall, input: QueueSetting
   return { ...input, ...(source && { source: grant.resolve(source) }), ...(deadLetters && { deadLetters: grant.resolve(deadLetters) }) };
 }
 
-function queueDocument({ exchange }: AnyCall, queue: string, description: QueueDescription): Document<typeof Queue> {
+async function queueDocument(
+  { exchange, context }: AnyCall,
+  queue: string,
+  description: QueueDescription,
+): Promise<Document<typeof Queue>> {
   const access = new GroupAccess(exchange.grant);
   const { settings, ready, blocked = 0, leased, delayed, dead, oldestAgeMs, lost, stalled, nodeId, createdAtMs, updatedAtMs } = description;
   const shown = { ...ADDED_DEFAULTS, ...settings, source: access.shown(settings.source), deadLetters: access.shown(settings.deadLetters) };
   const counts = { ready, blocked, leased, delayed, dead, oldestAgeMs, lost, stalled, held: description.held ?? null, nodeId };
-  const { succeeded, failed, partitions, deduplicationKeptMs, forgottenIds = 0 } = description;
+  const { succeeded, failed, partitions, deduplicationKeptMs, forgottenIds = 0, slowestReader } = description;
+  const reader = slowestReader && { slowestReader: await slowestReaderDocument(context.groups, exchange.grant, slowestReader) };
   const totals = succeeded === undefined || failed === undefined ? {} : { succeeded, failed };
   const ids = deduplicationKeptMs === undefined ? {} : { deduplicationKeptMs, forgottenIds };
   const forSenders = { ...(partitions !== undefined && { partitions }), refPrefix: refPrefixOf(queue) };
-  return { queue: access.listedName(queue), ...counts, ...totals, ...ids, createdAtMs, updatedAtMs, ...shown, ...forSenders };
+  return { queue: access.listedName(queue), ...counts, ...totals, ...ids, ...reader, createdAtMs, updatedAtMs, ...shown, ...forSenders };
 }
 
 /** Only the result shows what a change of settings has done, so its acts are logged afterwards. */
@@ -251,7 +257,7 @@ const create = route({
     const input = withAbsoluteNames(call, await call.body());
     const changed = await queuesOf(call).create(queue, input, call.query().update === "true");
     await auditChange(call, input, changed);
-    return call.respond(changed.isNew ? 201 : 200, queueDocument(call, queue, await queuesOf(call).describe(queue)));
+    return call.respond(changed.isNew ? 201 : 200, await queueDocument(call, queue, await queuesOf(call).describe(queue)));
   },
 });
 

@@ -1,0 +1,84 @@
+/**
+ * Watches the holds (`hold-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
+ * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims.
+ *
+ * Each node watches the queues that it owns, and the lease holder the unowned ones.
+ */
+import type { RegistrationName } from "../../../domain/identity/registration.ts";
+import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { queueStreamName } from "../queue-service.ts";
+import { activeHoldsOf, type Hold } from "./hold-format.ts";
+import { isOverdue, positionSumOf } from "./hold-rules.ts";
+import { askReaders } from "./trim-points.ts";
+import type { TrimmerDeps } from "./trimmer.ts";
+
+const INTERVAL_MS = 30_000;
+const PAGE_QUEUES = 1000;
+const CONCURRENT_LOADS_MAX = 16;
+
+export interface HoldWatchDeps extends TrimmerDeps {
+  readonly clock: Clock;
+  readonly isOwn: (registration: RegistrationName) => boolean;
+  readonly isLoaded: (queueId: number) => boolean;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export function watchHolds(deps: HoldWatchDeps): BackgroundLoop {
+  const { clock, log: logger, onFatal } = deps;
+  const round = (): Promise<void> => loadReleasedQueues(deps);
+  const task = "checking the readers of idle queues";
+  return new BackgroundLoop({ name: "queue_holds", task, intervalMs: INTERVAL_MS, clock, logger, round, onFatal });
+}
+
+async function loadReleasedQueues(deps: HoldWatchDeps): Promise<void> {
+  const { metadata, queues, log } = deps;
+  if (metadata.isRetentionPaused) return;
+  const releasedIds = new Set<number>();
+  // All holds are checked at once, so that they share one survey of the readers.
+  const checks = (await findWaitingQueues(deps)).flatMap((queue) =>
+    activeHoldsOf(queue).map(async (hold) => {
+      if (await isOutdated(deps, hold)) releasedIds.add(queue.streamId);
+    }),
+  );
+  await Promise.all(checks);
+  await mapConcurrently([...releasedIds], CONCURRENT_LOADS_MAX, async (queueId) => {
+    try {
+      // Any call loads the queue.
+      await queues.info(queueId, []);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      log.debug("failed to load a queue that can trim again", { queueId, error });
+    }
+  });
+}
+
+async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: HoldWatchDeps): Promise<StreamEntry[]> {
+  const { view } = metadata;
+  const isWatchedHere = (queue: StreamEntry): boolean => {
+    const ownership = view.ownerOf(queue);
+    return ownership === null ? metadata.isLeaseHeld : isOwn(ownership.owner.name) && !isLoaded(queue.streamId);
+  };
+  const slices = new TimeSlicer(clock);
+  const waiting: StreamEntry[] = [];
+  let after: string | null = null;
+  for (;;) {
+    const page = view.listStreams(queueStreamName(""), after, PAGE_QUEUES);
+    waiting.push(...page.filter((queue) => activeHoldsOf(queue).length > 0 && isWatchedHere(queue)));
+    if (page.length < PAGE_QUEUES) return waiting;
+    after = page.at(-1)?.name ?? null;
+    await slices.step(Number.POSITIVE_INFINITY);
+  }
+}
+
+async function isOutdated(deps: HoldWatchDeps, hold: Hold): Promise<boolean> {
+  const { metadata } = deps;
+  const readers = await askReaders(deps, hold.stream);
+  if (readers === null) return false;
+  const reader = readers.find(({ readerId }) => readerId === hold.readerId);
+  return reader === undefined || positionSumOf(reader) !== hold.positionSum || isOverdue(metadata.view, hold, metadata.databaseNowMs());
+}

@@ -1,0 +1,32 @@
+/**
+ * A *purge point* is the offset up to which a purge has discarded a stream's records. Up to there, the queue trims without waiting for
+ * groups and subscriptions. The points are stored because the trim comes later, perhaps after a restart.
+ */
+import { streamsOf } from "../../cluster/units.ts";
+import type { Floors, QueueContext } from "../messages/context.ts";
+import type { QueueState } from "../state/state.ts";
+
+/** The caller must store the change. */
+export function notePurgePoints({ state, view }: QueueContext, points: Floors): void {
+  const { config } = state;
+  if (!config.settings.trim) return;
+  const latest = new Map([...(config.purgePoints ?? []), ...points]);
+  const untrimmed = [...latest].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
+  if (untrimmed.length > 0) state.configure({ ...config, purgePoints: untrimmed });
+}
+
+/** Call it after a purge of the dead letters. The caller must store the change. */
+export function notePurgedLetters(context: QueueContext): void {
+  const { state, view } = context;
+  const points = streamsOf(view, state.config.settings.deadLetters).flatMap(({ streamId }): Floors => {
+    const cursor = state.cursors.get(streamId);
+    return cursor?.kind === "letters" ? [[streamId, cursor.end]] : [];
+  });
+  notePurgePoints(context, points);
+}
+
+/** Call it after a restore or a loss of data. New records may then get offsets below a purge point, and nobody has purged those. */
+export function forgetPurgePoints(state: QueueState): void {
+  const { purgePoints, ...config } = state.config;
+  if (purgePoints !== undefined) state.configure(config);
+}

@@ -1,0 +1,185 @@
+/**
+ * Finds the readers of a stream or topic on all nodes.
+ *
+ * The view lists the readers, but only a reader's owner knows for certain which streams it reads. So a *survey* sends one message to each
+ * node that owns readers, with the names that all callers on this node have asked about. A cluster without readers needs no survey.
+ *
+ * Invariants:
+ * - A caller gets the result of a survey that began after its call. It therefore sees every join and commit that was acknowledged earlier.
+ * - A survey fails unless every reader is accounted for.
+ */
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { TimeSlicer } from "../../lib/async/time-slicer.ts";
+import { sleep } from "../../lib/clock.ts";
+import { isPicoError, unavailable } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/telemetry/log.ts";
+import { olderNodeError, supports } from "../../metadata/commands/features.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
+import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../cluster/owner-calls.ts";
+import { streamsOf } from "../cluster/units.ts";
+import { listenerOf } from "../ownership/owner-listener.ts";
+import type { LocalReader, ReaderKind, ReaderName, ReaderProgress } from "./reader.ts";
+
+/** A survey's cost grows with the number of readers, and so does the pause after it, in which the next one's callers gather. */
+const PAUSE_MS_PER_READER = 1;
+const PAUSE_MS_MIN = 100;
+const PAUSE_MS_MAX = 4000;
+/** A group that is loaded stays in memory for a minute. So after a restart, many thousands of them are loaded over several surveys. */
+const LOADS_PER_SURVEY_MAX = 1000;
+const CONCURRENT_LOADS_MAX = 16;
+/** Surveys fail during every failover, which needs no warning. */
+const WARN_AFTER_MS = 60_000;
+
+/** Stands for a reader whose state is corrupt. It may need any record, and never makes progress. */
+const UNREADABLE: LocalReader = { hasMembers: false, select: (names) => [...names], positionIn: () => 0, whenDurable: async () => {} };
+
+export interface ClusterReadersDeps extends OwnerCallsDeps {
+  readonly log: Logger;
+  readonly metadata: Metadata;
+}
+
+interface SurveyRequest {
+  readonly readerIds: readonly number[];
+  readonly names: readonly string[];
+}
+
+interface SurveyReply {
+  readonly found: ReaderProgress[];
+  /** The readers that this node does not serve, because they are moving or are meant for another node. */
+  readonly elsewhereIds: number[];
+}
+
+type ProgressByStream = ReadonlyMap<string, readonly ReaderProgress[]>;
+
+export class ClusterReaders {
+  readonly #askOwner: OwnerCall<SurveyRequest, SurveyReply>;
+  /** The survey that has not begun yet, and so can still take names. */
+  #next: { readonly names: Set<string>; readonly result: Promise<ProgressByStream> } | null = null;
+  #previous: Promise<unknown> = Promise.resolve();
+  /** Monotonic times. */
+  #pausedUntilMs = 0;
+  #warnAtMs: number | null = null;
+
+  constructor(
+    private readonly deps: ClusterReadersDeps,
+    private readonly kinds: readonly ReaderKind[],
+  ) {
+    this.#askOwner = defineOwnerCall(deps, "reader survey", (_entry, request: SurveyRequest) => this.#surveyHere(request));
+  }
+
+  /** Returns null if the reader has been deleted. */
+  nameOf(readerId: number): ReaderName | null {
+    const entry = liveEntry(this.deps.metadata.view, readerId);
+    return entry === null ? null : (this.#kindOf(entry)?.nameOf(entry) ?? null);
+  }
+
+  /** The view must be current, or this may miss the cluster's first reader. Rejects with a `PicoError` if some reader cannot be asked. */
+  async progressIn(name: string): Promise<readonly ReaderProgress[]> {
+    if (this.#listReaders(1).length === 0) return [];
+    if (this.#next === null) {
+      const names = new Set<string>();
+      const result = this.#previous.then(() => this.#surveyAfterPause(names));
+      this.#next = { names, result };
+      this.#previous = result.catch((error: unknown) => this.#noteFailure(error));
+    }
+    this.#next.names.add(name);
+    return (await this.#next.result).get(name) ?? [];
+  }
+
+  async #surveyAfterPause(names: ReadonlySet<string>): Promise<ProgressByStream> {
+    const { clock, metadata } = this.deps;
+    const pauseLeftMs = this.#pausedUntilMs - clock.monotonicMs();
+    if (pauseLeftMs >= 1) await sleep(clock, pauseLeftMs);
+    this.#next = null;
+    // An outdated view could name an owner that has been replaced, and that would reply from its outdated memory.
+    await requireCurrentView(metadata);
+    const readers = this.#listReaders(Number.POSITIVE_INFINITY);
+    this.#pausedUntilMs = clock.monotonicMs() + Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN + readers.length * PAUSE_MS_PER_READER);
+    const byOwner = Map.groupBy(readers, (entry) => metadata.view.ownerOf(entry)?.owner.name.nodeId);
+    const batches = Array.from(byOwner.values(), (entries) => entries.map(({ streamId }) => streamId));
+    const found = await Promise.all(batches.map((readerIds) => this.#ask({ readerIds, names: [...names] })));
+    this.#warnAtMs = null;
+    return Map.groupBy(found.flat(), ({ stream }) => stream);
+  }
+
+  /** Sends the request to the owner of its first reader, and then asks in the same way for the readers that turn out to be elsewhere. */
+  async #ask({ readerIds, names }: SurveyRequest): Promise<ReaderProgress[]> {
+    const { view } = this.deps.metadata;
+    const entries = readerIds.flatMap((readerId) => liveEntry(view, readerId) ?? []);
+    const [first] = entries;
+    if (first === undefined) return [];
+    const owner = view.ownerOf(first)?.owner;
+    if (owner?.state === "live" && !supports(owner, "readerSurveys")) throw olderNodeError("readerSurveys", owner.name.nodeId);
+    const liveIds = entries.map(({ streamId }) => streamId);
+    const reply = await this.#askOwner(first.streamId, { readerIds: liveIds, names });
+    const { found, elsewhereIds } = reply?.result ?? { found: [], elsewhereIds: liveIds.slice(1) };
+    if (elsewhereIds.length === liveIds.length) throw unavailable(`${first.name} is moving to another node`);
+    return found.concat(await this.#ask({ readerIds: elsewhereIds, names }));
+  }
+
+  async #surveyHere({ readerIds, names }: SurveyRequest): Promise<SurveyReply> {
+    const { clock, metadata, router } = this.deps;
+    const { view } = metadata;
+    const wanted = new Set(names);
+    const reply: SurveyReply = { found: [], elsewhereIds: [] };
+    const matching: LocalReader[] = [];
+    const addToReply = (readerId: number, reader: LocalReader): void => {
+      for (const stream of reader.select(wanted)) {
+        const positions = streamsOf(view, stream).map(({ streamId }) => [streamId, reader.positionIn(streamId)] as const);
+        reply.found.push({ readerId, stream, hasMembers: reader.hasMembers, positions });
+        matching.push(reader);
+      }
+    };
+
+    const slices = new TimeSlicer(clock);
+    const unloaded: StreamEntry[] = [];
+    for (const readerId of readerIds) {
+      const entry = liveEntry(view, readerId);
+      const reader = entry === null ? null : (this.#kindOf(entry)?.ifKnown(entry) ?? null);
+      if (reader !== null) addToReply(readerId, reader);
+      else if (entry !== null) unloaded.push(entry);
+      else reply.elsewhereIds.push(readerId);
+      await slices.step(0);
+    }
+
+    await mapConcurrently(unloaded.slice(0, LOADS_PER_SURVEY_MAX), CONCURRENT_LOADS_MAX, async (entry) => {
+      const route = await router.route(entry.name, listenerOf(view, entry.streamId));
+      const reader = route.kind === "here" ? await this.#load(entry) : null;
+      if (reader === null) reply.elsewhereIds.push(entry.streamId);
+      else addToReply(entry.streamId, reader);
+    });
+    const leftCount = unloaded.length - LOADS_PER_SURVEY_MAX;
+    if (leftCount > 0) throw unavailable(`${leftCount} groups and subscriptions are still to be loaded`);
+    await Promise.all(matching.map((reader) => reader.whenDurable()));
+    return reply;
+  }
+
+  async #load(entry: StreamEntry): Promise<LocalReader | null> {
+    try {
+      return (await this.#kindOf(entry)?.load(entry)) ?? null;
+    } catch (error) {
+      // If this failed the survey, no queue would ever trim again. This way the queues name the reader, and pass it over in the end.
+      if (isPicoError(error, "corrupt")) return UNREADABLE;
+      throw error;
+    }
+  }
+
+  #noteFailure(error: unknown): void {
+    const { clock, log } = this.deps;
+    this.#warnAtMs ??= clock.monotonicMs() + WARN_AFTER_MS;
+    if (clock.monotonicMs() < this.#warnAtMs) return;
+    this.#warnAtMs = Number.POSITIVE_INFINITY;
+    log.warn("failed to ask groups and subscriptions how far they have read; queues do not trim until that succeeds", { error });
+  }
+
+  #listReaders(limitPerKind: number): StreamEntry[] {
+    return this.kinds.flatMap(({ streamPrefix }) => this.deps.metadata.view.listStreams(streamPrefix, null, limitPerKind));
+  }
+
+  #kindOf({ name }: StreamEntry): ReaderKind | undefined {
+    return this.kinds.find(({ streamPrefix }) => name.startsWith(streamPrefix));
+  }
+}

@@ -1,0 +1,294 @@
+/** A queue keeps its finished jobs for the groups and subscriptions that read its source. */
+import { describe, expect, spyOn, test } from "bun:test";
+import type { NodeCore } from "../../../src/node/core/node-core.ts";
+import { streamsOf } from "../../../src/services/cluster/units.ts";
+import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator.ts";
+import type { Groups } from "../../../src/services/groups/groups.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
+import { settled } from "../../support/manual-clock.ts";
+import { silentLog } from "../../support/silent-log.ts";
+import { joinRequest } from "../groups/classic/requests.ts";
+import { append, entryOf, ownerOf, startTransfer } from "../ownership/node-group.ts";
+import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
+import { QueueRequests, receiptsOf } from "./queue-requests.ts";
+
+const NEVER = new AbortController().signal;
+const DAY_MS = 24 * HOUR_MS;
+const TRIM_MS = 12_000;
+/** Enough for a queue or group to leave memory. */
+const IDLE_MS = 75_000;
+/** Enough for a queue that is not in memory to be loaded, and to trim. */
+const WAKE_MS = 45_000;
+const SESSION = { instanceId: null, clientId: "client", sessionTimeoutMs: 600_000, rebalanceTimeoutMs: 10_000 };
+
+/** Runs jobs, and gives the queue time to trim them. */
+async function finish(queue: QueueRequests, count: number): Promise<void> {
+  await queue.sendAll(Array.from({ length: count }, (_, at) => ({ key: `key ${at}`, body: "job" })));
+  await queue.settle({ ack: receiptsOf(await queue.receive()) });
+  await queue.cluster.clock.advance(TRIM_MS);
+}
+
+function commit({ groups }: NodeCore, position: number, unit = "/jobs", group = "audit"): Promise<void> {
+  return settled(groups.commit(group, [{ unit, streamId: null, position, metadata: null }], null));
+}
+
+function trimPoints({ node, source }: QueueRequests, name = source): number[] {
+  return streamsOf(node.core.metadata.view, name).map(({ startOffset }) => startOffset);
+}
+
+/** Collects the fields of the warnings that contain the text. */
+function watchWarnings(cluster: PayloadCluster, text: string): unknown[] {
+  const found: unknown[] = [];
+  cluster.log = {
+    ...silentLog,
+    child: () => cluster.log,
+    warn: (message, fields) => void (message.includes(text) && found.push(fields)),
+  };
+  return found;
+}
+
+const JOINS: Record<string, (core: NodeCore) => Promise<unknown>> = {
+  http: ({ groups }) => groups.join("audit", { ...SESSION, memberId: null, subscription: ["/jobs"], isIncremental: true }, NEVER),
+  classic: ({ groups }) => groups.classic.join("audit", joinRequest(null, { subscription: ["/jobs"] }), NEVER),
+  consumer: ({ groups }) => {
+    const member = { ...SESSION, memberId: "member", epoch: 0, clientHost: "", zone: null, assignor: null, holding: null };
+    return groups.consumer.heartbeat("audit", { ...member, names: [], pattern: "jo.*", match: async () => ["/jobs"] }, NEVER);
+  },
+};
+
+describe("a trim waits", () => {
+  test.each(Object.entries(JOINS))("for a group of the %s protocol before its first commit", async (_protocol, join) => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    await settled(join(queue.node.core));
+    await finish(queue, 5);
+    expect(trimPoints(queue)).toEqual([0]);
+    const { slowestReader } = await queue.call<{ slowestReader: { bytes: number } }>("GET", "");
+    expect(slowestReader).toMatchObject({ kind: "group", name: "audit", stream: "/jobs", messages: 5 });
+    expect(slowestReader.bytes).toBeGreaterThan(0);
+  });
+
+  test("for the slowest group, until it is deleted, and not for a group of another stream", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    const { core } = queue.node;
+    await queue.node.create("/other");
+    await commit(core, 0, "/other", "unrelated");
+    await commit(core, 4);
+    await commit(core, 2, "/jobs", "slow");
+    await finish(queue, 5);
+    expect(await queue.describe()).toMatchObject({ slowestReader: { name: "slow", messages: 3 } });
+    await settled(core.groups.delete("slow"));
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue)).toEqual([4]);
+    await commit(core, 5);
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue)).toEqual([5]);
+    expect(await queue.describe()).not.toHaveProperty("slowestReader");
+  });
+
+  test("until a transaction has committed its offsets", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    const { transactional } = queue.node.core.groups as Groups;
+    // The transaction has no coordinator, so the node would abort it if it found it.
+    using _ = spyOn(transactional, "listPending").mockReturnValue([]);
+    const offsets = [[entryOf(queue.node.core, "/jobs").streamId, 3, null]] as const;
+    const staged = { id: "transaction", producerId: "1", offsets, enlist: async () => 1 };
+    await settled(transactional.stage("audit", staged, { memberId: "", instanceId: null, generation: -1 }));
+    await finish(queue, 5);
+    expect(trimPoints(queue)).toEqual([0]);
+    await settled(transactional.end("audit", { producerId: "1", number: 1, isCommit: true }));
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue)).toEqual([3]);
+  });
+
+  test("in every partition, including those without a commit", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = new QueueRequests(cluster, await cluster.start());
+    const { core } = queue.node;
+    await settled(core.topics.create({ name: "/jobs", contentType: "text/plain", retention: undefined, shape: { partitions: 2 } }));
+    await queue.call("PUT", "", { trim: true });
+    await commit(core, 1, "/jobs?partition=1");
+    await finish(queue, 20);
+    expect(trimPoints(queue)).toEqual([0, 1]);
+  });
+
+  test("in the children of the only segment that a group has committed, after that is trimmed away", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = new QueueRequests(cluster, await cluster.start());
+    const { core } = queue.node;
+    const shape = { minSegments: 1, maxSegments: 4 };
+    await settled(core.topics.create({ name: "/jobs", contentType: "text/plain", retention: undefined, shape }));
+    await queue.call("PUT", "", { trim: true });
+    await commit(core, 5, "/jobs?segment=0");
+    await finish(queue, 5);
+    await cluster.during(core.topics.reshape("/jobs", [0]));
+    await finish(queue, 20);
+    await cluster.skip(2 * DAY_MS);
+    await cluster.clock.advance(IDLE_MS + WAKE_MS);
+    expect(trimPoints(queue)).toEqual([0, 0]);
+    const restarted = await queue.restart();
+    await finish(restarted, 1);
+    expect(trimPoints(restarted)).toEqual([0, 0]);
+  });
+
+  test("for a subscription", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    const { subscriptions } = queue.node.core;
+    await queue.node.create("/wakes", { "content-type": "application/json" });
+    const name = { root: "", id: "mirror" };
+    const delivery = { type: "pull-wake", wakeStream: "/wakes" } as const;
+    await settled(subscriptions.create({ ...name, delivery, pattern: "*", streams: [], leaseTtlMs: 60_000, description: null }, null));
+    await finish(queue, 5);
+    expect(await queue.describe()).toMatchObject({ slowestReader: { kind: "subscription", name: "mirror", root: "", messages: 5 } });
+    const offer = await settled(subscriptions.claim(name, "worker"));
+    await settled(subscriptions.acknowledge(name, offer, [{ unit: "/jobs", position: 3 }], true));
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue)).toEqual([3]);
+  });
+
+  test("for a group on the dead letters after a redrive, but not after their purge", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    await queue.send("fails once");
+    await queue.settle({ reject: [{ receipt: (await queue.receiveOne()).receipt }] });
+    await queue.call("POST", "/redrive");
+    await commit(queue.node.core, 0, "/jobs/dead");
+    await finish(queue, 1);
+    expect(await queue.describe()).toMatchObject({ slowestReader: { stream: "/jobs/dead", messages: 1 } });
+    await queue.call("POST", "/purge", { dead: true });
+    await cluster.clock.advance(TRIM_MS);
+    expect(trimPoints(queue, "/jobs/dead")).toEqual([1]);
+  });
+});
+
+test("a group is passed over after 7 days without progress, across restarts, and counts again once it is back", async () => {
+  await using cluster = new PayloadCluster();
+  const warnings = watchWarnings(cluster, "no progress");
+  let queue = await QueueRequests.create(cluster);
+  const restartAfter = async (days: number): Promise<number[]> => {
+    await cluster.skip(days * DAY_MS);
+    queue = await queue.restart();
+    await cluster.clock.advance(WAKE_MS);
+    return trimPoints(queue);
+  };
+  await commit(queue.node.core, 0);
+  await restartAfter(8);
+  await finish(queue, 5);
+  expect(await restartAfter(6)).toEqual([0]);
+  await commit(queue.node.core, 1);
+  await cluster.clock.advance(WAKE_MS);
+  expect(await restartAfter(6)).toEqual([1]);
+  await commit(queue.node.core, 1);
+  expect(await restartAfter(1)).toEqual([5]);
+  await finish(queue, 1);
+  expect(trimPoints(queue)).toEqual([6]);
+  expect(warnings).toMatchObject([{ queue: "jobs", group: "audit" }]);
+  await settled(JOINS.http?.(queue.node.core));
+  await finish(queue, 1);
+  expect(trimPoints(queue)).toEqual([6]);
+});
+
+test("a waiting queue and its group leave memory and cost nothing, and the queue trims once the group has caught up", async () => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster);
+  const { core } = queue.node;
+  await commit(core, 0);
+  await finish(queue, 5);
+  await cluster.clock.advance(IDLE_MS);
+  using queueLoads = spyOn(Coordinator, "load");
+  using groupLoads = spyOn(GroupCoordinator, "load");
+  using proposals = spyOn(core.metadata, "propose");
+  await cluster.clock.advance(IDLE_MS);
+  for (const spy of [queueLoads, groupLoads, proposals]) expect(spy).toHaveBeenCalledTimes(0);
+  await commit(core, 5);
+  await cluster.clock.advance(WAKE_MS);
+  expect(trimPoints(queue)).toEqual([5]);
+  for (const spy of [queueLoads, groupLoads]) expect(spy).toHaveBeenCalledTimes(1);
+});
+
+test("a group whose state is corrupt is named, and holds the trim back for only 7 days", async () => {
+  await using cluster = new PayloadCluster();
+  let queue = await QueueRequests.create(cluster);
+  await commit(queue.node.core, 1);
+  await append(queue.node.core, "group audit", "not JSON");
+  queue = await queue.restart();
+  await finish(queue, 2);
+  expect(await queue.describe()).toMatchObject({ slowestReader: { name: "audit", messages: 2 } });
+  await cluster.skip(7 * DAY_MS);
+  await cluster.clock.advance(TRIM_MS);
+  expect(trimPoints(queue)).toEqual([2]);
+});
+
+test("a delete does not wait, and logs the group", async () => {
+  await using cluster = new PayloadCluster();
+  const warnings = watchWarnings(cluster, "was deleted");
+  const queue = await QueueRequests.create(cluster);
+  await commit(queue.node.core, 0);
+  await finish(queue, 1);
+  await queue.fetch("DELETE", "");
+  expect(trimPoints(queue)).toEqual([]);
+  expect(warnings).toEqual([{ queue: "jobs", stream: "/jobs", group: "audit" }]);
+});
+
+describe("in a cluster", () => {
+  test.each(["is unreachable", "runs 0.6.0"])("only purged jobs are trimmed while a group's node %s", async (problem) => {
+    await using cluster = new PayloadCluster();
+    const warnings = watchWarnings(cluster, "failed to ask");
+    const other = await cluster.start(2, problem === "runs 0.6.0" ? 12 : undefined);
+    const queue = await QueueRequests.create(cluster);
+    await commit(other.core, 4);
+    if (problem === "is unreachable") cluster.unreachable.add(2);
+    await finish(queue, 2);
+    expect(trimPoints(queue)).toEqual([0]);
+    await queue.call("POST", "/purge", {});
+    await finish(queue, 3);
+    await cluster.clock.advance(IDLE_MS);
+    expect(trimPoints(queue)).toEqual([2]);
+    expect(warnings).toHaveLength(1);
+    cluster.unreachable.clear();
+    await cluster.start(2);
+    await cluster.clock.advance(WAKE_MS);
+    expect(trimPoints(queue)).toEqual([4]);
+  });
+
+  test("a node forgets the offsets of an idle group that another node has owned since", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    const { core } = queue.node;
+    const other = await cluster.start(2);
+    const moveGroup = async (nodeId: number): Promise<void> => {
+      await startTransfer(core, "group audit", nodeId);
+      await cluster.clock.advance(5000);
+      expect(ownerOf(core, "group audit")).toBe(nodeId);
+    };
+    await commit(core, 5);
+    await finish(queue, 1);
+    await cluster.clock.advance(IDLE_MS);
+    await moveGroup(2);
+    await commit(other.core, 2);
+    await moveGroup(1);
+    await finish(queue, 4);
+    expect(trimPoints(queue)).toEqual([2]);
+  });
+
+  test("queues share their question to another node", async () => {
+    await using cluster = new PayloadCluster();
+    const node = await cluster.start();
+    const other = await cluster.start(2);
+    const queues = Array.from({ length: 10 }, (_, at) => new QueueRequests(cluster, node, `jobs-${at}`));
+    for (const queue of queues) {
+      await queue.call("PUT", "", {});
+      // With two groups for each queue, both nodes own as many streams, and the balancer moves none.
+      for (const position of [1, 2]) await commit(other.core, position, queue.source, `${queue.name} at ${position}`);
+      await queue.sendAll(["read", "unread"]);
+      await queue.settle({ ack: receiptsOf(await queue.receive()) });
+    }
+    using messages = spyOn(other.core.peers, "serve");
+    await cluster.clock.advance(TRIM_MS);
+    expect(queues.flatMap((queue) => trimPoints(queue))).toEqual(queues.map(() => 1));
+    expect(messages.mock.calls.length).toBeLessThanOrEqual(2);
+  });
+});
