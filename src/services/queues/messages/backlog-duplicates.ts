@@ -1,9 +1,14 @@
 /**
- * Drops the duplicates of a job that lie deeper in the backlog than the queue reads ahead. Call it before a request frees that job's id or
- * unique name. Otherwise a duplicate would run in the job's place, and the corrected job that its sender sends next would be dropped.
- * It also decides early whether one such job is a duplicate, for a request that must reach its original.
+ * Drops a job's duplicates from the *backlog*, which is the part of the source that the queue has not taken yet.
  *
- * It drops only what the queue would drop when it got there, so it does no harm if the request then fails.
+ * A queue normally recognises a duplicate only when its cursor gets there. Suppose that a job was sent twice with one id, and is cancelled
+ * while the second copy is deep in the backlog. The cancel frees the id, so that copy would run, and a corrected job with the same id would
+ * be dropped. A request therefore calls this before it frees an id or a unique name. So does a request for a job in the backlog that must
+ * reach the original if the job is a duplicate.
+ *
+ * The *holder* is the job that has an id or name, and its *namesakes* are the records with the same one. A namesake is dropped with a
+ * *mark* (`state/marks.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done if the request then
+ * fails.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { PicoError } from "../../../lib/errors.ts";
@@ -20,7 +25,7 @@ import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
 import { deduplicationKeysOf, sentTimeForName, timesOf } from "./duplicates.ts";
 
-/** Each duplicate needs a mark, and users' own changes of single jobs must still find room. */
+/** A stream has room for `MARKS_MAX` marks. Duplicates may use half, so that users can still cancel or retry jobs in the backlog. */
 const DUPLICATES_MAX = MARKS_MAX / 2;
 const PAGE_BYTES_MAX = 4 * MIB;
 
@@ -40,7 +45,7 @@ export class BacklogDuplicates {
     this.index = new BacklogIndex(context);
   }
 
-  /** For dead letters, which have no unique names. */
+  /** Drops the duplicates of dead jobs. Only their ids matter, because a dead job no longer holds a unique name. */
   async dropOfLetters(jobs: readonly EndingJob[]): Promise<void> {
     const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
       const id = own?.digest ?? null;
@@ -54,7 +59,7 @@ export class BacklogDuplicates {
     }
   }
 
-  /** For a job in any state. `record` is as it was sent. */
+  /** Drops the duplicates of one job, which may itself be in the backlog. `record` is the job as it was sent, and not its dead letter. */
   async dropOf(origin: JobOrigin, record: StoredRecord): Promise<void> {
     const { uniques } = this.context.state;
     const streamId = this.context.state.sourceIdOf(origin.segmentId);
@@ -72,7 +77,7 @@ export class BacklogDuplicates {
     this.#drop(streamId, [{ ...job, times: heldTimes ?? job.times, id, name }], namesakes);
   }
 
-  /** Drops the job if the queue has not taken it yet, and would drop it then. */
+  /** Drops this job now if it is in the backlog, and the queue would drop it as a duplicate on getting there. */
   async dropIfDuplicate(origin: JobOrigin): Promise<void> {
     const streamId = this.context.state.sourceIdOf(origin.segmentId);
     if (streamId === undefined || !this.#isUnread(streamId, origin.offset)) return;
@@ -81,7 +86,8 @@ export class BacklogDuplicates {
     const job = this.#describe(streamId, origin, record);
     if (job.id === null && job.name === null) return;
     const earlier = (await this.#findNamesakes(streamId, [job])).filter((other) => other.origin.offset < origin.offset);
-    // An earlier job may take the id over. One that only shares the name makes no difference, and is left to the queue.
+    // An earlier job in the backlog may become the id's new holder, so those with the same id are decided first. Earlier jobs that share
+    // only the unique name do not affect this one, and are left until the queue takes them.
     const ofSameId = earlier.filter((other) => other.id !== null && other.id === job.id);
     this.#drop(streamId, this.#takenHoldersOf(job, record), [...ofSameId, job]);
     if (!this.#isUnread(streamId, origin.offset)) return;
@@ -131,7 +137,10 @@ export class BacklogDuplicates {
     return record !== "missing" && record.timestampMs === timestampMs ? record : null;
   }
 
-  /** Returns null unless this job has the id. Its creation time is stored with the id, because a dead letter no longer has it. */
+  /**
+   * Returns the times from which the id's window counts, or null unless this job holds the id. They come from the table of ids, because a
+   * dead letter lacks its job's creation time.
+   */
   #timesIfHeld(id: string, origin: JobOrigin): JobTimes | null {
     const { ids } = this.context.state;
     return ids.isHeldBy(id, origin) ? ids.timesOf(id) : null;
@@ -157,7 +166,8 @@ export class BacklogDuplicates {
       const precedes = (each: KeyedJob): boolean => each.origin.segmentId !== origin.segmentId || each.origin.offset < origin.offset;
       const ofId = id === null ? [] : (byId.get(id) ?? []);
       const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
-      // The namesake will take the id over. Creation times are not in order, so a later one could still be within the holder's window.
+      // This namesake is outside the window, so it will become the id's new holder. Later namesakes must then not be compared with the old
+      // holder, although they could fall within its window, since creation times are not in order.
       if (holderOfId === undefined && ofId.some(precedes)) byId.delete(id);
       const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
       if (holder === undefined) continue;
@@ -183,7 +193,7 @@ export class BacklogDuplicates {
     return offset >= (cursors.get(streamId)?.position ?? Number.POSITIVE_INFINITY) && marks.of(streamId)?.get(offset) !== "skip";
   }
 
-  /** Reads nothing if the queue has taken the whole stream. */
+  /** Returns the jobs in the backlog that may share an id or name with a holder, by offset. Reads no record if the backlog is empty. */
   async #findNamesakes(streamId: number, holders: readonly KeyedJob[]): Promise<KeyedJob[]> {
     const { state, cluster, records } = this.context;
     const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;

@@ -10,15 +10,15 @@ import { digestOf } from "../state/message-ids.ts";
 import type { QueueContext } from "./context.ts";
 
 const PAGE_RECORDS = 1000;
-/** For each stream. */
+/** The index reaches at most this far beyond each stream's cursor. */
 const INDEXED_RECORDS_MAX = 1_000_000;
-/** What one search may read. The next goes on from there. */
+/** One search reads at most this much. The next search extends the index from there. */
 const SEARCH_BYTES_MAX = 256 * MIB;
 
 interface Page {
   readonly from: number;
   readonly next: number;
-  /** Those of each record's id and name in turn, or 0 where it has none. */
+  /** Two hashes for each offset from `from` on: that of the record's id, and that of its unique name. 0 means that it has none. */
   readonly hashes: Uint32Array;
   readonly lastTimestampMs: number;
 }
@@ -30,8 +30,9 @@ export class BacklogIndex {
   constructor(private readonly context: QueueContext) {}
 
   /**
-   * Returns the offsets whose records may have an id or a name with one of these digests, in order. It looks from the cursor to `tail`,
-   * within its limits, and may stop after the records that were sent until `untilMs`.
+   * Returns the offsets whose records may have an id or a name with one of these digests, in order. Hashes can collide, so the caller must
+   * check the records. The search covers the cursor to `tail` within the limits above, and may leave out records that were sent after
+   * `untilMs`.
    */
   async find(streamId: number, tail: number, digests: readonly string[], untilMs: number): Promise<number[]> {
     const read = (): Promise<void> => this.#readUpTo(streamId, tail, untilMs);

@@ -17,7 +17,7 @@ import type { MessageStatus, QueueState } from "../state/state.ts";
 import type { Records } from "./records.ts";
 import type { QueueWarnings } from "./warnings.ts";
 
-/** One object serves all such jobs, so that consecutive ones share a row. */
+/** The traits of every job whose only trait is its output. They share this object, so that consecutive jobs can be stored in one row. */
 const ONLY_OUTPUT: JobTraits = { hasOutput: true };
 
 /** For each stream that a queue reads, the lowest offset that it has not durably settled. */
@@ -32,7 +32,7 @@ export interface OtherQueues {
   readonly discard: OwnerCall<[streamId: number, offsets: number[]], void>;
 }
 
-/** The record is null if it has been removed. */
+/** A position with its record, which is null if it has been removed from the stream. */
 export interface Located extends Position {
   readonly record: StoredRecord | null;
 }
@@ -47,9 +47,12 @@ export interface QueueContext {
   readonly cluster: ClusterStreams;
   readonly records: Records;
   readonly warnings: QueueWarnings;
-  /** The reports of a job, and the reads that look for its result, take turns under the name of its output stream. */
+  /** A lock for each output stream, by its name. A job's reports, and the reads that look for its result, take it (`stored-result.ts`). */
   readonly outputTurns: TurnsByName;
-  /** An opened backup never takes its backlog, so its lists leave out the duplicates there. `pico copy` would bring them back as jobs. */
+  /**
+   * Whether lists of jobs must leave the record out. That is so only in an opened backup, for a duplicate beyond the cursor. No worker
+   * moves the cursor there, so the duplicate would be listed as ready, and `pico copy` would bring it back as a job.
+   */
   readonly isUnlisted: (streamId: number, record: StoredRecord) => boolean;
   /** Aborts when the coordinator ends. */
   readonly ended: AbortSignal;
@@ -57,7 +60,10 @@ export interface QueueContext {
   nowMs(): number;
   /** Writes what has changed, and resolves when the state is durable and known to be current. Ends the coordinator if it is not. */
   store(): Promise<void>;
-  /** Call it after a change of the state that no request follows up, such as a message that has become ready or dead. */
+  /**
+   * Starts the work that the state now calls for, such as serving a waiting worker or appending a dead letter. A request does that when it
+   * responds, so call this after a change in the background.
+   */
   react(): void;
   /** Waits briefly until it is known whether the jobs that have just lost their records had stored a result. */
   decideLosses(): Promise<void>;
@@ -71,7 +77,7 @@ export function parsePageCursor(cursor: string | null): [streamId: number, offse
   return [Number(streamId), Number(offset)];
 }
 
-/** The record of a redriven entry is a dead letter. */
+/** Returns the entry's message as it was sent. The record of a redriven entry is a dead letter, so the message is unwrapped from that. */
 export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick<Entry, "streamId">, record: StoredRecord): SentMessage {
   if (state.isSource(streamId)) return { record, segmentId: view.streamById(streamId)?.segment?.segmentId ?? null };
   const letter = fromDeadLetter(record);
@@ -79,8 +85,11 @@ export function messageOfEntry({ state, view }: QueueContext, { streamId }: Pick
 }
 
 /**
- * Notes on the entry what the queue must know when its job ends. `stored` is the record at the entry's position. Call it for a new entry,
- * and whenever the record of another is at hand, because an older release may have stored that entry without these.
+ * Copies from the record to the entry what the job's ending will need, so that an acknowledgement reads no record: when and where the job
+ * was sent, whether it has output, and its schedule. `stored` is the record at the entry's position.
+ *
+ * Call it for a new entry, and whenever an existing entry's record has been read, because an older release may have stored that entry
+ * without these fields.
  */
 export function noteOrigin(context: QueueContext, entry: Entry, stored: StoredRecord): void {
   if (entry.sentAtMs === 0) noteSend(context, entry, stored);
@@ -97,7 +106,7 @@ function noteMove({ state, queue }: QueueContext, entry: Entry, stored: StoredRe
 
 function noteSend({ state, queueId }: QueueContext, entry: Entry, stored: StoredRecord): void {
   entry.sentAtMs = stored.timestampMs;
-  // Most jobs end here. A dead letter always has headers.
+  // A record without headers is a plain job, with nothing more to note. It cannot be a dead letter, which always has headers.
   if (stored.headers.length === 0) return;
   const letter = state.isSource(entry.streamId) ? null : fromDeadLetter(stored);
   const record = letter?.record ?? stored;

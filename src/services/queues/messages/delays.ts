@@ -1,4 +1,8 @@
-/** What a change of `delayMs` does to the messages that have been sent. They keep their delay, except in a FIFO queue of SQS. */
+/**
+ * Handles a change of the setting `delayMs`. A message keeps the delay that applied when it was sent, but its record does not hold that. So
+ * the queue remembers each earlier delay with the offset at which it ended. A FIFO queue of SQS instead applies the new delay to waiting
+ * messages, as SQS does.
+ */
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import { dueTimeOf } from "../message-format.ts";
@@ -7,7 +11,7 @@ import type { EarlierDelay } from "../state/record.ts";
 import type { QueueState } from "../state/state.ts";
 import type { QueueContext } from "./context.ts";
 
-/** Beyond this, the oldest messages get the next delay that is remembered. */
+/** Beyond this many, the oldest delay is forgotten, and its messages get the delay that followed it. */
 const EARLIER_DELAYS_MAX = 10_000;
 const PAGE_ENTRIES = 1000;
 const PAGE_BYTES = 4 * MIB;
@@ -18,7 +22,7 @@ export function delaysOf({ config }: QueueState, streamId: number): (offset: num
   return (offset) => earlier.find(({ end }) => offset < end)?.delayMs ?? config.settings.delayMs;
 }
 
-/** Fixes the current delay for the messages below `tails`. Call it just before the setting changes. */
+/** Remembers that the messages below `tails` were sent with the current delay. Call it just before the setting changes. */
 export function keepDelay(state: QueueState, tails: ReadonlyMap<number, number>): void {
   const { earlierDelays = [], ...config } = state.config;
   const floors = new Map(Array.from(tails.keys(), (streamId) => [streamId, state.floorOf(streamId)]));

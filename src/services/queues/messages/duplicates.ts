@@ -1,4 +1,8 @@
-/** Decides whether a record of the source is a duplicate, by its id or by its unique name. Pure. */
+/**
+ * Decides whether a record of the source is a duplicate. It is one if an earlier job has the same *id* within the window `deduplicationMs`,
+ * or had the same *unique name* and was still waiting for its first delivery when the record was sent. That earlier job is the *holder*.
+ * Pure.
+ */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { endJobs } from "../endings/endings.ts";
@@ -20,7 +24,8 @@ interface DeduplicationKeys {
 export function deduplicationKeysOf(state: QueueState, isCompacted: boolean, record: StoredRecord): DeduplicationKeys {
   return {
     id: state.config.settings.deduplicationMs === 0 ? null : messageIdOf(record),
-    // Compaction may remove the job that waits in favour of the one that was dropped, and then neither would run.
+    // Unique names are ignored in a compacted source. Compaction could remove the holder's record and keep that of the dropped duplicate,
+    // and then neither job would run.
     name: state.canStoreVersion3 && !isCompacted ? uniqueNameOf(record) : null,
   };
 }
@@ -31,8 +36,11 @@ export function timesOf(state: QueueState, record: StoredRecord): JobTimes {
 }
 
 /**
- * A name goes by the append, whenever the job was created, so that a run always starts after the last commit to an outbox.
- * Only Kafka's records have an event time. One in a transaction counts as sent at the commit, whose time the record does not have.
+ * Returns the time that is compared with the holder's first delivery. It is the time of the append, and not of the job's creation. So a job
+ * from an outbox is dropped only if the holder's run starts after the application's commit, and can see its changes.
+ *
+ * A Kafka record, which alone has an event time, may be part of a transaction, and does not say when that committed. So it counts as sent
+ * as late as possible, and is dropped only if the holder is still waiting.
  */
 export function sentTimeForName(record: StoredRecord): number {
   return record.eventTimeMs === undefined ? record.timestampMs : Number.POSITIVE_INFINITY;
@@ -48,7 +56,8 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
   const origin: JobOrigin = { segmentId: state.segmentIdOf(streamId) ?? 0, offset: record.offset, timestampMs: record.timestampMs };
   const hasOutput = wantsOutput(record);
   const drop = (duplicateOf: JobOrigin | null, takenId: Uint8Array | null): true => {
-    // Only its own id is at stake: a second copy of a moved job must not free the id, or take the steps, of the job that it repeats.
+    // The ending may free only the id that this record has just taken. If a redrive has appended a job twice, both copies name the same
+    // first job. Ending the second copy must leave that job's id and steps alone, so `firstOrigin` is null.
     const own = { digest: takenId === null ? null : digestOf(takenId), firstOrigin: null };
     endJobs(state, [{ position: null, origin, attempts: 0, hasOutput, ids: own, duplicateOf }], "duplicate", nowMs);
     return true;
@@ -65,6 +74,6 @@ export function dropIfDuplicate(state: QueueState, { streamId, isCompacted }: So
   if (holder === null) return false;
   const original = { segmentId: holder.segmentId, offset: holder.offset, timestampMs: holder.timestampMs };
   if (hasOutput && holder.hasOutput) originals.share(origin, original);
-  // It gives its id back. If the job that waits is cancelled, this one must be able to be sent again.
+  // The duplicate frees the id that it took above. Otherwise it could not be sent again after a cancel of the name's holder.
   return drop(original, id);
 }

@@ -1,8 +1,13 @@
 /**
- * Takes messages from the source into the queue's state, and turns delayed blocks that are due into entries. It works in rounds, and only
- * on demand. A round reads one page from each owner, and does not wait long for one that is slow.
+ * Reads a queue's source into its state. To *take* a record is to decide what it becomes (`new-jobs.ts`), and to move the cursor past it.
+ * The records beyond the cursor are the *backlog*, which needs no entries. So the queue takes records only when a request needs them.
  *
- * A segment is read once its parents have been taken to their ends, settled or not. The chains of keys keep the order from there.
+ * - A *round* reads one page from each node that owns a part of the source, and does not wait long for a slow node. It also makes entries
+ *   for the due messages of *blocks*, which hold delayed messages as single bits (`state/delayed-blocks.ts`).
+ * - A *watch* is a long poll at a stream's owner. While workers wait for jobs, it tells the queue when to run another round.
+ *
+ * A segment of an elastic topic is read once its parents have been taken to their ends, even if their jobs are unfinished. That is enough
+ * for an ordered queue, because the entries of one key are delivered in the order in which they were taken.
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { settlesWithin, sleep } from "../../../lib/clock.ts";
@@ -35,7 +40,7 @@ const WATCH_OVERDUE_MS = 1000;
 const RETRY_MS = 250;
 /** Changes are normally stored with the next lease. A round stores them itself once there are this many. */
 const UNSTORED_ROWS_MAX = 2000;
-/** Limits one look ahead, if the messages are large. */
+/** A look ahead stops after this many bytes, even if it has not reached `QUEUE_LOOKAHEAD` messages. */
 const LOOKAHEAD_BYTES = 256 * MIB;
 /** How long a request waits for the look ahead, which then goes on in the background. */
 const LOOKAHEAD_WAIT_MS = 2000;
@@ -44,13 +49,15 @@ interface Outcome {
   /** Whether another round would find nothing more. */
   readonly isDone: boolean;
   /**
-   * If there are any, another round finds more only once one of these has ended. They must not include the reads of a later round: those
-   * may end without any I/O, and two callers would then wake each other forever, while the slow owner's response is never taken.
+   * The reads that were still in flight when the round ended. If there are any, the caller waits for one before it starts another round.
+   *
+   * The list must not include the reads of a later round. Those may end without any I/O, so two callers would wake each other forever, and
+   * the event loop would never get to the slow owner's response.
    */
   readonly slowReads: readonly Promise<void>[];
 }
 
-/** What is known about a stream, and not stored. */
+/** The state of reading one stream. It is only in memory, and a new coordinator starts afresh. */
 interface Progress {
   isBeingRead: boolean;
   isWatched: boolean;
@@ -59,7 +66,7 @@ interface Progress {
   isQuiet: boolean;
   /** The trim point that has been applied to the state. */
   startOffset: number;
-  /** No record that has not been taken is older than this. */
+  /** Every record in the stream's backlog was sent at or after this time. */
   horizonMs: number;
   failure: PicoError | null;
 }
@@ -67,7 +74,7 @@ interface Progress {
 export class Intake {
   readonly duplicates: BacklogDuplicates;
   readonly #progress = new Map<number, Progress>();
-  /** The streams that may be read now. */
+  /** The streams that may be read now: those of the source whose parents have been taken, and those with redriven dead letters. */
   #openIds: readonly number[] = [];
   /** In an ordered queue, the source waits until a redrive has been taken, so that later jobs come after the redriven ones of their key. */
   #isSourceHeld = false;
@@ -99,15 +106,15 @@ export class Intake {
     return failure === undefined ? null : `the source cannot be read: ${toRejection(failure).message}`;
   }
 
-  /** No record of the source that has not been taken is older than this. */
+  /** Every record in the backlog was sent at or after this time. An id whose window has ended earlier can have no more duplicates. */
   get horizonMs(): number {
     const horizons = this.#openIds.map((streamId) => this.#progressOf(streamId)).map(({ isEnd, horizonMs }) => (isEnd ? null : horizonMs));
     return horizons.reduce<number>((lowest, horizonMs) => Math.min(lowest, horizonMs ?? lowest), this.context.nowMs());
   }
 
   /**
-   * Whether a watch can take the place of a read. It ends at once if its stream has grown, so it misses nothing. But only reads move
-   * `horizonMs`, without which ids and names would never be forgotten.
+   * Whether a receive may skip its read of the source, and rely on a watch. That misses nothing, because a watch ends at once if its stream
+   * has grown. The state must be empty too: only reads move `horizonMs`, so remembered ids and unique names would otherwise never expire.
    */
   get isQuiet(): boolean {
     return this.context.state.isEmpty && this.#readableParts().every(({ streamId }) => this.#progressOf(streamId).isQuiet);
@@ -152,7 +159,7 @@ export class Intake {
     const { counts } = this.context.state.entries;
     const bytesMax = this.#takenBytes + LOOKAHEAD_BYTES;
     const isEnough = () => counts.ready + counts.blocked >= QUEUE_LOOKAHEAD || this.#takenBytes >= bytesMax;
-    // One that is in progress may have begun its last round before this call.
+    // Joining a look ahead that is in progress is not enough. Its last read may have begun before the caller's job was sent.
     await this.#lookahead;
     if (isEnough()) return;
     this.#lookahead ??= this.fill(isEnough).finally(() => {
@@ -200,14 +207,18 @@ export class Intake {
     return !hasEnded || clock.monotonicMs() - startedMs < timeoutMs - RETRY_MS;
   }
 
-  /** Another node's response may get lost. And a watch, which outlasts the last receive, keeps a stream with a TTL from expiring. */
+  /**
+   * Whether an empty queue may save work with the longer timeout. The streams must be on this node, because a lost response from another
+   * would delay jobs until the timeout. And none may have a TTL, because a watch keeps its stream from expiring, even after the last worker
+   * has gone.
+   */
   #mayWatchLong(parts: readonly ReadPart[]): boolean {
     const { state, view, cluster } = this.context;
     const entries = parts.map(({ streamId }) => view.streamById(streamId));
     return state.isEmpty && entries.every((entry) => entry !== null && entry.settings.ttlSeconds === null && cluster.isOwnedHere(entry));
   }
 
-  /** Call it after a cursor has been moved from outside. */
+  /** Call it after moving a cursor, as a purge or a redrive does. The next `followView` then works out again which streams to read. */
   noteMove(): void {
     this.#viewIndex = -1;
   }
@@ -218,7 +229,8 @@ export class Intake {
     if (this.#viewIndex === view.appliedIndex) return;
     this.#viewIndex = view.appliedIndex;
     const { source, deadLetters } = state.config.settings;
-    // Otherwise deleted dead letters would later be taken for ones that a restore has lost.
+    // The stream of dead letters has been deleted. If the queue went on counting its letters, it would later conclude that a restore had
+    // lost them.
     if (ledger.count > 0 && streamsOf(view, deadLetters).length === 0) ledger.recount(0);
     if (state.config.settings.ordered && this.#hasGainedPartitions()) this.context.warnings.logOnce("keysMoved");
     for (const { streamId, fork } of streamsOf(view, source)) {
@@ -277,6 +289,7 @@ export class Intake {
     });
   }
 
+  /** Resolves after a round that began after this call. Callers that arrive during a round share the next one. */
   #joinRound(): Promise<Outcome> {
     if (this.#round === null) {
       this.#round = this.#runRound().finally(() => {
@@ -295,7 +308,8 @@ export class Intake {
   async #runRound(): Promise<Outcome> {
     const { clock, state, cluster, nowMs, store, inBackground } = this.context;
     this.followView();
-    // A lost job frees its id and a finished one does not, so the next records must wait for that decision.
+    // Some jobs have lost their records, and the queue does not know yet whether they had stored a result. With one, a job has succeeded
+    // and keeps its id; without, it is lost and frees the id. That decides whether the next records are duplicates, so they must wait.
     if (state.hasUndecidedLosses) await this.context.decideLosses();
     const readable = this.#readableParts();
     const parts = this.stall === null ? readable.filter(({ streamId }) => !this.#progressOf(streamId).isBeingRead) : [];
@@ -320,7 +334,7 @@ export class Intake {
     return { isDone: isComplete && !hasEarlierReads, slowReads: [...this.#reads] };
   }
 
-  /** Returns whether the streams have more. */
+  /** Takes one page from streams that have the same owner. Returns whether another round should read them again at once. */
   async #readGroup(parts: readonly ReadPart[]): Promise<boolean> {
     const { cluster, state, nowMs, react } = this.context;
     const startedMs = nowMs();
@@ -337,7 +351,7 @@ export class Intake {
       const progress = read[at];
       if (page === undefined || progress === undefined) continue;
       progress.isQuiet = !(page instanceof PicoError) && page.isUpToDate && page.next === from;
-      // A purge, a trim or a redrive has overtaken the read.
+      // Discard the page if a purge or a trim has moved the cursor during the read, or if redriven jobs must now come first.
       if (state.cursors.get(streamId)?.position !== from || (this.#isSourceHeld && state.isSource(streamId))) hasMore = true;
       else if (page instanceof PicoError) progress.failure = page;
       else {
@@ -363,7 +377,9 @@ export class Intake {
     if (cursor.kind === "source") takeSent(this.context, streamId, wanted);
     else takeRedriven(this.context, streamId, wanted, cursor.end);
     if (next > from) state.moveCursor(streamId, Math.min(next, endOf(cursor)));
-    if (next >= Math.min(endOf(cursor), view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY)) this.noteMove();
+    const sealedEnd = view.streamById(streamId)?.segment?.seal?.finalOffset ?? Number.POSITIVE_INFINITY;
+    // The end of a sealed segment lets its children be read, and the end of a redrive releases the source of an ordered queue.
+    if (next >= Math.min(endOf(cursor), sealedEnd)) this.noteMove();
   }
 
   /** Makes an entry that is due now. The caller must keep the record from being taken again. */
@@ -372,6 +388,7 @@ export class Intake {
     addEntry(this.context, streamId, record, nowMs, nowMs);
   }
 
+  /** Makes entries for the block's due messages. A block does not store each message's due time, so this reads their records. */
   async #readBlock(block: Block): Promise<void> {
     const { state, records, react } = this.context;
     const { streamId } = block;
@@ -392,7 +409,7 @@ export class Intake {
       const isRead = record !== undefined && !(record instanceof PicoError);
       const earliestMs = offset === block.base + block.firstBit ? block.dueAtMs : block.othersDueAtMs;
       const due = isRead ? dueTimeOf(record, delayAt(offset)) : Math.max(earliestMs, nowMs + RETRY_MS);
-      // An older release has put messages with an invalid limit of attempts into blocks.
+      // A block that an older release has stored may hold a message with an invalid limit of attempts, so that is checked here too.
       const problem = isRead ? [due, attemptsMaxOf(record)].find((each) => typeof each === "string") : undefined;
       if (isRead && problem !== undefined) addInvalid(this.context, streamId, record, problem, nowMs);
       else if (isRead && Number(due) <= nowMs + SOON_MS) addEntry(this.context, streamId, record, Number(due), nowMs);

@@ -1,4 +1,11 @@
-/** Decides what a record becomes when the queue takes it: an entry, a bit in a delayed block, a dead letter, or a duplicate. */
+/**
+ * Decides what a record becomes when the queue's cursor passes it:
+ *
+ * - an *entry*, the object that tracks a job in memory, if it is due now or soon;
+ * - one bit in a *block* (`state/delayed-blocks.ts`), which takes far less memory, if it is delayed;
+ * - a dead letter, if a header is invalid or its delay would outlast the source's retention;
+ * - nothing, if it is a duplicate.
+ */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import { jobOfMessage } from "../endings/ending-job.ts";
@@ -47,7 +54,10 @@ export function takeSent(context: QueueContext, streamId: number, records: reado
   }
 }
 
-/** Takes the queue's own letters below `end`. Neither the queue's delay nor deduplication applies to them. */
+/**
+ * Takes redriven jobs, which are the dead letters below `end`. It skips the letters of other queues that share the stream. Neither the
+ * queue's delay nor deduplication applies to a redriven job.
+ */
 export function takeRedriven(context: QueueContext, streamId: number, letters: readonly StoredRecord[], end: number): void {
   const nowMs = context.nowMs();
   const dueAtMs = Math.min(nowMs, context.ledger.redrivenAtMs ?? nowMs);
@@ -74,15 +84,19 @@ export function addEntry(context: QueueContext, streamId: number, record: Stored
   return entry;
 }
 
-/** Only its copy shows that SQS has moved a job back from a dead-letter queue, or that a coordinator did so before it crashed. */
+/**
+ * A *move* brings a dead job back by appending a copy to the source. If the record is such a copy, this ends the original as `moved`. The
+ * queue may have no other news of the move: SQS's move task may have made it, or a coordinator that crashed before it stored that ending.
+ */
 function endIfMovedHere({ state, queue }: QueueContext, copy: StoredRecord, nowMs: number): void {
   const origin = previousOriginOf(queue, copy);
   if (origin !== null) endJobs(state, [{ position: null, origin, attempts: 0, hasOutput: wantsOutput(copy), ids: null }], "moved", nowMs);
 }
 
 /**
- * Whether a delayed message cannot wait as a bit. One that holds up the later ones of its key needs its place in the chain now. And only the
- * entry of a moved job shows whose steps it has.
+ * Whether a delayed message needs an entry at once, instead of a bit in a block. In an ordered queue, a message with a key does, because
+ * only an entry can block the later messages of that key. So does a moved job, because only its entry names the original job whose steps it
+ * uses.
  */
 function needsEntry(context: QueueContext, record: StoredRecord): boolean {
   return chainOf(context, record) !== 0 || hasMoveHeaders(record);

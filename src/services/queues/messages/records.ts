@@ -36,7 +36,10 @@ export class Records {
     this.#cachedBytes = 0;
   }
 
-  /** Starts no more reads once it has `bytesMax`, and leaves the remaining positions out. */
+  /**
+   * Returns the records at the positions. Once it has read `bytesMax`, it starts no more reads, and the result lacks the remaining
+   * positions. The cache is keyed by the object that was passed to `remember`, and serves each record once.
+   */
   async load<Wanted extends Position>(positions: readonly Wanted[], bytesMax: number): Promise<Map<Wanted, Found>> {
     const found = new Map<Wanted, Found>();
     const missing: Wanted[] = [];
@@ -72,7 +75,10 @@ export class Records {
   }
 }
 
-/** Keeps the order of the positions, so that the first ones are read first. */
+/**
+ * Groups nearby positions of a stream into *spans*, each of which is read as one range. The spans keep the order of the positions, so that
+ * a limit on bytes leaves out the last ones.
+ */
 function spansOf<Wanted extends Position>(positions: readonly Wanted[]): Wanted[][] {
   const spans: Wanted[][] = [];
   const latest = new Map<number, Wanted[]>();

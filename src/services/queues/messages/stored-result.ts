@@ -1,14 +1,16 @@
 /**
- * A job whose result is stored has succeeded, even if its worker dies before the acknowledgement. The coordinator that stored the result
- * knows that from `Entry.result`. Any other must look at the job's stream before it lets the job end in another way.
+ * Finds out whether a job has stored its result. Such a job has succeeded, even if its worker dies before the acknowledgement. The
+ * coordinator that stored the result knows that from `Entry.result`. A later coordinator must read the job's output stream before it ends
+ * the job in another way.
  *
- * A result and another end may also race on one coordinator. Three rules give such a job one end:
- * - A report appends in a turn of the job's output, and only if the job has not ended when that turn begins. From then on, the entry's
- *   result is `unknown` until the append has succeeded.
- * - The look for a result takes a turn too, so it comes after any append in flight.
- * - An end that a result would prevent applies only while the entry's result is known.
+ * A worker's *report* of a result may also race with another ending, such as a cancel. Each output stream has a lock (`outputTurns`), and
+ * three rules give the job exactly one ending:
+ * - A report appends while it holds the lock, and only if the job had not ended when it got the lock. From then on, the entry's result is
+ *   `unknown` until the append has succeeded.
+ * - `learnResults` takes the lock too, so its read comes after any append in flight.
+ * - An ending that a result would prevent is applied only while the entry's result is not `unknown`.
  *
- * The stream is created before the report's turn, so an end never waits for the database to do that.
+ * A report creates the stream before it takes the lock. Creating needs the database, and an ending must not wait for that.
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError } from "../../../lib/errors.ts";
@@ -36,7 +38,10 @@ export async function learnResults(context: QueueContext, entries: Iterable<Entr
   });
 }
 
-/** Whether the job may have a result that `learnResults` can find. An entry that an older release has stored may not name its output. */
+/**
+ * Whether the job may have a result that `learnResults` can find. An entry that an older release has stored may lack the time of its send,
+ * which is part of its output stream's name, so its result cannot be looked up.
+ */
 export function hasUnknownResult({ state }: QueueContext, entry: Entry | null | undefined): entry is Entry & { result: "unknown" } {
   return entry?.result === "unknown" && originOfEntry(state, entry) !== null;
 }
