@@ -1,6 +1,7 @@
 /**
- * Takes the place of a queue's one sender in a Cloudflare Worker, where a request cannot rely on another to finish its work. The sends
- * of one burst share a sender, and so their requests and their order. Nothing else uses that sender until it is idle again.
+ * Takes the place of a queue's one sender in a Cloudflare Worker. The runtime cancels a request's I/O when that request ends, so a send
+ * must not wait in a sender that another request drives. The sends of one `Burst`, which are started together, share a sender, and so
+ * their batches and their order. Nothing else uses that sender until it is idle again.
  */
 import { Burst } from "../../core/burst.ts";
 import type { Transport } from "../../http/transport.ts";

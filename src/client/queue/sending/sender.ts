@@ -36,7 +36,10 @@ import { SourceAppender } from "./source-appender.ts";
 const PRODUCER_IDS = 2048;
 /** A batch tries this many other ids before it takes one from a sender with a higher epoch. */
 const OTHER_IDS_MAX = 4;
-/** Messages queued or in flight, and calls waiting for space. A burst of sends is rarely awaited one by one. */
+/**
+ * The limit on messages that are queued or in flight, and also on calls that wait for space. It is higher than a producer's, because
+ * programs often start a whole burst of sends before they await any.
+ */
 const MESSAGES_MAX = 10 * PRODUCER_CALLS_WAITING_MAX;
 /** The rejections that one message of a batch can cause. */
 const MESSAGE_ERRORS: readonly StreamErrorCode[] = ["payload_too_large", "schema_violation", "bad_request"];
@@ -76,11 +79,12 @@ export class QueueSender implements MessageSender {
   readonly #routes: QueueRoutes;
   readonly #nextProducerNumber: () => number;
   readonly #queue = new ProducerQueue<Outgoing>({ bytesMax: PRODUCER_QUEUE_BYTES, recordsMax: MESSAGES_MAX, waitingMax: MESSAGES_MAX });
-  /** Both are forgotten after a failure, because the queue may have been recreated. */
+  /** The source and the stamp are forgotten after a failure, because the queue may have been recreated. */
   #source: Source | null = null;
   #stamp: ProducerStamp | null = null;
   #isRunning = false;
   #current: { readonly batch: readonly Outgoing[]; readonly givenUp: AbortController } | null = null;
+  /** The number of partitions that `/locate` last reported, and the version of the topic that it applies to. */
   #layout: { readonly version: number | null; readonly partitions: number } | null = null;
 
   constructor(transport: Transport, routes: QueueRoutes, nextProducerNumber = () => randomProducerNumber(transport)) {
@@ -115,7 +119,7 @@ export class QueueSender implements MessageSender {
   async #run(): Promise<void> {
     this.#isRunning = true;
     while (this.#queue.count > 0) {
-      // Callers that the last batch woke get to send again before the next one is cut.
+      // Callers whose sends have just resolved may send again at once. Wait for that, so that their messages share the next batch.
       await afterMicrotasks();
       const batch = this.#queue.take(PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS);
       await this.#store(batch);
@@ -125,7 +129,10 @@ export class QueueSender implements MessageSender {
     this.#isRunning = false;
   }
 
-  /** Settles the call of every message. Halves a rejected batch until the cause is alone. */
+  /**
+   * Resolves or rejects the send of every message. The server rejects a whole batch for one bad message. So such a batch is split in
+   * halves until that message is alone, and only its send fails.
+   */
   async #store(messages: readonly Outgoing[]): Promise<void> {
     const batch = withoutAborted(messages);
     if (batch.length === 0) return;
@@ -160,7 +167,7 @@ export class QueueSender implements MessageSender {
   /** A server up to 0.6.0 gives no offsets for a retry, and does not list the records of each partition. It is then asked to find them. */
   async #refsOf(appended: Appended, prefix: string, signal: AbortSignal): Promise<string[]> {
     const { batch, stamp, result, listedAcks } = appended;
-    // A topic that was created again has the same versions, but makes the sender start a new epoch.
+    // A recreated topic may have the same layout version with other partitions. It makes the sender start again at sequence 0.
     if (stamp.seq === 0) this.#layout = null;
     const acks = listedAcks ?? this.#deriveAcks(appended);
     const refs = acks.flatMap(({ segment: segmentId, seq: offset, timestampMs }) =>
@@ -231,7 +238,10 @@ function withoutAborted(messages: readonly Outgoing[]): readonly Outgoing[] {
   return messages.filter(({ isAborted }) => !isAborted);
 }
 
-/** A stream that was recreated, or that has forgotten an idle producer, expects sequence 0. */
+/**
+ * Whether the batch needs a new stamp. That is so if another sender has taken the id, if the stream has forgotten the id or was recreated,
+ * or if the stamp was first used with another number of partitions.
+ */
 function isStampRejected({ code, facts }: StreamError): boolean {
   return code === "fenced" || facts.expectedSeq !== undefined || (code === "conflict" && facts.partitions !== undefined);
 }
