@@ -54,7 +54,7 @@ export class GroupModel {
 
   /** Whether a queue may keep this record of its source for the group, after the record's job has ended. */
   mayHold(record) {
-    if (this.hasRead(record) || record.purgedBy.includes("jobs")) return false;
+    if (this.hasRead(record) || record.purgedBy.includes(this.world.queues.get("jobs"))) return false;
     return this.world.nowMs - Math.max(this.usedAtMs, this.#neededAtMs.get(record) ?? record.timestamp) < PATIENCE_MS + HOUR_MS;
   }
 }

@@ -250,7 +250,7 @@ export class QueueModel {
     const jobs = this.unfinished;
     for (const job of jobs) this.#end(job, "purged");
     this.ids.clear();
-    for (const record of this.world.streams.get(this.settings.source).records) record.purgedBy.push(this.name);
+    for (const record of this.world.streams.get(this.settings.source).records) record.purgedBy.push(this);
     return jobs.filter(({ end }) => end === "purged").length;
   }
 
