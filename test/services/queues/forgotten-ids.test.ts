@@ -1,5 +1,7 @@
 /** A queue that has no room for all ids or unique names says so. */
 import { expect, test } from "bun:test";
+import { runProgram } from "../../../src/cli/program.ts";
+import { FakeProcess } from "../../cli/fake-process.ts";
 import { collectedLog } from "../../support/node-logs.ts";
 import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
@@ -23,6 +25,9 @@ test("ids that are forgotten early are counted and logged once, and shorten the 
   let { queue, warnings } = await withRoomForTwo(cluster, { deduplicationMs: 60_000 });
   await sendEachSecond(queue, "id", "abcd");
   expect(await queue.describe()).toMatchObject({ deduplicationKeptMs: 1000, forgottenIds: 2 });
+  const command = new FakeProcess({ environment: { PICO_ENDPOINT: queue.node.url } });
+  await runProgram(["queue", "describe", "jobs"], command);
+  expect(command.errorText).toContain("ids are remembered for only 1s instead of 1m");
   await cluster.clock.advance(25_000);
   expect(warnings).toMatchObject([{ message: expect.stringContaining("forgot ids"), queue: "jobs", ids: 2, names: 0 }]);
   queue = await queue.restart();
