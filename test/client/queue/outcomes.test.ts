@@ -53,15 +53,18 @@ test("describe and jobs pass on how jobs ended", async () => {
   await expect(queue.send(4, { unique: "" })).rejects.toThrow("option unique must be a string");
 });
 
+const circular: Record<string, unknown> = {};
+circular.self = circular;
+
 test.each([
-  ["large", "x".repeat(5 * MIB), ["read", "create", "append"]],
-  ["forbidden", 1, ["read"]],
-])("the sender of a job whose result is %s learns that it succeeded", async (name, value, ops) => {
+  ["large", "x".repeat(5 * MIB)],
+  ["circular", circular],
+])("the sender of a job whose result is %s learns that it succeeded", async (name, value) => {
   const queue = await create(name);
   const ending = queue.job(await queue.send(1, { output: true })).result();
   const ended = ending.catch((error: unknown) => error);
   const errors: unknown[] = [];
-  const worker = await queueAs(name, { ops, streams: [{ prefix: `/${name}` }] });
+  const worker = await queueAs(name, { ops: ["read"], streams: [{ prefix: `/${name}` }] });
   await worker.work(() => value, { untilEmpty: true, onError: (error) => errors.push(error) });
   expect(errors).toEqual([expect.any(JobWarning)]);
   expect(await ended).toMatchObject({ reason: "removed", outcome: "succeeded", message: expect.stringContaining("the job succeeded") });
