@@ -78,10 +78,10 @@ export class Jobs {
     });
   }
 
-  /** Whether the job is a dead letter that a dead-letter queue has settled, or is working on. */
-  async isTakenByDeadLetterQueue(origin: JobOrigin): Promise<boolean> {
+  /** Tells what a dead-letter queue has done with the job's letter. A letter that is gone counts as `finished`. */
+  async letterStatusOf(origin: JobOrigin): Promise<LetterStatus> {
     const found = await this.findLatest(origin);
-    return found === null || ["leased", "finished"].includes(await this.#statusOf(found));
+    return found === null ? "finished" : this.#statusOf(found);
   }
 
   /** Describes a job from memory, if it was sent with `output` and has an entry in the source. If this returns null, use `findLatest`. */

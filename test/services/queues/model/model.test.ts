@@ -95,6 +95,19 @@ const SEQUENCES = {
     OWN,
     [...die("a"), ...die("b", { output: true }), ...on("b", "runNow"), OTHER_STREAM, CRASH],
   ],
+  "the output of an old letter stays open while a worker of the dead-letter queue has it, so a redrive can still store a result": [
+    { source: "stream", letters: "trims" },
+    [
+      ...die("a", { output: true }),
+      { do: "weekend" },
+      { ...RECEIVE, queue: "letters" },
+      ...on("a", "follow"),
+      { do: "release", queue: "letters", job: "a" },
+      { do: "redrive" },
+      RECEIVE,
+      ...on("a", "result"),
+    ],
+  ],
   "the output of a hidden letter stays open": [OWN, [...die("a", { output: true }), OTHER_STREAM, ...on("a", "follow")]],
   "a check changes nothing, and tells a current lease from one that is over": [
     OWN,
