@@ -109,7 +109,8 @@ export class QueueModel {
   /** A longer window does not bring back the ids that have expired. */
   configure(settings) {
     for (const [id, { createdAtMs }] of this.ids) {
-      if ("deduplicationMs" in settings && this.world.nowMs - createdAtMs >= this.settings.deduplicationMs) this.ids.delete(id);
+      if (settings.deduplicationMs > this.settings.deduplicationMs && this.world.nowMs - createdAtMs >= this.settings.deduplicationMs)
+        this.ids.delete(id);
     }
     this.settings = { ...this.settings, ...settings };
   }

@@ -229,6 +229,8 @@ export const STEPS = {
       for (const queue of world.queues.values()) await session.api(queue.name).call("POST", "/settle", {});
       await node.jump(HOUR_MS / 2 - (world.nowMs % (HOUR_MS / 2)));
       await node.jump(LEASE_GRACE_MS);
+      // A queue begins to wait for a group at its first upkeep after a job has ended, which the next jump would skip.
+      if (world.group !== null) await node.jump(UPKEEP_MS);
       for (const queue of world.queues.values()) queue.expireLeases();
       await world.observe();
     }
