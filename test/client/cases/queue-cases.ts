@@ -56,7 +56,7 @@ export const queueCases: readonly ClientCase[] = [
       const faulty = await proxy("pico", ({ method }) => (method === "POST" && ++appendCount === 1 ? { kind: "lose-answer" } : PASS));
       const client = new PicoClient({ url: faulty.url });
       await Promise.all(range(300).map((value) => client.queue(name).send(value)));
-      equal(appendCount, 3, "an append, its retry, and the request for its references");
+      equal(appendCount, 2, "an append and its retry");
       equal(await drain(pico.queue(name)), range(300), "messages");
       equal(await countsOf(pico.queue(name)), [0, 0, 0, 0], "counts");
     },
