@@ -1,8 +1,9 @@
 /**
- * Makes a queue agree with its streams after a restore or an accepted loss that has kept a later state of the queue than of its source or its dead letters.
+ * Repairs a queue whose state refers to records that its source or its stream of dead letters has lost. That can happen after a restore,
+ * because a backup copies each node's WAL at a different moment, or after an operator has accepted a loss of data.
  *
- * Trims are in the metadata, which is the oldest part of a backup. So the queue's stream still has every change that was made during the
- * backup, and the source still has the messages that those changes settled.
+ * The repair reads the changes that the queue made during the backup, and the messages that they settled. Neither has been trimmed in the
+ * restored cluster, because trims are in the metadata, which a backup copies first.
  */
 import type { ClusterStreams } from "../../cluster/cluster-streams.ts";
 import { findRewinds, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
@@ -30,6 +31,7 @@ export async function repairAfterRestore(
   ledger: LetterLedger,
   nowMs: number,
 ): Promise<void> {
+  // For each stream, the offset after the last record that the queue's cursor or its marks (`state/marks.ts`) refer to.
   const positions = new Map(
     Array.from(state.cursors, ([streamId, cursor]) => [streamId, cursor.kind === "letters" ? cursor.end : cursor.position]),
   );
@@ -45,6 +47,7 @@ export async function repairAfterRestore(
   const { lost } = state.totals;
   // The jobs of the lost letters become dead entries again. So they get new letters, unless the source has lost their records too.
   for (const entry of missing) {
+    // The entry leaves its lost batch of letters, so that the appender puts it into a new one.
     entry.batchNumber = 0;
     state.entries.add(entry, "dead", 0);
     const origin = originOfEntry(state, entry);

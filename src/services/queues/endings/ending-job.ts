@@ -1,6 +1,8 @@
 /**
- * What the queue knows about a job at the moment when it ends. That depends on where the job is: an entry knows more than a bit in a
- * delayed block, and the job's record knows everything. Pure.
+ * Describes a job that is about to end, in the one form that `endings.ts` takes. Pure.
+ *
+ * How much is known depends on what the caller has. The job's record tells everything, and its entry in memory lacks the job's id. A
+ * delayed job may be only a bit in a *block*, a bitmap of offsets (`state/delayed-blocks.ts`), which tells just its position.
  */
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOf, messageIdOf, originOf, wantsOutput } from "../message-format.ts";
@@ -29,11 +31,15 @@ export interface EndingJob {
 interface RecordIds {
   /** The digest of the record's id, if it has one. */
   readonly digest: string | null;
-  /** If a redrive has moved the job, its record has an id of its own. The sender's id is stored with this origin. */
+  /**
+   * Where the job was first sent, if a redrive has *moved* it by appending a copy to the source. Such a job holds two ids: that of the
+   * copy, in `digest`, and any that its sender gave it, which is found by this origin.
+   */
   readonly firstOrigin: JobOrigin | null;
 }
 
 export function jobOfEntry(state: QueueState, entry: Entry): EndingJob {
+  // An entry that an older release has stored has 0 for its time, and does not say whether its job has output.
   const isKnown = entry.sentAtMs !== 0;
   return {
     position: entry,

@@ -1,8 +1,11 @@
 /**
- * Notes in the view that this queue has appended dead letters to a stream. A queue that reads that stream can then find this one, and asks
- * it before a trim or a delete, because a redriven job is delivered from its letter.
+ * Records in the view where this queue sends its dead letters, by setting an option on each of two streams:
  *
- * The queue's own entry notes the stream too. That outlives the stream, so a delete can be told from a backup that is older than the stream.
+ * - The *mark* is on the stream of dead letters, and names this queue. A redriven job may be delivered from its letter. So another queue
+ *   that reads that stream finds this one by the mark, and asks it before a trim or a delete.
+ * - The *note* is on this queue's hidden stream, and has the id of the stream of dead letters. It matters if that stream is missing after a
+ *   restore. With the note, the stream was deleted on purpose. Without it, the backup may predate the stream, so `lost-letters.ts` looks
+ *   for letters to append again.
  */
 import { unavailable } from "../../../lib/errors.ts";
 import { liveEntry } from "../../../metadata/live-entry.ts";
@@ -22,8 +25,8 @@ export class SenderMark {
   ) {}
 
   /**
-   * Starts to set the marks that are missing. That needs the database, and dead letters must be stored even while it is down, so nothing
-   * waits for this. The upkeep repeats it.
+   * Starts to set the mark and the note, if they are missing. That needs the database, and dead letters must be stored even while it is
+   * down, so nothing waits for this. The queue's periodic upkeep calls it again.
    */
   setInBackground(): void {
     const stream = this.#unmarkedStream();
@@ -39,7 +42,10 @@ export class SenderMark {
     this.context.inBackground(setting);
   }
 
-  /** Call it before a redrive that leaves jobs in the stream. It waits only if the mark is missing and another queue reads the stream. */
+  /**
+   * Call it before a redrive, so that no other queue trims the letters from which the jobs will be delivered. It waits only if the mark is
+   * missing and another queue reads the stream.
+   */
   async ensure(): Promise<void> {
     const { state, view } = this.context;
     const stream = this.#unmarkedStream();

@@ -1,10 +1,12 @@
 /**
- * Drops a job's duplicates from the *backlog*, which is the part of the source that the queue has not taken yet.
+ * Drops a job's duplicates from the *backlog*: the part of the source that the queue has not yet *taken*, or read into its state. A
+ * duplicate repeats the unique name of a waiting job, or an id within its *window*, which lasts `deduplicationMs`.
  *
- * A queue normally recognises a duplicate only when its cursor gets there. Suppose that a job was sent twice with one id, and is cancelled
- * while the second copy is deep in the backlog. The cancel frees the id, so that copy would run, and a corrected job with the same id would
- * be dropped. A request therefore calls this before it frees an id or a unique name. So does a request for a job in the backlog that must
- * reach the original if the job is a duplicate.
+ * A queue normally recognises a duplicate only when its cursor gets there. That is too late in two cases:
+ *
+ * - A request is about to free an id or a unique name. Suppose that a job was sent twice with one id, and is cancelled while the second
+ *   copy is deep in the backlog. The cancel frees the id, so that copy would run, and a corrected job with the same id would be dropped.
+ * - A lookup, a signal or a read of output names a duplicate in the backlog. Its reference leads to the original only once it is dropped.
  *
  * The *holder* is the job that has an id or name, and its *namesakes* are the records with the same one. A namesake is dropped with a
  * *mark* (`state/marks.ts`), which makes the cursor skip it. The queue would have dropped it anyway, so no harm is done if the request then
@@ -150,6 +152,7 @@ export class BacklogDuplicates {
   #willHold(streamId: number, job: KeyedJob, record: StoredRecord, namesakes: readonly KeyedJob[]): boolean {
     const { state, nowMs } = this.context;
     const due = dueTimeOf(record, delaysOf(state, streamId)(record.offset));
+    // Both checks return a string, the reason, if the job is invalid.
     if (typeof checkRetention(record, due, state.lookups.retentionMsOf(streamId), nowMs()) === "string") return false;
     if (typeof attemptsMaxOf(record) === "string") return false;
     if (job.id !== null && this.#isWithinWindow(job, state.ids.timesOf(job.id))) return false;
@@ -167,7 +170,7 @@ export class BacklogDuplicates {
       const ofId = id === null ? [] : (byId.get(id) ?? []);
       const holderOfId = ofId.find((each) => precedes(each) && this.#isWithinWindow(namesake, each.times));
       // This namesake is outside the window, so it will become the id's new holder. Later namesakes must then not be compared with the old
-      // holder, although they could fall within its window, since creation times are not in order.
+      // holder. They could still fall within its window, because a job from an outbox counts from its creation, and may be appended late.
       if (holderOfId === undefined && ofId.some(precedes)) byId.delete(id);
       const holder = holderOfId ?? named.find((each) => precedes(each) && each.name === name);
       if (holder === undefined) continue;
@@ -198,6 +201,7 @@ export class BacklogDuplicates {
     const { state, cluster, records } = this.context;
     const tail = (await cluster.tails([streamId])).get(streamId) ?? 0;
     if (tail instanceof PicoError) throw tail;
+    // Marks need version 2 of the queue's records, so nothing can be dropped early until all nodes can read that.
     if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
     const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
     const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateMsOf(times)), 0);

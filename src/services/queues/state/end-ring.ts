@@ -1,10 +1,16 @@
-/** The latest ends with one outcome. `History` has a ring for each outcome, and states the invariants. Pure. */
+/**
+ * Remembers the latest jobs that have ended with one outcome, such as `cancelled`, so that users can still look them up and list them.
+ * `History` has a ring for each outcome, and states the invariants. Pure.
+ *
+ * A *row* stands for `count` jobs at consecutive offsets that were sent together and ended together.
+ */
 import type { JobOrigin } from "../../../wire/jobs.ts";
 import type { EndedJob } from "../queue-service.ts";
 import type { EndsRow } from "./record.ts";
 import { covers, cutRows, type Span } from "./spans.ts";
 
 export interface NumberedEnd {
+  /** The queue numbers the ends of all outcomes in one sequence, by which a list is ordered and paged. */
   readonly number: number;
   readonly job: EndedJob;
 }
@@ -58,6 +64,10 @@ export class EndRing {
     }
   }
 
+  /**
+   * Yields the jobs with output that have ended without a result from `sinceMs` on. The output stream of each needs a last event,
+   * `removed`, which the previous coordinator may not have appended before it stopped.
+   */
   *owingEvents(sinceMs: number): Generator<EndedJob> {
     for (let index = this.#rows.length - 1; index >= this.#firstIndex; index--) {
       const row = this.#rows[index];
@@ -66,7 +76,7 @@ export class EndRing {
     }
   }
 
-  /** Returns the rows that it has shortened. */
+  /** Forgets the ends at these offsets, which a restore has undone, and the later ones in the same rows. Returns the shortened rows. */
   forget(span: Span): EndsRow[] {
     const cut = cutRows(this.#rows, span);
     if (cut.length > 0) this.#jobCount = this.rows().reduce((sum, { count }) => sum + count, 0);

@@ -44,6 +44,7 @@ export class Originals {
     if (row !== undefined && this.#isCurrent(row)) this.share(duplicate, row.original);
   }
 
+  /** Notes that the duplicate's readers get the output of this original. Both jobs must have been sent with `output`. */
   share(duplicate: JobOrigin, { segmentId, offset, timestampMs }: JobOrigin): void {
     this.#add({ kind: "sharedOutput", duplicateRef: formatRef("", duplicate), original: { segmentId, offset, timestampMs } });
   }

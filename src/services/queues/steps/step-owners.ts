@@ -40,9 +40,11 @@ export class StepOwners {
   async find(origin: JobOrigin): Promise<StepOwner | null> {
     const { jobs, intake } = this.deps;
     const entry = jobs.entryInSource(origin);
-    // The entry of a waiting job has all that is needed. Its record may be days old, and would have to be fetched from the object store.
+    // If the job is in a `sleep` or a `waitFor`, its entry has all that is needed. Its record may be days old, and would have to be fetched
+    // from the object store.
     if (entry?.traits?.wait !== undefined && entry.state !== "dead") return this.ofEntry(entry);
     if (entry === undefined) {
+      // The job may be a duplicate that the queue has not read yet. `originalOf` knows it only once it has been dropped.
       await intake.lookAhead();
       await jobs.dropIfDuplicate(origin);
     }

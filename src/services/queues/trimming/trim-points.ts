@@ -5,8 +5,11 @@
  * | --- | --- |
  * | each queue of the stream | its lowest unsettled offset, which is called its *floor* |
  * | a queue that sends its dead letters to the stream | the first letter that it has redriven and not finished, or still lists as dead |
- * | a group or subscription | its position, unless a purge has discarded them, or it has been passed over (`hold-rules.ts`) |
- * | an export | its watermark. That lowers no trim point, because trimmed records stay stored for it (`firstNeededOffset`) |
+ * | a group or subscription | its position, unless a purge has discarded the records, or it has been passed over |
+ * | an export | its first unexported record. That lowers no trim point, as trimmed records stay stored for it (`firstNeededOffset`) |
+ *
+ * Groups and subscriptions are the *readers*. A *hold* records since when a reader has kept the queue from trimming. A reader that makes no
+ * progress for too long is *passed over*: the queue trims without waiting for it (`hold-rules.ts`).
  */
 import { isPicoError } from "../../../lib/errors.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
