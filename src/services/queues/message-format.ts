@@ -144,7 +144,7 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
     textHeader(names.error, error),
     ...(messageId === null ? [] : [{ name: names.messageId, value: messageId }]),
   ];
-  // The subject is among the added headers, so that it stays if there is no room for all.
+  // `SUBJECT_HEADER` is left out here because `added` has it, where `limitHeaders` cannot drop it.
   const own = record.headers.filter(({ name }) => inheritanceOf(name).deadLetter !== "drop" && name !== SUBJECT_HEADER);
   return { key: record.key, headers: [...limitHeaders(own, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
 }

@@ -352,8 +352,8 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       const result = await request();
       outcome = () => result;
     } catch (error) {
-      // Other rejections may reveal the state, so they wait until it is durable. These do not. Besides, a failed wait would replace
-      // `unknown_outcome` with `unavailable`, which claims that nothing was done.
+      // A rejection such as `not_found` reveals the queue's state, so it waits until that is durable. The errors thrown here reveal
+      // nothing. Besides, a failed wait would replace `unknown_outcome` with `unavailable`, which claims that nothing was done.
       if (!isPicoError(error) || error.code === "unknown_outcome" || error.code === "unavailable") throw error;
       outcome = () => {
         throw error;

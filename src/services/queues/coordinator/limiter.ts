@@ -47,8 +47,8 @@ export class Limiter {
   }
 
   /**
-   * Dates the leases of `leasedAtMs` to now, when they are durable and their workers get them. Otherwise a slow write and then a fast one
-   * would deliver the messages of two periods close together.
+   * Call it once the leases granted at `leasedAtMs` are durable. They count against the rate from now, when their workers get them.
+   * Otherwise a slow write and then a fast one would deliver the messages of two periods close together.
    */
   noteStored(leasedAtMs: number): void {
     const bucket = this.context.state.totals.rate?.findLast(({ firstMs }) => firstMs <= leasedAtMs);

@@ -92,7 +92,7 @@ async function purgeUntakenLetters({ state, cluster, queue, queueId, nowMs, stor
     for (let cursor = state.cursors.get(streamId); isRedriving(cursor); cursor = state.cursors.get(streamId)) {
       const to = Math.min(cursor.end, cursor.position + PAGE_RECORDS);
       const page = await cluster.readRange(streamId, cursor.position, to);
-      // The queue has taken them meanwhile.
+      // The cursor has changed during the read, so these letters may have entries by now. Start again from the new cursor.
       if (state.cursors.get(streamId) !== cursor) continue;
       const marks = state.marks.of(streamId);
       const letters = page.records.filter((record) => record.offset < to && !marks?.has(record.offset) && isDeadLetterOf(queueId, record));

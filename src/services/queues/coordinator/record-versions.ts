@@ -30,7 +30,8 @@ export class RecordVersions {
   enable(): Promise<void> | null {
     const { state } = this;
     this.followView();
-    // A send cannot wait for this feature, but a sender describes the queue first. `fifthQueueRecord` comes with it.
+    // Senders need `senderPositions`, but an append must not wait for the database. A sender describes the queue before its first send, so
+    // the feature is enabled here. That enables `fifthQueueRecord` too.
     const forSenders = this.#tryEnable("senderPositions");
     if (forSenders !== null || state.canStoreVersion4) return forSenders;
     const enabling = this.#tryEnable("creationTimes") ?? this.#tryEnable("thirdQueueRecord");

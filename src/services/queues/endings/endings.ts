@@ -240,7 +240,8 @@ class Exit {
   /** Notes nothing if the range could also match other jobs, such as those of an earlier source with the same name. */
   #noteLost(streamId: number, first: PartialOrigin, count: number): void {
     const { lookups, loadedSourceIds } = this.state;
-    // The segment is unknown if its stream was deleted before the queue was loaded. If that was the only stream, 0 names it or no job.
+    // The segment is unknown if its stream was deleted before the queue was loaded. If the source had no other stream, assume 0, as for a
+    // plain stream. A wrong guess is harmless, because the range then matches no job.
     const segmentId = first.segmentId ?? (loadedSourceIds.length === 1 && loadedSourceIds.includes(streamId) ? 0 : null);
     const sentFromMs = first.timestampMs ?? lookups.createdAtMsOf(streamId);
     if (segmentId === null || sentFromMs === null) return;

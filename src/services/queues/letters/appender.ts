@@ -114,7 +114,7 @@ export class LetterAppender extends BatchAppender<LetterBatch> {
   }
 
   protected describeFailure(error: PicoError): string {
-    // The remedy for a full disk is to trim the largest streams, and the source is often one of them.
+    // An operator may free a full disk by trimming the source. Warn against that, since it has the only copy of these jobs.
     const warning = isDiskFull(error) ? `, and deleting or trimming ${this.context.state.config.settings.source} would lose them` : "";
     return `dead letters cannot be appended to ${this.#name}${warning}: ${toRejection(error).message}`;
   }

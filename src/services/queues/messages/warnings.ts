@@ -1,4 +1,7 @@
-/** The cases in which a queue cannot do what one of its settings, or an option of a job, asks for. No request is there to be told. */
+/**
+ * Logs the cases in which a queue cannot obey one of its settings, or an option of a job. The queue notices them after the send or the
+ * change has succeeded, so it cannot return an error to the caller.
+ */
 import type { Logger } from "../../../lib/telemetry/log.ts";
 
 const WARNINGS = {

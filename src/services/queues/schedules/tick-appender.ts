@@ -1,3 +1,4 @@
+/** Appends a job to the queue's source at each *tick*, which is a time at which a schedule is due. */
 import { isPicoError, type PicoError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { toRejection } from "../../../wire/error-table.ts";

@@ -228,7 +228,10 @@ export class QueueJobs implements JobService {
     await enableFeature(this.deps.metadata, "steps", this.deps.clock);
   }
 
-  /** Finds the records of a producer's last request. Each stream knows when it stored its part, and the digests tell them from others of that time. */
+  /**
+   * Finds the records of a producer's last request, so that their sender can make the jobs' references. Each stream knows when it stored
+   * its part of that request. `digests` are the records' hashes, which tell them from other records with that timestamp.
+   */
   async locate(stamp: SentStamp, digests: readonly number[]): Promise<{ origins: JobOrigin[]; partitions: number }> {
     const { metadata, cluster } = this.deps;
     const source = sourceOfQueue(await this.findQueue("send"));
@@ -242,7 +245,7 @@ export class QueueJobs implements JobService {
     streams.sort((left, right) => Number(hasKeyless(left)) - Number(hasKeyless(right)));
     const found = new Map(digests.map((digest): [number, JobOrigin[]] => [digest, []]));
     let missing = UNKNOWN_ORIGIN;
-    // An older owner cannot say, and a send must not wait for its upgrade.
+    // A node without `singleJobs` cannot tell when it stored a request. Skip the search then, so that no send waits for an upgrade.
     for (const { streamId, segment } of hasFeature(metadata.view, "singleJobs") ? streams : []) {
       const sinceMs = await cluster.timeOfAppend(streamId, stamp);
       if (sinceMs === null) continue;

@@ -65,7 +65,7 @@ export class Queues implements QueueService {
     private readonly clientGone?: AbortSignal,
   ) {}
 
-  /** They load the queues that have schedules, and those that can trim again. */
+  /** The background loops that load a queue without a request, if it has schedules, or if a reader no longer keeps it from trimming. */
   get loops(): readonly BackgroundLoop[] {
     return this.calls.loops;
   }

@@ -27,7 +27,10 @@ const ISOLATION_MS_MAX = 600_000;
  * attempts the evidence is stronger. A limit is needed even then, because some programs report every failure by letting the lease expire.
  */
 const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
-/** A lease may last for hours, and a cancel must remain the way to free a key whose handler hangs. */
+/**
+ * The longest time for which a cancelled job keeps its key busy (`key-holds.ts`). Its lease may have hours left, and without this bound a
+ * cancel could not free a key whose handler hangs.
+ */
 const KEY_HOLD_MS_MAX = 60_000;
 
 export const LEASE_EXPIRED = "the lease expired";

@@ -48,7 +48,7 @@ export function covers(row: Span, { segmentId, offset }: JobOrigin): boolean {
   return row.segmentId === segmentId && row.offset <= offset && offset < row.offset + row.count;
 }
 
-/** Ends each row that overlaps the span where the span begins. Returns those rows. */
+/** Shortens each row that overlaps the span, so that it keeps only the offsets before the span. Returns those rows. */
 export function cutRows<Cut extends HistoryRow>(rows: readonly Cut[], { segmentId, offset, count }: Span): Cut[] {
   const cut = rows.filter((row) => row.segmentId === segmentId && row.offset < offset + count && offset < row.offset + row.count);
   for (const row of cut) row.count = Math.max(0, offset - row.offset);

@@ -18,13 +18,17 @@ export function isOverdue(view: View, hold: Hold, nowMs: number): boolean {
   return timeWithoutProgressMs(view, hold, nowMs) >= QUEUE_READER_WAIT_MS;
 }
 
-/** Returns a reader's hold after a survey. `previous` is its stored hold, if it was behind or passed over at the last trim. */
+/**
+ * Returns a reader's new hold (`hold-format.ts`), given its current positions. `previous` is its stored hold, if it was behind or passed
+ * over at the last trim.
+ */
 export function nextHold(view: View, reader: ReaderProgress, previous: Hold | undefined, nowMs: number): Hold {
   const { readerId, stream, hasMembers } = reader;
   const positionSum = positionSumOf(reader);
   // A sum that falls is no progress: it also does that when a trim removes a whole segment of an elastic topic.
   const hasProgressed = previous !== undefined && positionSum > previous.positionSum;
-  // A group whose consumers are back must be safe before their first commit, as a new group is.
+  // If the queue has given up on a group that has members again, it waits again at once. It could otherwise trim the records that they are
+  // reading, before their first commit shows any progress.
   const hasReturned = previous?.isPassedOver === true && hasMembers;
   if (previous === undefined || hasProgressed || hasReturned) {
     return { readerId, stream, positionSum, sinceMs: Math.floor(nowMs), isPassedOver: false };

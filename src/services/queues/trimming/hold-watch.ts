@@ -2,7 +2,7 @@
  * Watches the holds (`hold-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
  * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims.
  *
- * Each node watches the queues that it owns, and the lease holder the unowned ones.
+ * Each node watches the queues that it owns. The node that holds the cluster's lease also watches those without an owner.
  */
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
