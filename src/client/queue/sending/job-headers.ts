@@ -101,7 +101,7 @@ function ownIdOrName(header: PicoHeaderInput, headers: readonly PicoHeaderInput[
   // The header of a delay has another time in each attempt, so the options are hashed instead.
   const delay = textHeader(MESSAGE_HEADERS.deliverAt, `${job.options.delayMs} ${Number(job.options.deliverAt)}`);
   const digest = digestOf({ ...content, headers: [...content.headers, textHeader(name, textOf(original) ?? ""), delay] });
-  // A name has no reference in it, so that equal children share it whichever parent of that name has sent them.
+  // Unlike an id, a unique name leaves out the parent's reference. So equal children of two parents with one name share a name too.
   return { name, value: name === JOB_HEADERS.unique ? digest : `${parent.firstRef}-${digest}` };
 }
 

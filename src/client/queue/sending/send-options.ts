@@ -75,7 +75,7 @@ export function steeringHeaders(options: SendOptions, nowMs: number): PicoHeader
     if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= QUEUE_DELAY_MS_MAX)) {
       throw invalidInput(`invalid delayMs ${delayMs}: expected a number from 0 to ${QUEUE_DELAY_MS_MAX} (30 days)`);
     }
-    // 0 must not become a delay if this machine's clock is ahead.
+    // Send no delay as the time 0. The current time would delay the job if this machine's clock is ahead of the server's.
     headers.push({ name: MESSAGE_HEADERS.deliverAt, value: delayMs === 0 ? "0" : String(Math.ceil(nowMs + delayMs)) });
   }
   if (deliverAt !== undefined) {

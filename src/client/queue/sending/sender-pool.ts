@@ -45,8 +45,9 @@ export class SenderPool implements MessageSender {
   }
 
   /**
-   * A sender whose id is taken needs an extra request to find another. An odd step visits every id before it repeats one, so these
-   * senders take none from each other. It is random, so that two copies of a Worker that meet at one id do not meet at the next too.
+   * Chooses the producer id of a new sender. One whose id is taken needs an extra request to find another, so the pool goes through the ids
+   * in fixed steps. Their number is a power of two, so an odd step visits all before it repeats one. The step is random, so that two copies
+   * of a Worker that collide at one id do not collide at the next too.
    */
   #nextProducerNumber(): number {
     this.#numbers ??= { last: randomProducerNumber(this.transport), step: 2 * randomProducerNumber(this.transport) + 1 };

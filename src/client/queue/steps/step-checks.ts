@@ -4,7 +4,7 @@ import { describeValue } from "../../core/input.ts";
 import { isStreamError, type StreamErrorCode } from "../../core/stream-error.ts";
 import { PermanentError } from "../core/message.ts";
 
-/** The server would refuse such a record in every attempt. */
+/** The errors with which the server rejects a step's record itself, and would do so again in every attempt. */
 const REFUSALS: readonly StreamErrorCode[] = ["bad_request", "conflict", "payload_too_large"];
 
 export function checkName(name: string, usedNames: ReadonlySet<string>): void {

@@ -1,13 +1,17 @@
 /**
- * Makes a replay see what the earlier deliveries saw, so that a `Promise.race` has the same winner each time. `step-records.ts` defines
- * calls, results, places and marks.
+ * Makes a *replay*, a later delivery of a job, see what the earlier ones saw, so that a `Promise.race` has the same winner each time.
+ *
+ * A *call* is one use of `step`, `sleep` or `waitFor`. The *place* of its result is the index of the stored record that completed it. A
+ * call is stored with the *mark* `seen`, which says how far the handler had got through the results. Records of 0.6.0 are *unmarked*.
+ * `step-records.ts` has an example.
  *
  * - The handler gets its results one at a time, in the order of their places. After each, it runs as far as it can without I/O or a timer.
  *   That is the result's *turn*.
  * - A call is *missing* if an earlier delivery had made it before it got the next result, and this delivery has not. That result is then
  *   *held* back. For example, the branch that won a race may do a `fetch` before its step, and the loser must not win meanwhile.
  * - The code may also have changed, so that the call never comes. If the handler makes no call for a while, the missing calls are therefore
- *   *skipped*. If it makes a skipped call after all, as it does after a step that was added at its top, the later ones are expected again.
+ *   *skipped*. If it makes a skipped call after all, the later ones are expected again. That happens if the new code only runs a slow
+ *   new step before the old ones.
  */
 import { afterMicrotasks } from "../../core/after-microtasks.ts";
 import { type KnownStep, type StepRecords, type StepResult, seenBy } from "./step-records.ts";

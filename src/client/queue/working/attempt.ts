@@ -264,7 +264,8 @@ export class Attempt {
     for (let terms = 1; !(await endsWithin(clock, termMs, () => this.#handling)); terms++) {
       if (!this.#message.holdsKey || worker.isStopped) return;
       if (this.delivery.isLeaseRefused) {
-        // The queue holds a cancelled job's key until it gets the outcome, and for one term at most.
+        // The job may have been cancelled. The queue then keeps its key busy until it gets the outcome, but only for a limited time. So
+        // give the handler one more `termMs` to end; a longer wait would not hold the key's next job back.
         await endsWithin(clock, termMs, () => this.#handling);
         return;
       }

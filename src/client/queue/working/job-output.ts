@@ -28,9 +28,9 @@ const VALUE_BYTES_MAX = 4 * MIB - 256;
 const START_DELAY_MS = 100;
 /** A later attempt runs after this long, even if the server has not said whether an earlier one left a result. */
 const START_WAIT_MS_MAX = 10_000;
-/** While a request takes longer than this, nothing but the acknowledgement waits for the output. */
+/** A request that takes longer than this has *stalled*. The handler then stops waiting for its reports, but the ack still waits. */
 const STALL_MS = 2000;
-/** Beyond this many unwritten bytes, a report waits even then, so that the handler cannot fill the memory. */
+/** Beyond this many unwritten bytes, a report waits even during a stall, so that the handler cannot fill the memory. */
 const UNWRITTEN_BYTES_MAX = 8 * MIB;
 
 export type Written =
@@ -67,7 +67,7 @@ const warnedOfCollections = new WeakSet<JobOutputDeps>();
 
 export class JobOutput {
   readonly #closing = new AbortController();
-  /** The calls of `flush` that a stall resolves. */
+  /** Each function resolves a waiting call of `flush`. They are called if a request stalls. */
   readonly #flushes = new Set<() => void>();
   /** The last batch, until its request starts. */
   #open: Batch | null = null;

@@ -5,7 +5,7 @@ export interface WorkerLoop {
   readonly isStopped: boolean;
   takeSlot(): void;
   freeSlot(): void;
-  /** Makes the loop send the outcomes so far. */
+  /** Makes the loop start the requests that are now needed: it sends the outcomes so far, and receives jobs for its free slots. */
   schedulePump(): void;
   /** Calls the worker's `onError`. */
   report(error: unknown, message: QueueMessage): void;
