@@ -178,8 +178,8 @@ class Queue:
     ) -> str:
         """Sends one job, and returns its reference once it is durable. A retry after a lost response creates no duplicate.
 
-        If the job has ended and been trimmed before such a retry, or the outage outlasts the retries, its reference cannot be found. The
-        one that is returned then ends in `-0-0-1` or `-0-0-0`, and the calls of its handle explain that.
+        A server up to 0.6.0 may be unable to find the reference after such a retry. The one that is returned then ends in `-0-0-1` or
+        `-0-0-0`, and the calls of its handle explain that.
 
         Args:
             value: Bytes are sent as they are, and any other value as JSON.
