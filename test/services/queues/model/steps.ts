@@ -245,6 +245,11 @@ export const STEPS = {
     const { node, world } = session;
     for (let hour = 0; hour < HOURS_UNTIL_QUIET; hour++) await STEPS.wait(session);
     await session.readWhatDependsOnReading();
+    if (world.group !== null) {
+      // A job that was cancelled in the backlog is not due for a trim until the queue has read that far.
+      for (const queue of world.queues.values()) await session.api(queue.name).call("GET", "");
+      await node.jump(UPKEEP_MS);
+    }
     if (isStopped) await node.stop();
     await node.jump(isHoliday ? HOLIDAY_MS : WEEKEND_MS);
     world.group?.noteUnfinishedJobs();
