@@ -178,6 +178,14 @@ const SEQUENCES = {
     { source: "own", retention: true },
     [send("a"), RECEIVE, { do: "retry", job: "a", forMs: VERY_LONG_MS }],
   ],
+  "a repeated send is stored once although other senders have taken its producer id": [
+    OWN,
+    [send("a", LOSES_RESPONSE), send("b", LOSES_RESPONSE), send("c", { via: "client" }), { do: "resend" }],
+  ],
+  "a repeated send is stored once if the node restarts as well": [
+    { source: "topic" },
+    [send("a", { ...LOSES_RESPONSE, key: "k" }), send("b", { via: "client", key: "k" }), CRASH, { do: "stop" }, { do: "resend" }],
+  ],
   "a longer window does not bring an id back after a restart": [
     OWN,
     [

@@ -31,9 +31,8 @@ export class Senders {
       stored.resolve();
       return connection.promise;
     };
-    // A client chooses its producer id at random. With this number, each client gets another.
-    const fraction = world.streams.get("/jobs").records.length / 1000;
-    const seams = { fetch, clock: node.clock, random: { fraction: () => fraction } };
+    // A client chooses its producer id at random. With a constant, each client takes the id from the one before.
+    const seams = { fetch, clock: node.clock, random: { fraction: () => 0.5 } };
     const client = new PicoClient({ url: "http://127.0.0.1", timeoutMs: TIMEOUT_MS, seams });
     const ref = client.queue("jobs").send(new TextEncoder().encode(name), options);
     await node.finish(Promise.race([ref, stored.promise]));
