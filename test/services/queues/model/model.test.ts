@@ -211,6 +211,10 @@ const SEQUENCES = {
       send("e", { id: "x", ageMs: -2 * HOUR_MS }),
     ],
   ],
+  "a repeated send returns the true reference after its job has been trimmed": [
+    OWN,
+    [send("a", LOSES_RESPONSE), RECEIVE, ...on("a", "ack"), { do: "idle" }, CRASH, { do: "resend" }],
+  ],
   "a job that was created long ago holds its unique name, and frees its id when it is cancelled": [
     OWN,
     [

@@ -52,8 +52,6 @@ export class Senders {
       const returned = await this.node.finish(ref);
       // This fails if the job has been stored again, because no such record is expected.
       await this.world.observe();
-      // The server finds the reference by reading the record.
-      if (job.origin.isRemoved) continue;
       expectEqual("a repeated send returns its job's reference", job.name, returned, job.ref);
     }
   }
