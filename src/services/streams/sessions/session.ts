@@ -14,7 +14,6 @@ import { notDurable } from "../../../engine/appender.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import type { EntryCompletion } from "../../../engine/log-cache/pending-appends.ts";
 import type { StreamLog } from "../../../engine/log-cache/stream-log.ts";
-import type { PageBuilder } from "../../../engine/read/page-builder.ts";
 import type { KafkaProducer } from "../../../engine/records/kafka-producers.ts";
 import type { TailFold } from "../../../engine/records/tail-fold.ts";
 import type { ProducerStamp, ProducerState } from "../../../engine/records/tail-state.ts";
@@ -26,16 +25,14 @@ import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
-import { isSincePosition } from "../read-position.ts";
 import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, Waiter, WaitOutcome } from "../stream-service.ts";
 import { decideAppend } from "./append-decision.ts";
 import { appendPurposeOf } from "./append-purpose.ts";
 import { placeRuns } from "./copy-rule.ts";
 import { deadlineAfter } from "./expiry.ts";
-import { LastPage } from "./last-page.ts";
 import { checkPayloads } from "./payload-rule.ts";
 import type { AppendState } from "./producer-rule.ts";
-import { resolvePosition } from "./read-position.ts";
+import { SessionReader } from "./session-reader.ts";
 import { checkSequenceUnused, decideTransaction } from "./transaction-rule.ts";
 import { isBelow, WaiterList } from "./waiter-list.ts";
 
@@ -69,7 +66,7 @@ export class StreamSession implements AppendState {
   #waiters: WaiterList | null = null;
   #durabilityWaits: DurabilityWait[] = NO_WAITS;
   /** Created by the first read. */
-  #lastPage: LastPage | null = null;
+  #reader: SessionReader | null = null;
 
   constructor(
     /** The stream's entry in the view. Replaced when it changes. */
@@ -423,64 +420,12 @@ export class StreamSession implements AppendState {
 
   /** Releases the shared page, which keeps its underlying buffers in memory. */
   releasePage(): void {
-    this.#lastPage?.releasePage();
+    this.#reader?.releasePage();
   }
 
   read(request: ReadRequest): MaybePromise<ReadPage> {
-    if (isSincePosition(request.from)) return this.#readSince(request, request.from.sinceMs);
-    const durableTail = this.log.durableOffset;
-    // Another node may already have served this offset: entries that do not fit in a full WAL are committed to data objects first.
-    if (typeof request.from === "number" && request.from > durableTail && request.from <= this.tail.nextOffset)
-      throw unavailable(`records below offset ${request.from} are still being written`);
-    const { recordsMax, bytesMax, wrappedCodecs, isUncommitted } = request;
-    const tail = this.#endFor(request);
-    // An offset behind an open transaction is valid, and its page is empty.
-    const from = resolvePosition(request.from, this.entry, typeof request.from === "number" ? durableTail : tail);
-    const shared = this.#lastPage?.find(request, from, tail) ?? null;
-    if (shared !== null) return shared;
-    const end = Math.min(request.end ?? tail, tail);
-    const generation = this.entry.base?.streamId;
-    const built = this.engine.read(this.entry, { from, end, recordsMax, bytesMax, wrappedCodecs, isUncommitted }, request.isScan);
-    const finish = (ready: PageBuilder) => {
-      const page = this.#page(request, from, tail, ready);
-      // If the session has ended, nothing would release a cached page.
-      if (!this.log.isHeld || request.isScan) return page;
-      this.#lastPage ??= new LastPage(this.engine.pageCache, this);
-      this.#lastPage.keep({ page, request, tail }, ready);
-      return page;
-    };
-    if (!(built instanceof Promise)) return finish(built);
-    // A page belongs to one generation.
-    return built.then((ready) => (this.entry.base?.streamId === generation ? finish(ready) : this.read(request)));
-  }
-
-  async #readSince(request: ReadRequest, sinceMs: number): Promise<ReadPage> {
-    const { offset } = await this.engine.findByTime(this.entry, this.#endFor(request), sinceMs);
-    // The stream may have been trimmed during the search.
-    return this.read({ ...request, from: Math.max(offset, this.entry.startOffset) });
-  }
-
-  #endFor({ isUncommitted }: ReadRequest): number {
-    return isUncommitted === true ? this.log.durableOffset : this.stableOffset;
-  }
-
-  /** `tail` is the end when the read began. The page is not marked as the end if the stream has grown since. */
-  #page(request: ReadRequest, from: number, tail: number, built: PageBuilder): ReadPage {
-    const recordsEnd = built.slices.at(-1)?.to ?? 0;
-    assert(recordsEnd <= this.log.durableOffset, "readers never pass the durable tail");
-    assert(recordsEnd <= tail, "readers pass the stable offset only if they ask to");
-    const info = this.info();
-    const isUpToDate = built.next >= this.#endFor(request) && built.next >= tail;
-    return {
-      info,
-      from,
-      next: built.next,
-      slices: built.slices,
-      recordCount: built.recordCount,
-      sizeBytes: built.sizeBytes,
-      isUpToDate,
-      isEnd: isUpToDate && info.isClosed,
-    };
+    this.#reader ??= new SessionReader(this, this.engine);
+    return this.#reader.read(request);
   }
 }
 
