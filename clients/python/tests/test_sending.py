@@ -230,6 +230,19 @@ def test_a_retry_after_the_source_has_gained_partitions_stores_nothing_twice(nod
     assert not any(request.path.endswith("/locate") for request in proxy.requests)
 
 
+@pytest.mark.parametrize("first_fault", [LOSE_RESPONSE, DROP])
+def test_a_retry_goes_to_all_partitions_if_the_sender_knew_too_few_from_the_start(node, start_proxy, name, first_fault):
+    node.request("PUT", f"/{name}", headers={"pico-partitions": "4"})
+    queue = Client(start_proxy(first(1, first_fault, is_append)).url).queue(name)
+    queue.create()
+    # A server of 0.6.0 does not state the number, so the sender assumes one.
+    queue._sender._look_up_source(name).partitions.count = 1
+    refs = queue.send_many(keyed_jobs(40))
+
+    assert {job.ref: job.json() for job in drain(queue)} == dict(zip(refs, range(40), strict=True))
+    assert len({ref.split("-")[1] for ref in refs}) == 4
+
+
 def test_an_error_says_that_the_job_may_be_stored_and_the_next_send_is_not_taken_for_it(start_proxy, queue):
     sender = Client(start_proxy(first(1, LOSE_RESPONSE, is_append)).url, retry_for=0).queue(queue.name)
     with pytest.raises(PicoError, match="may or may not have taken effect") as caught:

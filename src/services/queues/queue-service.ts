@@ -6,11 +6,13 @@
  */
 
 import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records/record.ts";
+import type { ProducerStamp } from "../../engine/records/tail-state.ts";
 import type { JobOrigin, JobOutcome, JobState, JobStep, JobWait, ListedState, StepMarks } from "../../wire/jobs.ts";
 import type { QueueSettings, QueueSettingsInput } from "../../wire/queue-settings.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Sent, SentStamp } from "../cluster/cluster-streams.ts";
 import type { ReaderName } from "../readers/reader.ts";
+import type { StoredPart } from "../topics/topic-service.ts";
 import type { Timing } from "./schedule-timing.ts";
 
 const STREAM_PREFIX = "queue ";
@@ -358,6 +360,8 @@ export interface QueueService {
   requireSource(queue: string, source: string): Promise<void>;
   /** Returns whether a stamp may have `isSender`. If not, it enables that in the background, since an append never waits for the database. */
   tryEnableSenderPositions(): boolean;
+  /** If the append was a retry, remembers its parts for the call of `locate` that a sender up to 0.6.0 makes next. */
+  noteRetriedSend(source: string, stamp: ProducerStamp, parts: readonly StoredPart[]): Promise<void>;
   /** Appends to the queue's source, wherever that is. */
   send(queue: string, records: readonly NewRecord[]): Promise<Sent>;
   /** Sees every message that was sent before the call. Once `signal` aborts, it leases nothing and returns no messages. */

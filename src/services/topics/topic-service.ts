@@ -66,6 +66,8 @@ export interface TopicAppendRequest {
    * this number. Ignored with `partitionCount`, and by an elastic topic.
    */
   readonly expectedPartitions?: number | undefined;
+  /** The time since an earlier attempt began, which may still be on its way. If the topic had `expectedPartitions` then, they are used. */
+  readonly retryAgeMs?: number | undefined;
   /** See `AppendRequest`. */
   readonly mimeType: string | null;
   readonly payloads?: PayloadTerms | undefined;

@@ -153,33 +153,38 @@ class Appender:
     def _append_over(self, partitions: KnownPartitions, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         """States the number of partitions, because one that is added after the first attempt would store a retry's records again.
 
-        If the number is outdated, the server stores nothing and reports the current one. A new batch then takes that number, and a batch
-        that may already be stored insists on the old one.
+        A retry also states its age. If the number is outdated, the server uses it only if an earlier attempt may have done so. Otherwise it
+        stores nothing, and reports the number to repeat the request with.
         """
         count = partitions.count
-        while True:
-            try:
-                return self._append_with(stamp, f"{path}&expectedPartitions={count}", body, headers)
-            except PicoError as error:
-                reported = error.response_headers.get("pico-partitions", "")
-                if error.code != "match_failed" or not reported.isdecimal() or int(reported) == count:
-                    raise
-                current = int(reported)
-                partitions.count = current
-                # A topic with fewer partitions has been created again, so it has none of the batch.
-                if error.outcome_unknown and current > count:
-                    break
-                count = current
-        try:
-            return self._append_with(stamp, path, body, {**headers, "pico-partitions": str(count)})
-        except PicoError as error:
-            error.outcome_unknown = True
-            raise
+        # When the first attempt with an unknown outcome began.
+        uncertain_since: float | None = None
+
+        def attempt() -> Appended:
+            nonlocal count, uncertain_since
+            while True:
+                started = time.monotonic()
+                age = "" if uncertain_since is None else f"&retryAgeMs={round((started - uncertain_since) * 1000)}"
+                try:
+                    return self._attempt(stamp, f"{path}&expectedPartitions={count}{age}", body, headers)
+                except PicoError as error:
+                    if error.outcome_unknown and uncertain_since is None:
+                        uncertain_since = started
+                    reported = error.response_headers.get("pico-partitions", "")
+                    if error.code != "match_failed" or not reported.isdecimal() or int(reported) == count:
+                        raise
+                    count = int(reported)
+                    partitions.count = count
+
+        return self._transport.repeat(attempt)
 
     def _append_with(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
+        return self._transport.repeat(lambda: self._attempt(stamp, path, body, headers))
+
+    def _attempt(self, stamp: Stamp, path: str, body: bytes, headers: Mapping[str, str]) -> Appended:
         stamp_headers = {"pico-producer-id": stamp.id, "pico-producer-epoch": str(stamp.epoch), "pico-producer-seq": str(stamp.seq)}
         request = Request("POST", path, body, {**headers, **stamp_headers, "content-type": BATCH_TYPE})
-        return self._transport.call(request, lambda response: _read_appended(stamp, response))
+        return _read_appended(stamp, self._transport.attempt(request))
 
 
 def _read_appended(stamp: Stamp, response: Response) -> Appended:

@@ -1,12 +1,13 @@
 /** What a queue's sender adds to an append. It names the queue, because it remembers a source, which the queue may have lost. */
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
+import type { TopicAppendRequest } from "../../../services/topics/topic-service.ts";
 import { PICO_HEADERS } from "../../../wire/header-names.ts";
 import { U64_MAX } from "../../../wire/integers.ts";
-import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER } from "../../../wire/jobs.ts";
+import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../wire/jobs.ts";
 import { parsePartitionCount } from "../../../wire/topic-headers.ts";
 import type { ProtocolContext } from "../pipeline/context.ts";
 import { type Exchange, queryOf } from "../server/exchange.ts";
-import { readProducer } from "../server/header-values.ts";
+import { readProducer, readU64 } from "../server/header-values.ts";
 import type { PicoContext } from "./context.ts";
 
 /** The producer ids that the clients and `pico queue send` pick at random. Released senders can be recognized only by these. */
@@ -31,7 +32,12 @@ export function readStamp({ queues }: ProtocolContext, { headers, rawQuery }: Ex
   return isSender ? { producerId, producerEpoch, seq, isSender } : stamp;
 }
 
-export function readExpectedPartitions(exchange: Exchange): number | undefined {
-  const text = queryOf(exchange).get(EXPECTED_PARTITIONS_PARAMETER);
-  return text === undefined ? undefined : parsePartitionCount("parameter", EXPECTED_PARTITIONS_PARAMETER, text);
+export function readExpectation(exchange: Exchange): Pick<TopicAppendRequest, "expectedPartitions" | "retryAgeMs"> {
+  const query = queryOf(exchange);
+  const count = query.get(EXPECTED_PARTITIONS_PARAMETER);
+  const ageMs = readU64("parameter", RETRY_AGE_PARAMETER, query.get(RETRY_AGE_PARAMETER));
+  return {
+    expectedPartitions: count === undefined ? undefined : parsePartitionCount("parameter", EXPECTED_PARTITIONS_PARAMETER, count),
+    retryAgeMs: ageMs === null ? undefined : Number(ageMs),
+  };
 }

@@ -12,7 +12,7 @@ import type { StreamProtocol } from "../pipeline/stream-protocol.ts";
 import type { Exchange, HeaderRecord } from "../server/exchange.ts";
 import { writeToTopic } from "../topics/append.ts";
 import { needsSegment } from "../topics/routing.ts";
-import { readExpectedPartitions, readStamp } from "./queue-source.ts";
+import { readExpectation, readStamp } from "./queue-source.ts";
 import { picoResponse } from "./responses.ts";
 import { picoAppendHeaders } from "./schemas.ts";
 import { decodePicoBody } from "./sent-records.ts";
@@ -26,7 +26,7 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
   const body = await bodies.read(exchange);
   checkHeaders(headers, topic);
   const producer = readStamp(protocol.context, exchange);
-  const expectedPartitions = readExpectedPartitions(exchange);
+  const { expectedPartitions, retryAgeMs } = readExpectation(exchange);
   const close = isFlagSet(headers[PICO_HEADERS.closed]);
   const records = await decodePicoBody(protocol.context, exchange, body);
   if (records.length === 0 && !close) {
@@ -39,10 +39,13 @@ export async function appendToPicoTopic(protocol: StreamProtocol, exchange: Exch
     });
   }
   const checked = hasTickets(records) ? await checkTickets(protocol.context, exchange, records) : { records };
-  const written = await writeToTopic(protocol, exchange, topic, { ...checked, producer, expectedPartitions, mimeType: null, close });
+  const write = { ...checked, producer, expectedPartitions, retryAgeMs, mimeType: null, close };
+  const written = await writeToTopic(protocol, exchange, topic, write);
   if (written instanceof Response) return written;
   const { parts, head } = written;
   if (parts.length > 1) {
+    const isOlderSender = producer?.isSender === true && expectedPartitions === undefined;
+    if (isOlderSender) await protocol.context.queues.noteRetriedSend(topic.name, producer, parts);
     head["content-type"] = "application/json";
     return picoResponse(exchange, 200, JSON.stringify(parts.map((part) => describePart(part, topic))), head);
   }

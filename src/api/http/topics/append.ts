@@ -10,7 +10,7 @@ import { NO_STORE } from "../server/response.ts";
 import { checkWriteConditions } from "./lifecycle.ts";
 
 export interface TopicWrite
-  extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions"> {
+  extends Pick<TopicAppendRequest, "records" | "producer" | "mimeType" | "isGapless" | "payloads" | "expectedPartitions" | "retryAgeMs"> {
   /** Closes the topic after the records, of which there may then be none. */
   readonly close: boolean;
 }
@@ -29,7 +29,7 @@ export async function writeToTopic(
   write: TopicWrite,
 ): Promise<WrittenParts | Response> {
   const { context, names, listener, routing } = protocol;
-  const { records, producer, mimeType, close, payloads, expectedPartitions, isGapless = false } = write;
+  const { records, producer, mimeType, close, payloads, expectedPartitions, retryAgeMs, isGapless = false } = write;
   const { name } = before;
   checkWriteConditions(exchange.headers);
   const partitionCount = readPartitionCount(exchange.headers, names);
@@ -45,6 +45,7 @@ export async function writeToTopic(
           isGapless,
           partitionCount,
           expectedPartitions,
+          retryAgeMs,
           mimeType,
           payloads,
           listener,

@@ -2,24 +2,23 @@
  * Makes single attempts to append a batch to a queue's source, such that every attempt at one batch goes to the same partitions. A
  * partition that was added after the first attempt has not seen the batch's stamp, and would store its records again.
  *
- * So each request states the number of partitions that the sender knows. If that is outdated, the server stores nothing and reports
- * the current number. A new batch then takes that number, and a batch that may already be stored insists on the old one.
+ * So each request states the number of partitions that the sender knows, and a retry also states its age. If the number is outdated, the
+ * server uses it only if an earlier attempt may have done so. Otherwise it stores nothing, and reports the number to repeat the request with.
  */
-import { EXPECTED_PARTITIONS_PARAMETER } from "../../../wire/jobs.ts";
+import { EXPECTED_PARTITIONS_PARAMETER, RETRY_AGE_PARAMETER } from "../../../wire/jobs.ts";
 import { isStreamError } from "../../core/stream-error.ts";
 import type { ProducerStamp } from "../../core/stream-handle.ts";
 import type { HttpResponse, Transport } from "../../http/transport.ts";
-import { mayHaveWritten } from "../../producer/epochs.ts";
 import { appendHeaders } from "../../topic/append.ts";
 import { type QueueStatus, sourcePathOf } from "../core/routes.ts";
 
 export class SourceAppender {
   readonly #transport: Transport;
   readonly #path: string;
-  /** A plain stream has one, and an elastic topic ignores the number. */
+  /** A plain stream has one, and an elastic topic ignores the number. A server up to 0.6.0 neither states nor checks it. */
   #partitions: number;
-  /** Whether an attempt since the last success may have stored records. */
-  #mayBeStored = false;
+  /** When the batch's first attempt with an unknown outcome began, in monotonic time. Null if there was none. */
+  #uncertainSinceMs: number | null = null;
 
   constructor(transport: Transport, queue: string, { source, partitions = 1 }: Pick<QueueStatus, "source" | "partitions">) {
     this.#transport = transport;
@@ -29,21 +28,25 @@ export class SourceAppender {
 
   /** Only one attempt may be in flight. */
   async attempt(stamp: ProducerStamp | undefined, body: Uint8Array<ArrayBuffer>, signal: AbortSignal | undefined): Promise<HttpResponse> {
-    for (let insists = false; ; ) {
-      const path = insists ? this.#path : `${this.#path}&${EXPECTED_PARTITIONS_PARAMETER}=${this.#partitions}`;
-      const headers = appendHeaders(stamp, insists ? this.#partitions : null);
+    const headers = appendHeaders(stamp, null);
+    for (;;) {
+      const startMs = this.#transport.seams.clock.monotonicMs();
+      const path = this.#pathAt(startMs);
       try {
         const response = await this.#transport.attempt({ method: "POST", path, headers, body, isRepeatable: true, signal });
-        this.#mayBeStored = false;
+        this.#uncertainSinceMs = null;
         return response;
       } catch (error) {
-        this.#mayBeStored ||= mayHaveWritten(error);
+        if (isStreamError(error) && error.isOutcomeUnknown) this.#uncertainSinceMs ??= startMs;
         const current = isStreamError(error, "match_failed") ? error.facts.partitions : undefined;
-        if (current === undefined || current === this.#partitions || insists) throw error;
-        // A topic with fewer partitions has been created again, so it has none of the batch.
-        insists = this.#mayBeStored && current > this.#partitions;
-        if (!insists) this.#partitions = current;
+        if (current === undefined || current === this.#partitions) throw error;
+        this.#partitions = current;
       }
     }
+  }
+
+  #pathAt(nowMs: number): string {
+    const path = `${this.#path}&${EXPECTED_PARTITIONS_PARAMETER}=${this.#partitions}`;
+    return this.#uncertainSinceMs === null ? path : `${path}&${RETRY_AGE_PARAMETER}=${Math.ceil(nowMs - this.#uncertainSinceMs)}`;
   }
 }

@@ -70,7 +70,7 @@ export function hostQueues(deps: ClusterQueuesDeps) {
   );
   return {
     info: queues.info,
-    jobs: defineJobCalls(defineHeld, deps.clock),
+    jobs: defineJobCalls(defineHeld, deps),
     haveJobsEnded: define("haveJobsEnded", (queue, [origins]: [JobOrigin[]]) => queue.withJobs(() => queue.jobs.haveEnded(origins), false)),
     adoptSource: define("adoptSource", (queue, [sourceId]: [number]) => queue.adoptSource(sourceId)),
     ownedStreams: define("ownedStreams", (queue) => queue.ownedStreams()),

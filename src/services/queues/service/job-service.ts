@@ -6,7 +6,6 @@ import { hashKey, hashKeyless, partitionOf } from "../../../domain/key-hash.ts";
 import { PAGE_BYTES_DEFAULT, PAGE_BYTES_MAX } from "../../../domain/limits.ts";
 import type { NewRecord } from "../../../engine/records/record.ts";
 import { SharedCalls } from "../../../lib/async/shared-calls.ts";
-import type { Clock } from "../../../lib/clock.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { hasFeature, requireFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
@@ -17,7 +16,7 @@ import { type JobOrigin, parseRef, refPrefixOf, TRIMMED_ORIGIN, UNKNOWN_ORIGIN }
 import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
 import { quoteInput } from "../../../wire/quote-input.ts";
 import type { SentStamp } from "../../cluster/cluster-streams.ts";
-import type { DefineOwnerMethod, OwnerCall } from "../../cluster/owner-calls.ts";
+import type { DefineOwnerMethod, OwnerCall, OwnerCallsDeps } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts";
 import { sourceOfQueue } from "../directory.ts";
@@ -49,12 +48,14 @@ import type {
   StepPage,
   StepRequest,
 } from "../queue-service.ts";
+import { RetriedSends } from "./retried-sends.ts";
 
 /** For `withJobs`: the call does not need the queue to read ahead in its source first, which is what drops duplicates. */
 const NO_LOOK_AHEAD = false;
 
-export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Clock) {
+export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, deps: OwnerCallsDeps) {
   return {
+    retriedSends: new RetriedSends(deps),
     list: define("listJobs", (queue, values: [ListedState, string | null, number]) =>
       queue.withJobs((context) => listJobs(context, ...values)),
     ),
@@ -94,7 +95,7 @@ export function defineJobCalls(define: DefineOwnerMethod<Coordinator>, clock: Cl
       }, mayBeDuplicate);
     }),
     /** The large pages that this node is fetching, or has just fetched. The result is null if the queue is gone. */
-    largePages: new SharedCalls<DecodedPage | null>(clock, (page) => page !== null),
+    largePages: new SharedCalls<DecodedPage | null>(deps.clock, (page) => page !== null),
     // The calls about steps skip the look-ahead in the source. `StepOwners.find` does it if it is needed, which is if the job has no entry.
     exchangeSteps: define("exchangeSteps", (queue, values: [JobOrigin, StepRequest, number?]) =>
       queue.withJobs(() => queue.steps.exchange(...values), NO_LOOK_AHEAD),
@@ -237,6 +238,8 @@ export class QueueJobs implements JobService {
     const source = sourceOfQueue(await this.findQueue("send"));
     await refreshView(metadata);
     const streams = streamsOf(metadata.view, source);
+    const retried = await this.calls.retriedSends.find(source, stamp);
+    if (retried?.length === digests.length) return { origins: retried, partitions: streams.length };
     // Equal records without a key may be in several streams. The last ones found are taken, so the stream that this request used comes last.
     const hash = hashKeyless(stamp.id, stamp.epoch, stamp.seq);
     const partition = metadata.view.topics.byName(source)?.scaling === null ? partitionOf(hash, streams.length) : null;

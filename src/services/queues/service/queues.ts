@@ -1,6 +1,7 @@
 /** Implements `QueueService` for one node. It checks the token, creates and deletes queues, and passes the rest on to their coordinators. */
 
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
+import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import type { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
@@ -26,6 +27,7 @@ import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { requireClient } from "../../ownership/client-gone.ts";
 import type { ExpiryConsent } from "../../streams/service/deadlines.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
+import type { StoredPart } from "../../topics/topic-service.ts";
 import { queueStreamType, queuesOf, sourceOfQueue } from "../directory.ts";
 import { textHeader } from "../message-format.ts";
 import { listOutputs, outputName } from "../output-streams.ts";
@@ -232,6 +234,10 @@ export class Queues implements QueueService {
     if (supports(metadata.view, "senderPositions")) return true;
     void tryEnableFeature(metadata, "senderPositions");
     return false;
+  }
+
+  noteRetriedSend(source: string, stamp: ProducerStamp, parts: readonly StoredPart[]): Promise<void> {
+    return this.calls.jobs.retriedSends.note(source, stamp, parts);
   }
 
   async send(queue: string, records: readonly NewRecord[]): Promise<Sent> {

@@ -33,7 +33,7 @@ import { findSenderParts } from "./sender-parts.ts";
 export interface TopicAppenderDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly metadata: Pick<Metadata, "view" | "catchUp">;
+  readonly metadata: Pick<Metadata, "view" | "catchUp" | "databaseNowMs">;
   readonly router: Router;
   readonly holds: Pick<RequestHolds, "begin">;
   readonly dispatcher: Dispatcher;
@@ -59,6 +59,8 @@ const TRANSIENT_CODES: ReadonlySet<string> = new Set(["unavailable", "storage_fa
 const UNCERTAIN_CODES: ReadonlySet<string> = new Set(["durability", "unknown_outcome"]);
 /** How long a graceful stop waits for the appends in flight. */
 const DRAIN_MS_MAX = 5000;
+/** For this long after a topic has grown, another node may not know of it yet, and route over the old number of partitions. */
+const GROWTH_LAG_MS = 5000;
 
 export class TopicAppender {
   readonly #targets = new WeakMap<TopicEntry, Targets>();
@@ -189,21 +191,44 @@ export class TopicAppender {
    * asked whether it is a repeat, because the client cannot know: a proxy, or its own runtime, may have sent the request twice.
    */
   async #checkExpected(request: TopicAppendRequest, known: TopicEntry, expected: number, hashes: readonly number[]): Promise<TopicEntry> {
-    const { metadata, dispatcher } = this.deps;
-    const { name, producer, listener } = request;
+    const { metadata } = this.deps;
+    const { name, retryAgeMs } = request;
     if (expected > known.active.length) await metadata.catchUp();
     const topic = currentTopic(metadata.view, known);
     const partitions = topic.active.length;
     if (expected === partitions) return topic;
-    if (expected < partitions && producer !== null) {
-      const parts = this.assign(topic, expected, hashes, null, false).map(({ entry }) => ({ streamId: entry.streamId }));
-      const results = await dispatcher.send("locate", { parts, sinceMs: null, stamp: { ...producer, partitionCount: expected } }, listener);
-      if (results.some((result) => result.kind === "done" && result.value.hasStamp === true)) return topic;
-      const unknown = results.find(({ kind }) => kind !== "done");
-      if (unknown !== undefined) throw unknown.kind === "failed" ? unknown.error : keepsMoving(name);
+    if (expected < partitions) {
+      if ((await this.#wasRoutedOver(request, topic, expected, hashes)) === true) return topic;
+      const mayBeOnItsWay = retryAgeMs !== undefined && this.#hasOutgrown(topic, expected, retryAgeMs + GROWTH_LAG_MS);
+      // A node up to 0.6.0 ignores the expected number, so the earlier attempt may have used the current one instead.
+      if (mayBeOnItsWay && (await this.#wasRoutedOver(request, topic, partitions, hashes)) === false) return topic;
     }
     const message = `topic ${name} has ${partitions} partitions, not the expected ${expected}; repeat the append with that number`;
     throw new PicoError("match_failed", message, { partitions });
+  }
+
+  /** Asks the partitions whether they have the request's stamp with this count. Returns null if unknown, as with an owner up to 0.6.0. */
+  async #wasRoutedOver(
+    request: TopicAppendRequest,
+    topic: TopicEntry,
+    partitionCount: number,
+    hashes: readonly number[],
+  ): Promise<boolean | null> {
+    const { name, producer, listener } = request;
+    if (producer === null) return null;
+    const parts = this.assign(topic, partitionCount, hashes, null, false).map(({ entry }) => ({ streamId: entry.streamId }));
+    const results = await this.deps.dispatcher.send("locate", { parts, sinceMs: null, stamp: { ...producer, partitionCount } }, listener);
+    const answers = results.map((result) => (result.kind === "done" ? result.value.hasStamp : undefined));
+    if (answers.includes(true)) return true;
+    const unanswered = results.find(({ kind }) => kind !== "done");
+    if (unanswered !== undefined) throw unanswered.kind === "failed" ? unanswered.error : keepsMoving(name);
+    return answers.includes(undefined) ? null : false;
+  }
+
+  /** Whether the topic has grown beyond this number of partitions within the last `withinMs`. */
+  #hasOutgrown(topic: TopicEntry, partitionCount: number, withinMs: number): boolean {
+    const next = this.#targetsOf(topic).entries[partitionCount];
+    return next !== undefined && next.segment.addedIndex > 0 && this.deps.metadata.databaseNowMs() - next.createdAtMs <= withinMs;
   }
 
   /**

@@ -7,7 +7,7 @@ import { Bytes, GONE, header, NOT_FOUND, Offset, RATE_LIMITED, TOO_LARGE } from 
 import { PAYLOAD_PARAMETER } from "../../../../api/http/routes/payloads.ts";
 import { LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX } from "../../../../domain/limits.ts";
 import { PICO_BINARY_BATCH_TYPE, PICO_JSON_BATCH_TYPE } from "../../../../wire/header-names.ts";
-import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER } from "../../../../wire/jobs.ts";
+import { EXPECTED_PARTITIONS_PARAMETER, QUEUE_PARAMETER, RETRY_AGE_PARAMETER } from "../../../../wire/jobs.ts";
 import { PicoRecord } from "../../../../wire/schemas/records.ts";
 import { PICO_PATH } from "../../http/pico-mount.ts";
 import { PicoBatch, PicoList } from "./pico-bodies.ts";
@@ -168,6 +168,14 @@ const EXPECTED_PARTITIONS: ParameterSpec = {
   schema: t.Integer({ minimum: 1 }),
 };
 
+const RETRY_AGE: ParameterSpec = {
+  name: RETRY_AGE_PARAMETER,
+  in: "query",
+  description:
+    "In a producer's retry, the time since its first attempt. If the topic had `expectedPartitions` then, the retry goes to those.",
+  schema: t.Integer({ minimum: 0 }),
+};
+
 function appendSpec(): StreamOperation["spec"] {
   return {
     tag: TAG,
@@ -187,6 +195,7 @@ function appendSpec(): StreamOperation["spec"] {
       QUEUE,
       ...TOPIC.appendParameters,
       EXPECTED_PARTITIONS,
+      RETRY_AGE,
     ],
     body: RECORDS_BODY,
     responses: {

@@ -1,0 +1,83 @@
+/**
+ * Tells `/locate` where the jobs of a retried send are, even if they have been trimmed.
+ *
+ * If a batch has gone to several segments, a sender up to 0.6.0 ignores the offsets in the response, and calls `/locate` with the records'
+ * digests. Those do not show which record went to which segment, but the retry just before did. So its result is kept in memory. The two
+ * requests may reach different nodes, so it is kept by the owner of the topic's first active segment.
+ */
+import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
+import { LruMap } from "../../../lib/collections/lru-map.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import { supports } from "../../../metadata/commands/features.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
+import type { SentStamp } from "../../cluster/cluster-streams.ts";
+import { defineOwnerCall, type OwnerCall, type OwnerCallsDeps } from "../../cluster/owner-calls.ts";
+import type { StoredPart } from "../../topics/topic-service.ts";
+
+/** For each node. Beyond that, the oldest sends are dropped, and `/locate` searches for their records. */
+const JOBS_MAX = 50_000;
+
+export class RetriedSends {
+  readonly #origins = new LruMap<string, JobOrigin[]>(Number.POSITIVE_INFINITY);
+  #jobCount = 0;
+  readonly #keepAtOwner: OwnerCall<{ readonly key: string; readonly origins: JobOrigin[] }, void>;
+  readonly #findAtOwner: OwnerCall<string, JobOrigin[] | null>;
+
+  constructor(private readonly deps: OwnerCallsDeps) {
+    this.#keepAtOwner = defineOwnerCall(deps, "keep retried send", async (_, { key, origins }) => this.#keep(key, origins));
+    this.#findAtOwner = defineOwnerCall(deps, "find retried send", async (_, key) => this.#origins.get(key) ?? null);
+  }
+
+  /** Does nothing unless an earlier attempt has stored some of the parts. */
+  async note(source: string, { producerId, producerEpoch, seq }: ProducerStamp, parts: readonly StoredPart[]): Promise<void> {
+    const isRetry = parts.some(({ result }) => result.kind === "duplicate" || (result.positions?.length ?? 0) > 1);
+    const origins = isRetry ? originsOf(parts) : null;
+    const streamId = this.#firstSegmentOf(source);
+    if (origins === null || streamId === undefined) return;
+    const key = keyOf(streamId, { id: producerId, epoch: Number(producerEpoch), seq: Number(seq) });
+    try {
+      await this.#keepAtOwner(streamId, { key, origins });
+    } catch (error) {
+      // The jobs are stored, so the send must not fail. `/locate` still finds those that are not trimmed.
+      if (!isPicoError(error)) throw error;
+    }
+  }
+
+  /** Returns the origins in the order of the request's records, or null if they are not known. */
+  async find(source: string, stamp: SentStamp): Promise<JobOrigin[] | null> {
+    const streamId = this.#firstSegmentOf(source);
+    if (streamId === undefined || !supports(this.deps.metadata.view, "senderPositions")) return null;
+    return (await this.#findAtOwner(streamId, keyOf(streamId, stamp)))?.result ?? null;
+  }
+
+  #firstSegmentOf(source: string): number | undefined {
+    return this.deps.metadata.view.topics.byName(source)?.active[0];
+  }
+
+  #keep(key: string, origins: JobOrigin[]): void {
+    this.#drop(key);
+    this.#origins.set(key, origins);
+    this.#jobCount += origins.length;
+    while (this.#jobCount > JOBS_MAX) this.#drop(this.#origins.oldestKey ?? key);
+  }
+
+  #drop(key: string): void {
+    this.#jobCount -= this.#origins.get(key)?.length ?? 0;
+    this.#origins.delete(key);
+  }
+}
+
+function keyOf(streamId: number, { id, epoch, seq }: SentStamp): string {
+  return `${streamId} ${epoch} ${seq} ${id}`;
+}
+
+/** Returns null if the parts do not list their records. */
+function originsOf(parts: readonly StoredPart[]): JobOrigin[] | null {
+  const origins: JobOrigin[] = [];
+  for (const { segmentId, result, indexes } of parts) {
+    const { startOffset, timestampMs } = result;
+    if (indexes === undefined || startOffset === null || timestampMs === null) return null;
+    for (const [rank, index] of indexes.entries()) origins[index] = { segmentId, offset: startOffset + rank, timestampMs };
+  }
+  return origins;
+}
