@@ -1,9 +1,9 @@
 /**
- * Keeps the last append of each queue sender whose producer id belongs to a higher epoch, so that its retry is still recognized.
+ * Keeps the last append of each queue sender whose producer id another sender has used since, so that its retry is still recognized.
  *
  * The senders of queues share a small pool of producer ids, because a stream remembers each id for days. So two epochs of such an id are
- * unrelated senders, and not two runs of one program. The highest epoch is in the stream's table of producers, as for any other id. The
- * others are *displaced*, and are kept here for a short time.
+ * unrelated senders, and not two runs of one program. The one that appended last is in the stream's table of producers. The others are
+ * *displaced*, and are kept here for a short time.
  */
 import { DISPLACED_SENDER_MS, DISPLACED_SENDERS_MAX } from "../../domain/limits.ts";
 import type { DisplacedSender, ProducerStamp } from "./tail-state.ts";
@@ -17,6 +17,7 @@ export function senderKeyOf({ producerId, producerEpoch }: SenderName): string {
 export class DisplacedSenders {
   /** Least recently used first. */
   readonly #byKey = new Map<string, DisplacedSender>();
+  #evictedCount = 0;
 
   /** `senders` must be in the order of their last use. */
   constructor(senders: readonly DisplacedSender[] = []) {
@@ -42,11 +43,24 @@ export class DisplacedSenders {
     this.#byKey.set(key, sender);
   }
 
-  /** Forgets the senders whose time is over, and the oldest ones beyond the limit. */
+  delete(name: SenderName): void {
+    this.#byKey.delete(senderKeyOf(name));
+  }
+
+  /** Forgets the senders whose time is over, and evicts the oldest ones beyond the limit. */
   prune(nowMs: number): void {
     for (const [key, { lastUsedMs }] of this.#byKey) {
-      if (this.#byKey.size <= DISPLACED_SENDERS_MAX && nowMs - lastUsedMs < DISPLACED_SENDER_MS) return;
+      const isEarly = nowMs - lastUsedMs < DISPLACED_SENDER_MS;
+      if (isEarly && this.#byKey.size <= DISPLACED_SENDERS_MAX) return;
+      if (isEarly) this.#evictedCount += 1;
       this.#byKey.delete(key);
     }
+  }
+
+  /** Returns how many senders were evicted before their time since the last call. */
+  takeEvictedCount(): number {
+    const count = this.#evictedCount;
+    this.#evictedCount = 0;
+    return count;
   }
 }

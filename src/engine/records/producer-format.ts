@@ -26,23 +26,24 @@ export function hasRouting({ partitionCount, writtenRanges }: ProducerState): bo
   return partitionCount !== undefined || writtenRanges !== undefined;
 }
 
-export function encodeProducerState(out: ByteWriter, producer: ProducerState, version: number): void {
+/** The last use is stored as the time since `baseMs`. */
+export function encodeProducerState(out: ByteWriter, producer: ProducerState, version: number, baseMs = 0): void {
   const flags = version >= 5 ? flagsOf(producer) : impliedFlagsOf(version);
   if (version >= 5) out.u8(flags);
   out.bigU64(producer.producerEpoch);
   if ((flags & FLAG_LONG_SEQUENCE) !== 0) out.bigU64(producer.lastSeq);
   else out.varint(Number(producer.lastSeq));
-  out.varint(producer.lastUsedMs);
+  out.varint(producer.lastUsedMs - baseMs);
   if ((flags & FLAG_ROUTING) !== 0) encodeRouting(out, producer);
   if ((flags & FLAG_POSITIONS) !== 0) encodePositions(out, producer);
 }
 
-export function decodeProducerState(reader: ByteReader, version: number): ProducerState {
+export function decodeProducerState(reader: ByteReader, version: number, baseMs = 0): ProducerState {
   const flags = version >= 5 ? reader.u8() : impliedFlagsOf(version);
   if ((flags & ~FLAGS_ALL) !== 0) throw new PicoError("corrupt", `${reader.what}: a producer has flags ${flags}`, { where: reader.what });
   const producerEpoch = reader.bigU64();
   const lastSeq = (flags & FLAG_LONG_SEQUENCE) !== 0 ? reader.bigU64() : BigInt(reader.varint());
-  const lastUsedMs = reader.varint();
+  const lastUsedMs = baseMs + reader.varint();
   const state = { producerEpoch, lastSeq, lastUsedMs };
   const routed = (flags & FLAG_ROUTING) !== 0 ? { ...state, ...decodeRouting(reader) } : state;
   return (flags & FLAG_POSITIONS) !== 0 ? { ...routed, positions: decodePositions(reader, lastUsedMs) } : routed;

@@ -137,10 +137,15 @@ export class TailFold {
     return this.#producers.get(producerId);
   }
 
-  /** Returns the state of exactly this epoch of the producer id, even if a higher epoch has displaced it. */
+  /** Returns the state of exactly this epoch of the producer id, even if another has displaced it. */
   sender(stamp: ProducerStamp): ProducerState | undefined {
     const holder = this.#producers.get(stamp.producerId);
     return holder?.producerEpoch === stamp.producerEpoch ? holder : this.#displaced?.get(stamp);
+  }
+
+  /** Returns how many displaced senders were forgotten before their time since the last call. */
+  takeEvictedSenderCount(): number {
+    return this.#displaced?.takeEvictedCount() ?? 0;
   }
 
   get producers(): ReadonlyMap<string, ProducerState> {
@@ -230,12 +235,15 @@ export class TailFold {
     const { timestampMs } = change;
     const state = this.#stateAfter(stamp, change);
     const holder = this.#producers.get(stamp.producerId);
-    if (holder !== undefined && holder.producerEpoch > stamp.producerEpoch && state.positions !== undefined) {
-      this.#displace(stamp.producerId, state, timestampMs);
-      return;
+    if (holder !== undefined && holder.producerEpoch !== stamp.producerEpoch) {
+      this.#displaced?.delete(stamp);
+      if (holder.positions !== undefined) this.#displace(stamp.producerId, holder, timestampMs);
+      else if (holder.producerEpoch > stamp.producerEpoch && state.positions !== undefined) {
+        // The holder is an ordinary producer, whose epoch must go on fencing its earlier runs.
+        this.#displace(stamp.producerId, state, timestampMs);
+        return;
+      }
     }
-    if (holder?.positions !== undefined && holder.producerEpoch < stamp.producerEpoch)
-      this.#displace(stamp.producerId, holder, timestampMs);
     this.#ownProducers ??= new Map(this.#producers);
     this.#producers = this.#ownProducers;
     if (holder === undefined) {

@@ -12,7 +12,8 @@
  *     varint  count of producers; each: text producer id, its state (`producer-format.ts`)
  *     from version 3: varint highest create time; the Kafka producers (`kafka-producers.ts`)
  *     from version 4: the transaction state; the finished transactions (`transaction-format.ts`)
- *     in version 5: varint count of displaced senders; each like a producer
+ *     in version 5: varint count of displaced senders; if there are any, varint their earliest last use; each:
+ *             varint index of its id among the producers + 1, or 0 and the id as text; its state, with the last use since the earliest
  *
  * An unknown version throws `incompatible`; any other invalid content throws `corrupt`.
  */
@@ -68,12 +69,21 @@ export function encodeTailState(out: ByteWriter, state: TailState): void {
   if (version < 4) return;
   encodeTransactionState(out, state.transactions ?? NO_TRANSACTIONS);
   encodeFinished(out, state.finishedTransactions ?? new Map());
-  if (version < 5) return;
-  const { displacedSenders = [] } = state;
+  if (version >= 5) encodeDisplacedSenders(out, state, version);
+}
+
+/** There may be five times as many of these as producers, so they do not repeat the ids or the whole time. */
+function encodeDisplacedSenders(out: ByteWriter, { producers, displacedSenders = [] }: TailState, version: number): void {
   out.varint(displacedSenders.length);
+  if (displacedSenders.length === 0) return;
+  const baseMs = displacedSenders.reduce((earliestMs, { lastUsedMs }) => Math.min(earliestMs, lastUsedMs), Number.POSITIVE_INFINITY);
+  out.varint(baseMs);
+  const idNumbers = new Map([...producers.keys()].map((producerId, index) => [producerId, index + 1]));
   for (const sender of displacedSenders) {
-    out.text(sender.producerId);
-    encodeProducerState(out, sender, version);
+    const idNumber = idNumbers.get(sender.producerId) ?? 0;
+    out.varint(idNumber);
+    if (idNumber === 0) out.text(sender.producerId);
+    encodeProducerState(out, sender, version, baseMs);
   }
 }
 
@@ -109,7 +119,7 @@ export function decodeTailState(reader: ByteReader): TailState {
   const kafkaState = withKafkaState(state, reader.varint(), decodeKafkaProducers(reader));
   if (version < 4) return kafkaState;
   const transactional = withTransactions(kafkaState, unlessEmpty(decodeTransactionState(reader)), decodeFinished(reader));
-  return version < 5 ? transactional : withDisplacedSenders(transactional, decodeDisplacedSenders(reader, version));
+  return version < 5 ? transactional : withDisplacedSenders(transactional, decodeDisplacedSenders(reader, state, version));
 }
 
 /** Like `withKafkaState`. */
@@ -157,9 +167,18 @@ function decodeProducers(reader: ByteReader, version: number): ReadonlyMap<strin
   return producers;
 }
 
-function decodeDisplacedSenders(reader: ByteReader, version: number): DisplacedSender[] {
+function decodeDisplacedSenders(reader: ByteReader, { producers }: TailState, version: number): DisplacedSender[] {
   const count = reader.varint();
+  if (count === 0) return [];
+  const baseMs = reader.varint();
+  const ids = [...producers.keys()];
   const senders: DisplacedSender[] = [];
-  while (senders.length < count) senders.push({ producerId: reader.text(), ...decodeProducerState(reader, version) });
+  while (senders.length < count) {
+    const idNumber = reader.varint();
+    const producerId = idNumber === 0 ? reader.text() : ids[idNumber - 1];
+    if (producerId === undefined)
+      throw new PicoError("corrupt", `${reader.what}: a sender names producer ${idNumber} of ${ids.length}`, { where: reader.what });
+    senders.push({ producerId, ...decodeProducerState(reader, version, baseMs) });
+  }
   return senders;
 }

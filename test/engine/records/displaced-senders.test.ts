@@ -2,8 +2,8 @@ import { expect, test } from "bun:test";
 import { DISPLACED_SENDER_MS, DISPLACED_SENDERS_MAX } from "../../../src/domain/limits.ts";
 import { TailFold } from "../../../src/engine/records/tail-fold.ts";
 import type { ProducerStamp } from "../../../src/engine/records/tail-state.ts";
-import { emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
-import { ByteWriter } from "../../../src/lib/bytes.ts";
+import { decodeTailState, emptyTailState, encodeTailState } from "../../../src/engine/records/tail-state-format.ts";
+import { ByteReader, ByteWriter } from "../../../src/lib/bytes.ts";
 
 const START_MS = 1_760_000_000_000;
 
@@ -60,4 +60,16 @@ test("ordinary producers keep version 1 of the tail state, and a sender's positi
   }
   expect([encode(ordinary)[0], encode(senders)[0]]).toEqual([1, 5]);
   expect(encode(senders).length - encode(ordinary).length).toBeLessThanOrEqual(300);
+});
+
+test("a displaced sender takes at most 25 bytes, and is restored even if the stream has forgotten its id", () => {
+  const tail = new TailFold(emptyTailState(100_000_000));
+  for (let number = 0; number < 2000; number++) append(tail, stampOf(1, `queue-sender-${number}`));
+  const bytesBefore = encode(tail).length;
+  for (let number = 0; number < 2000; number++) append(tail, stampOf(2, `queue-sender-${number}`), number * 50);
+  expect((encode(tail).length - bytesBefore) / 2000).toBeLessThanOrEqual(25);
+
+  const state = { ...tail.state(), producers: new Map([...tail.producers].slice(1000)) };
+  const bytes = encode(new TailFold(state));
+  expect(decodeTailState(new ByteReader(bytes, 0, bytes.length, "tail"))).toEqual(state);
 });

@@ -1,10 +1,12 @@
 /** A send whose response is lost stores its jobs once and returns their references, whatever happens before its retry. */
 import { describe, expect, test } from "bun:test";
 import { PicoClient, type PicoQueue } from "../../../src/client/index.ts";
+import { DISPLACED_SENDER_MS, DISPLACED_SENDERS_MAX } from "../../../src/domain/limits.ts";
 import { PicoError } from "../../../src/lib/errors.ts";
 import { supports } from "../../../src/metadata/commands/features.ts";
 import { streamsOf } from "../../../src/services/cluster/units.ts";
 import { parseRef } from "../../../src/wire/jobs.ts";
+import { noted } from "../../support/noted-log.ts";
 import { PayloadCluster, type PayloadNode } from "../payloads/payload-cluster.ts";
 
 const VALUES = Array.from({ length: 40 }, (_, value) => value);
@@ -199,6 +201,19 @@ describe.each([
     expect(await fixture.send()).toEqual(await fixture.finish());
   });
 
+  test.each([
+    ["a reset connection", 60_000, () => Promise.reject(RESET)],
+    ["a node's own 503", 0, async () => Response.json({ error: "unavailable" }, { status: 503, headers: { "retry-after": "0" } })],
+  ])("a later send goes to all partitions, even after %s", async (_, laterMs, fault) => {
+    await using cluster = new PayloadCluster();
+    const fixture = await Fixture.open(cluster, shape);
+    await fixture.send();
+    await fixture.grow();
+    if (laterMs > 0) await cluster.skip(laterMs);
+    fixture.faults.push(fault);
+    expect(segmentsOf(await fixture.send())).toHaveLength(7);
+  });
+
   test("a retry that overtakes the first attempt goes to the old partitions too", async () => {
     await using cluster = new PayloadCluster();
     const fixture = await Fixture.open(cluster, shape);
@@ -229,6 +244,51 @@ test("a displaced sender's retry after splits and merges gets references into th
   const sent = await fixture.send();
   expect(sent).toEqual(await fixture.finish());
   expect([segmentsOf(sent), fixture.locateCount]).toEqual([[0, 1], 0]);
+});
+
+test("a topic remembers a sender for long if the higher epoch of its id has not appended since", async () => {
+  await using cluster = new PayloadCluster();
+  const fixture = await Fixture.open(cluster, PARTITIONED);
+  await fixture.send();
+  await fixture.displace();
+  await fixture.finish();
+  fixture.loseResponse(async () => {
+    await cluster.skip(2 * DISPLACED_SENDER_MS);
+    await fixture.append("/jobs", "mailer", 1);
+    await fixture.crash();
+  });
+  expect(await fixture.send()).toEqual(await fixture.finish());
+});
+
+test("a merge keeps the last request of a sender that holds its id in only one of the segments", async () => {
+  await using cluster = new PayloadCluster();
+  const fixture = await Fixture.open(cluster, ELASTIC);
+  await fixture.reshape(0);
+  await fixture.reshape(1);
+  fixture.loseResponse(async () => {
+    await fixture.displace(1);
+    await fixture.reshape(2, 3);
+    await fixture.reshape(4, 5);
+  });
+  expect(await fixture.send()).toEqual(await fixture.finish());
+});
+
+test("a node warns once if a stream has to forget senders early", async () => {
+  await using cluster = new PayloadCluster();
+  const { log, lines } = noted();
+  cluster.log = log;
+  const { streams } = (await Fixture.open(cluster, STREAM)).node.core;
+  const records = [{ key: null, headers: [], body: new Uint8Array(1) }];
+  const request = { name: "/jobs", records, close: false, matchTail: null, streamSeq: null, mimeType: null };
+  let epoch = 0n;
+  const send = () =>
+    streams.append({ ...request, producer: { producerId: "queue-sender-1", producerEpoch: ++epoch, seq: 0n, isSender: true } });
+  const warnings = () => lines.filter(({ text }) => text.includes("senders"));
+
+  await cluster.during(Promise.all(Array.from({ length: DISPLACED_SENDERS_MAX + 1 }, send)));
+  expect(warnings()).toEqual([]);
+  await cluster.during(send().then(send));
+  expect(warnings()).toMatchObject([{ fields: { stream: "/jobs", forgotten: 1 } }]);
 });
 
 test("if only one of two segments has stored its part before they merge, the retry adds the other part", async () => {
@@ -265,9 +325,12 @@ test("no position is stored while an older node is live, and a send does not wai
   expect(await hasPosition("queue-sender-3")).toBe(true);
 });
 
-test("an invalid number of expected partitions is rejected", async () => {
+test.each([
+  ["expectedPartitions", "0"],
+  ["retryAgeMs", "soon"],
+])("%s=%s is rejected", async (name, value) => {
   await using cluster = new PayloadCluster();
   const fixture = await Fixture.open(cluster, PARTITIONED);
-  const response = await fixture.append("/jobs?expectedPartitions=0", "mailer", 1);
-  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining("expectedPartitions")]);
+  const response = await fixture.append(`/jobs?${name}=${value}`, "mailer", 1);
+  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(name)]);
 });

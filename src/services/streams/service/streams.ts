@@ -54,6 +54,7 @@ import { scanPayloads } from "./payload-scan.ts";
 import { peekTail, type TailSummary } from "./peek.ts";
 import { StreamReleaser } from "./release.ts";
 import { SegmentChanges } from "./segment-changes.ts";
+import { SenderEvictionLog } from "./sender-evictions.ts";
 import { SessionAccess } from "./session-access.ts";
 import { SessionChanges } from "./session-changes.ts";
 import { StreamTransactions } from "./stream-transactions.ts";
@@ -137,6 +138,7 @@ export class Streams implements StreamService {
     this.#engine = engine;
     this.#isOwn = isOwn;
     const isOurs = (entry: StreamEntry) => this.#isOurs(entry);
+    const evictions = new SenderEvictionLog(clock, log);
     const events: SessionTableEvents = {
       // A restore that knows a topic promises all its records, so it must know a new segment before that takes any.
       opening: ({ segment }) => (segment === undefined || segment.addedIndex === 0 ? null : (whenMirrored?.(segment.addedIndex) ?? null)),
@@ -145,7 +147,9 @@ export class Streams implements StreamService {
         this.#waits.noteEnded(session);
         this.#deadlines.touch(session);
       },
-      appended: ({ entry, stableOffset }) => {
+      appended: (session) => {
+        const { entry, stableOffset } = session;
+        evictions.check(session);
         this.tailFeed.note(entry.streamId, stableOffset);
         if (isCompacted(entry.settings)) deps.onCompactedAppend?.(entry);
       },

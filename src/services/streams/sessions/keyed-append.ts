@@ -61,15 +61,24 @@ export interface ParentProducers extends HashRange {
  * without those that could be evicted at `nowMs`.
  */
 export function inheritProducers(parents: readonly ParentProducers[], range: HashRange, nowMs: number): Map<string, ProducerState> | null {
-  const inherited = inherit(parents, range, nowMs, ({ producers }) => producers);
+  const inherited = inherit(parents, range, nowMs, highestEpochsOf);
   if (parents.length === 1 || slotsOf(inherited) <= PRODUCERS_MAX) return inherited;
   for (const [producerId, { lastUsedMs }] of inherited) if (nowMs - lastUsedMs >= PRODUCER_IDLE_MS) inherited.delete(producerId);
   return slotsOf(inherited) <= PRODUCERS_MAX ? inherited : null;
 }
 
+/** Gives each id to its highest epoch, even a displaced one. The new segment's holder then gets its state from every parent that has one. */
+function highestEpochsOf({ producers, displacedSenders = [] }: ParentProducers): ReadonlyMap<string, ProducerState> {
+  const highest = new Map(producers);
+  for (const { producerId, ...state } of displacedSenders) {
+    if (state.producerEpoch > (highest.get(producerId)?.producerEpoch ?? -1n)) highest.set(producerId, state);
+  }
+  return highest;
+}
+
 /**
  * Returns the displaced senders of the new segment whose producers are `holders`. They include a sender that holds its id in one parent,
- * while a higher epoch holds it in another.
+ * if any parent knows a higher epoch of it.
  */
 export function inheritDisplacedSenders(
   parents: readonly ParentProducers[],
@@ -78,7 +87,7 @@ export function inheritDisplacedSenders(
   holders: ReadonlyMap<string, ProducerState>,
 ): DisplacedSender[] {
   const inherited = inherit(parents, range, nowMs, ({ producers, displacedSenders = [] }) => {
-    const senders = [...displacedSenders];
+    const senders = displacedSenders.filter(({ producerId, producerEpoch }) => holders.get(producerId)?.producerEpoch !== producerEpoch);
     for (const [producerId, state] of producers) {
       const losesId = state.positions !== undefined && holders.get(producerId)?.producerEpoch !== state.producerEpoch;
       if (losesId) senders.push({ ...state, producerId, lastUsedMs: Math.max(nowMs, state.lastUsedMs) });
