@@ -115,11 +115,12 @@ function settingTags({ source, ordered, leaseMs, attemptsMax, backoffMs, backoff
 }
 
 /** A healthy reader is often a few seconds behind, which needs no warning. */
-function readerWarning({ kind, name, stream, messages, bytes, idleMs }) {
+function readerWarning({ kind, name, stream, messages, bytes, idleMs, unreachable }) {
   if (idleMs < 60_000 && bytes < 100 * 2 ** 20) return null;
   const reader = name === null ? `a ${kind}` : `the ${kind} ${name}`;
-  const kept = `${stream} keeps ${formatNumberOf(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}, which is behind.`;
-  return `${kept} Let it catch up, or delete it if it is no longer used.`;
+  const kept = `${stream} keeps ${formatNumberOf(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}`;
+  if (unreachable) return `${kept}, which cannot be asked how far it has read. Start or upgrade its node.`;
+  return `${kept}, which is behind. Let it catch up, or delete it if it is no longer used.`;
 }
 
 function warningsOf({ paused, stalled, lost, held, slowestReader }) {

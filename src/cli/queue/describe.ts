@@ -79,9 +79,11 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
     }),
 };
 
-function describeSlowestReader({ kind, name, root, stream, messages, bytes, idleMs }: NonNullable<QueueStatus["slowestReader"]>): string {
+function describeSlowestReader(slowest: NonNullable<QueueStatus["slowestReader"]>): string {
+  const { kind, name, root, stream, messages, bytes, idleMs, unreachable } = slowest;
   const reader = name === null ? `a ${kind}` : `${kind} ${JSON.stringify(name)}${root ? ` under ${root}` : ""}`;
   const kept = `${stream} keeps ${formatCount(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}`;
+  if (unreachable) return `${kept}, which cannot be asked how far it has read; start or upgrade its node`;
   const state = idleMs < 60_000 ? "is behind" : `has made no progress for ${formatDuration(idleMs - (idleMs % 60_000))}`;
   return `${kept}, which ${state}; let it catch up, or run pico ${kind} delete if it is no longer used`;
 }

@@ -103,7 +103,7 @@ export class ClassicGroups implements ClassicGroupService {
   async deleteOffsets(group: string, streamIds: readonly number[]): Promise<ReadonlySet<number>> {
     const { view } = this.deps.metadata;
     const coordinator = await this.lookup.require(group);
-    return coordinator.respond(() => {
+    return coordinator.change(() => {
       const { members, protocolType } = summarize(coordinator);
       if (members.length > 0 && protocolType !== "consumer") throw new PicoError("conflict", "the group has members; stop them first");
       const subscribed = new Set(members.flatMap(({ subscription }) => subscription));
@@ -113,6 +113,10 @@ export class ClassicGroups implements ClassicGroupService {
       };
       const kept = new Set(streamIds.filter(isSubscribed));
       coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
+      // Otherwise the group would still count as a reader of these streams, and a queue would keep all their records for it.
+      const entries = streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []);
+      const side = coordinator.protocol === "classic" ? coordinator.classic : coordinator.membership;
+      side.forgetNames(new Set(entries.map((entry) => sourceName(view, entry))));
       return kept;
     });
   }

@@ -99,18 +99,11 @@ export class GroupDirectory {
       protocol,
       protocolType,
       hasMembers: coordinator.memberCount > 0,
-      usedMs: Math.max(stored?.usedMs ?? 0, roundUsedMs(this.#lastUsedAtMs(coordinator) - entry.createdAtMs)),
+      usedMs: Math.max(stored?.usedMs ?? 0, roundUsedMs(lastUseOf(this.deps, coordinator) - entry.createdAtMs)),
       offsetStreamId: coordinator.offsets.stored.keys().find((streamId) => liveEntry(view, streamId) !== null) ?? null,
       streams: fitStreams(coordinator.streamNames()),
     };
     return Bun.deepEquals(mark, stored) ? null : mark;
-  }
-
-  /** In the database's time. */
-  #lastUsedAtMs({ memberCount, lastWriteMs, log }: Coordinator): number {
-    const { clock, metadata } = this.deps;
-    if (memberCount > 0) return metadata.databaseNowMs();
-    return lastWriteMs === null ? log.lastWrittenAtMs : metadata.databaseNowMs() - (clock.monotonicMs() - lastWriteMs);
   }
 
   /** Brings the group into memory, where the next round marks it. */
@@ -210,7 +203,7 @@ export class GroupDirectory {
       const mark = markOf(entry);
       return { isLive: mark?.hasMembers ?? false, usedMs: mark?.usedMs ?? 0 };
     }
-    const lastUsedAtMs = this.#lastUsedAtMs(coordinator);
+    const lastUsedAtMs = lastUseOf(this.deps, coordinator);
     const usedMs = lastUsedAtMs - entry.createdAtMs;
     const isCommitting = nowMs - lastUsedAtMs < LIVE_MS && roundUsedMs(usedMs) > 0;
     return { isLive: coordinator.memberCount > 0 || isCommitting, usedMs };
@@ -223,4 +216,11 @@ function isKnownEmpty(mark: GroupMark, coordinator: Coordinator | null): boolean
   if (coordinator === null) return true;
   const { state, protocol, protocolType } = summarize(coordinator);
   return state === "Empty" && protocol === mark.protocol && protocolType === mark.protocolType;
+}
+
+/** Returns the database's time at which the group last had a member or was changed. */
+export function lastUseOf({ clock, metadata }: Pick<DirectoryDeps, "clock" | "metadata">, coordinator: Coordinator): number {
+  const { memberCount, lastWriteMs, log } = coordinator;
+  if (memberCount > 0) return metadata.databaseNowMs();
+  return lastWriteMs === null ? log.lastWrittenAtMs : metadata.databaseNowMs() - (clock.monotonicMs() - lastWriteMs);
 }

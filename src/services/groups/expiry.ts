@@ -37,6 +37,8 @@ export interface GroupExpiryDeps {
   readonly groups: Pick<Groups, "deleteIf" | "directory">;
   /** Null keeps every group that has offsets. */
   readonly offsetsRetentionMs: number | null;
+  /** Whether a queue keeps records for a group that subscribes to these names. Such a group stays, although it has no offsets. */
+  readonly isAwaited?: (groupId: number, names: readonly string[], idleMs: number) => boolean;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly isAllowed: () => boolean;
   readonly onFatal: (error: unknown) => void;
@@ -94,7 +96,7 @@ export class GroupExpiry {
 
   /** Deletes the group if it is abandoned. Returns when to check it again. */
   async #check(entry: StreamEntry, needsMark: boolean): Promise<number> {
-    const { log, metadata, streams, groups, offsetsRetentionMs } = this.deps;
+    const { log, metadata, streams, groups, offsetsRetentionMs, isAwaited } = this.deps;
     const group = groupOfStream(entry.name);
     const withOffsetsMs = offsetsRetentionMs ?? Number.POSITIVE_INFINITY;
     const shortestMs = Math.min(WITHOUT_OFFSETS_MS, withOffsetsMs);
@@ -109,10 +111,13 @@ export class GroupExpiry {
         nowMs < writtenAtMs + withOffsetsMs ? writtenAtMs + withOffsetsMs : Number.POSITIVE_INFINITY,
       );
       if (nowMs < writtenAtMs + withOffsetsMs && this.#isMarkedWithOffset(entry)) return nextCheckMs;
-      const isAbandoned = ({ kind, memberCount, offsets, pending, log: stream }: Coordinator) => {
+      const isAbandoned = (coordinator: Coordinator) => {
+        const { kind, memberCount, offsets, pending, log: stream } = coordinator;
         if (pending.size > 0) return false;
         if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
-        return nowMs >= writtenAtMs + withOffsetsMs || offsets.stored.keys().every((id) => liveEntry(metadata.view, id) === null);
+        if (nowMs >= writtenAtMs + withOffsetsMs) return true;
+        if (isAwaited?.(entry.streamId, coordinator.streamNames(), nowMs - writtenAtMs) === true) return false;
+        return offsets.stored.keys().every((id) => liveEntry(metadata.view, id) === null);
       };
       if (await groups.deleteIf(group, isAbandoned)) log.info("deleted an abandoned Kafka group", { group, idleMs: nowMs - writtenAtMs });
       return nextCheckMs;

@@ -5,14 +5,23 @@
  * outdated. So when a group leaves memory, its streams and offsets are kept here, and it is loaded only once while this node owns it.
  */
 import { formatRegistration } from "../../domain/identity/registration.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
-import { type EventSource, onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
+import type { Metadata } from "../../metadata/log/metadata.ts";
+import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
+import { streamsOf } from "../cluster/units.ts";
 import type { CoordinatorHost } from "../coordination/coordinator-host.ts";
 import { isLossNotice } from "../coordination/history-break.ts";
 import type { LocalReader, ReaderKind, ReaderName } from "../readers/reader.ts";
 import type { Coordinator } from "./coordinator.ts";
+import { lastUseOf } from "./directory.ts";
 import { groupOfStream, groupStreamName } from "./group-service.ts";
+
+export interface GroupReadersDeps {
+  readonly clock: Clock;
+  readonly metadata: Metadata;
+}
 
 interface IdleGroup {
   readonly reader: LocalReader;
@@ -28,10 +37,10 @@ export class GroupReaders implements ReaderKind {
   #lossCount = 0;
 
   constructor(
-    private readonly metadata: EventSource,
+    private readonly deps: GroupReadersDeps,
     private readonly host: Pick<CoordinatorHost<Coordinator>, "running" | "find">,
   ) {
-    onOwnershipEvent(metadata, (event) => {
+    onOwnershipEvent(deps.metadata, (event) => {
       if (event.type === "stream_lost") this.#idle.delete(event.entry.streamId);
       if (event.type === "stream_created" && isLossNotice(event.entry.name)) this.#lossCount += 1;
     });
@@ -44,14 +53,14 @@ export class GroupReaders implements ReaderKind {
   ifKnown({ streamId }: StreamEntry): LocalReader | null {
     this.#hasBeenAsked = true;
     const coordinator = this.host.running.get(streamId);
-    if (coordinator !== undefined) return readerOf(coordinator);
+    if (coordinator !== undefined) return readerOf(this.deps, coordinator);
     const idle = this.#idle.get(streamId);
     return idle?.stamp === this.#stampOf(streamId) ? idle.reader : null;
   }
 
   async load({ name }: StreamEntry): Promise<LocalReader | null> {
     const coordinator = await this.host.find(name);
-    return coordinator === null ? null : readerOf(coordinator);
+    return coordinator === null ? null : readerOf(this.deps, coordinator);
   }
 
   /** Call it for each coordinator before it starts. */
@@ -61,7 +70,7 @@ export class GroupReaders implements ReaderKind {
     this.#idle.delete(streamId);
     coordinator.ended.addEventListener("abort", () => {
       if (!this.#hasBeenAsked || coordinator.memberCount > 0 || stamp === null || stamp !== this.#stampOf(streamId)) return;
-      const reader = readerOf(coordinator);
+      const reader = readerOf(this.deps, coordinator);
       this.#idle.set(streamId, { reader, stamp });
       // After a failed write, the memory has offsets that the stream lacks.
       reader.whenDurable().catch(() => this.#idle.delete(streamId));
@@ -73,7 +82,7 @@ export class GroupReaders implements ReaderKind {
    * owned the group, or if an accepted loss of data calls for moving them back. Returns null if the group has no owner.
    */
   #stampOf(streamId: number): string | null {
-    const { view } = this.metadata;
+    const { view } = this.deps.metadata;
     const entry = liveEntry(view, streamId);
     const owner = entry === null ? undefined : view.ownerOf(entry)?.owner;
     return owner === undefined ? null : `${formatRegistration(owner.name)} ${entry?.streamEpoch} ${this.#lossCount}`;
@@ -81,13 +90,24 @@ export class GroupReaders implements ReaderKind {
 }
 
 /** The offsets of an open transaction make the group a reader of their streams. They are not positions yet, because it may abort. */
-function readerOf(coordinator: Coordinator): LocalReader {
-  const { log } = coordinator;
-  const streamNames = [...new Set([...coordinator.streamNames(), ...coordinator.trimmed.topicNames()])];
+function readerOf(deps: GroupReadersDeps, coordinator: Coordinator): LocalReader {
+  const { view } = deps.metadata;
+  const { log, memberCount } = coordinator;
+  const topicNames = coordinator.trimmed.topicNames();
+  const streamNames = [...new Set([...coordinator.streamNames(), ...topicNames])];
   const offsets = coordinator.offsets.byStreamId;
+  const pendingIds = coordinator.pending.offsets().map(([streamId]) => streamId);
+  const activeAtMs = lastUseOf(deps, coordinator);
+  // A group remembers its last subscription by name. A stream that has got that name since the group's last use is not one of its own.
+  const hasSeen = (name: string): boolean => {
+    const createdAtMs = (view.topics.byName(name) ?? view.streamByName(name))?.createdAtMs ?? 0;
+    if (memberCount > 0 || createdAtMs <= activeAtMs) return true;
+    // The two times come from different clocks, so an offset overrules them.
+    return streamsOf(view, name).some(({ streamId }) => offsets.has(streamId) || pendingIds.includes(streamId));
+  };
   return {
-    hasMembers: coordinator.memberCount > 0,
-    select: (names) => streamNames.filter((name) => names.has(name)),
+    activeAtMs,
+    select: (names) => streamNames.filter((name) => names.has(name) && hasSeen(name)),
     positionIn: (streamId) => offsets.get(streamId)?.position ?? 0,
     whenDurable: () => log.whenDurable(),
   };

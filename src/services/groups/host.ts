@@ -4,9 +4,9 @@ import { onOwnershipEvent } from "../../metadata/log/ownership-events.ts";
 import { CoordinatorHost, type HostDeps } from "../coordination/coordinator-host.ts";
 import { WatchIndex } from "../coordination/watch-index.ts";
 import { Coordinator, type CoordinatorDeps } from "./coordinator.ts";
-import { GroupReaders } from "./group-readers.ts";
+import { GroupReaders, type GroupReadersDeps } from "./group-readers.ts";
 
-export type GroupHostDeps = HostDeps & Omit<CoordinatorDeps, "view" | "watch">;
+export type GroupHostDeps = HostDeps & GroupReadersDeps & Omit<CoordinatorDeps, "view" | "watch">;
 
 export interface HostedGroups {
   readonly host: CoordinatorHost<Coordinator>;
@@ -33,6 +33,6 @@ export function hostGroups(deps: GroupHostDeps): HostedGroups {
     onAdded: (coordinator) => readers.follow(coordinator),
     onRemoved: (coordinator) => index.set(coordinator, []),
   });
-  const readers = new GroupReaders(metadata, host);
+  const readers = new GroupReaders(deps, host);
   return { host, readers };
 }

@@ -150,6 +150,13 @@ export class Membership {
     return this.members.size === 0 ? new Set(this.#lastSubscription) : this.subscribedNames();
   }
 
+  /** Removes names from the subscription that a group without members remembers. */
+  forgetNames(names: ReadonlySet<string>): void {
+    if (this.members.size > 0 || !this.#lastSubscription.some((name) => names.has(name))) return;
+    this.#lastSubscription = this.#lastSubscription.filter((name) => !names.has(name));
+    this.#hasUnsavedChange = true;
+  }
+
   setUnits(units: UnitsByName): void {
     this.#units = units;
     this.#target = null;

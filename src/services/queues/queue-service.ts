@@ -73,6 +73,7 @@ export type SlowestReader = ReaderName & {
   readonly messages: number;
   readonly bytes: number;
   readonly idleMs: number;
+  readonly unreachable?: boolean;
 };
 
 export interface ScheduleInput {

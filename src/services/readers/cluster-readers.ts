@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - A caller gets the result of a survey that began after its call. It therefore sees every join and commit that was acknowledged earlier.
- * - A survey fails unless every reader is accounted for.
+ * - Every reader is accounted for: one that cannot be asked is reported as *unreachable*.
  */
 import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { TimeSlicer } from "../../lib/async/time-slicer.ts";
@@ -34,7 +34,7 @@ const CONCURRENT_LOADS_MAX = 16;
 const WARN_AFTER_MS = 60_000;
 
 /** Stands for a reader whose state is corrupt. It may need any record, and never makes progress. */
-const UNREADABLE: LocalReader = { hasMembers: false, select: (names) => [...names], positionIn: () => 0, whenDurable: async () => {} };
+const UNREADABLE: LocalReader = { activeAtMs: 0, select: (names) => [...names], positionIn: () => 0, whenDurable: async () => {} };
 
 export interface ClusterReadersDeps extends OwnerCallsDeps {
   readonly log: Logger;
@@ -46,13 +46,28 @@ interface SurveyRequest {
   readonly names: readonly string[];
 }
 
+/** Some readers that could not be asked, and why. */
+interface Failure {
+  readonly readerIds: readonly number[];
+  readonly reason: string;
+}
+
 interface SurveyReply {
   readonly found: ReaderProgress[];
   /** The readers that this node does not serve, because they are moving or are meant for another node. */
   readonly elsewhereIds: number[];
+  readonly failures: Failure[];
 }
 
-type ProgressByStream = ReadonlyMap<string, readonly ReaderProgress[]>;
+export interface StreamReaders {
+  /** If any readers are unreachable, this has one entry for all of them. */
+  readonly readers: readonly ReaderProgress[];
+  readonly unreachableIds: ReadonlySet<number>;
+}
+
+type ProgressByStream = ReadonlyMap<string, StreamReaders>;
+
+const NO_READERS: StreamReaders = { readers: [], unreachableIds: new Set() };
 
 export class ClusterReaders {
   readonly #askOwner: OwnerCall<SurveyRequest, SurveyReply>;
@@ -76,9 +91,9 @@ export class ClusterReaders {
     return entry === null ? null : (this.#kindOf(entry)?.nameOf(entry) ?? null);
   }
 
-  /** The view must be current, or this may miss the cluster's first reader. Rejects with a `PicoError` if some reader cannot be asked. */
-  async progressIn(name: string): Promise<readonly ReaderProgress[]> {
-    if (this.#listReaders(1).length === 0) return [];
+  /** The view must be current, or this may miss the cluster's first reader. Rejects with a `PicoError` if the database is down. */
+  async progressIn(name: string): Promise<StreamReaders> {
+    if (this.#listReaders(1).length === 0) return NO_READERS;
     if (this.#next === null) {
       const names = new Set<string>();
       const result = this.#previous.then(() => this.#surveyAfterPause(names));
@@ -86,7 +101,7 @@ export class ClusterReaders {
       this.#previous = result.catch((error: unknown) => this.#noteFailure(error));
     }
     this.#next.names.add(name);
-    return (await this.#next.result).get(name) ?? [];
+    return (await this.#next.result).get(name) ?? NO_READERS;
   }
 
   async #surveyAfterPause(names: ReadonlySet<string>): Promise<ProgressByStream> {
@@ -100,36 +115,43 @@ export class ClusterReaders {
     this.#pausedUntilMs = clock.monotonicMs() + Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN + readers.length * PAUSE_MS_PER_READER);
     const byOwner = Map.groupBy(readers, (entry) => metadata.view.ownerOf(entry)?.owner.name.nodeId);
     const batches = Array.from(byOwner.values(), (entries) => entries.map(({ streamId }) => streamId));
-    const found = await Promise.all(batches.map((readerIds) => this.#ask({ readerIds, names: [...names] })));
-    this.#warnAtMs = null;
-    return Map.groupBy(found.flat(), ({ stream }) => stream);
+    const replies = (await Promise.all(batches.map((readerIds) => this.#ask({ readerIds, names: [...names] })))).flat();
+    const [failure] = replies.flatMap(({ failures }) => failures);
+    if (failure === undefined) this.#warnAtMs = null;
+    else this.#noteFailure(unavailable(failure.reason));
+    return combineReplies(names, replies, metadata.databaseNowMs());
   }
 
   /** Sends the request to the owner of its first reader, and then asks in the same way for the readers that turn out to be elsewhere. */
-  async #ask({ readerIds, names }: SurveyRequest): Promise<ReaderProgress[]> {
+  async #ask({ readerIds, names }: SurveyRequest): Promise<SurveyReply[]> {
     const { view } = this.deps.metadata;
     const entries = readerIds.flatMap((readerId) => liveEntry(view, readerId) ?? []);
     const [first] = entries;
     if (first === undefined) return [];
     const owner = view.ownerOf(first)?.owner;
-    if (owner?.state === "live" && !supports(owner, "readerSurveys")) throw olderNodeError("readerSurveys", owner.name.nodeId);
     const liveIds = entries.map(({ streamId }) => streamId);
-    const reply = await this.#askOwner(first.streamId, { readerIds: liveIds, names });
-    const { found, elsewhereIds } = reply?.result ?? { found: [], elsewhereIds: liveIds.slice(1) };
-    if (elsewhereIds.length === liveIds.length) throw unavailable(`${first.name} is moving to another node`);
-    return found.concat(await this.#ask({ readerIds: elsewhereIds, names }));
+    try {
+      if (owner?.state === "live" && !supports(owner, "readerSurveys")) throw olderNodeError("readerSurveys", owner.name.nodeId);
+      const response = await this.#askOwner(first.streamId, { readerIds: liveIds, names });
+      const reply = response?.result ?? { found: [], elsewhereIds: liveIds.slice(1), failures: [] };
+      if (reply.elsewhereIds.length === liveIds.length) throw unavailable(`${first.name} is moving to another node`);
+      return [reply, ...(await this.#ask({ readerIds: reply.elsewhereIds, names }))];
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      return [{ found: [], elsewhereIds: [], failures: [{ readerIds: liveIds, reason: error.message }] }];
+    }
   }
 
   async #surveyHere({ readerIds, names }: SurveyRequest): Promise<SurveyReply> {
     const { clock, metadata, router } = this.deps;
     const { view } = metadata;
     const wanted = new Set(names);
-    const reply: SurveyReply = { found: [], elsewhereIds: [] };
+    const reply: SurveyReply = { found: [], elsewhereIds: [], failures: [] };
     const matching: LocalReader[] = [];
     const addToReply = (readerId: number, reader: LocalReader): void => {
       for (const stream of reader.select(wanted)) {
         const positions = streamsOf(view, stream).map(({ streamId }) => [streamId, reader.positionIn(streamId)] as const);
-        reply.found.push({ readerId, stream, hasMembers: reader.hasMembers, positions });
+        reply.found.push({ readerId, stream, activeAtMs: reader.activeAtMs, isUnreachable: false, positions });
         matching.push(reader);
       }
     };
@@ -146,13 +168,18 @@ export class ClusterReaders {
     }
 
     await mapConcurrently(unloaded.slice(0, LOADS_PER_SURVEY_MAX), CONCURRENT_LOADS_MAX, async (entry) => {
-      const route = await router.route(entry.name, listenerOf(view, entry.streamId));
-      const reader = route.kind === "here" ? await this.#load(entry) : null;
-      if (reader === null) reply.elsewhereIds.push(entry.streamId);
-      else addToReply(entry.streamId, reader);
+      try {
+        const route = await router.route(entry.name, listenerOf(view, entry.streamId));
+        const reader = route.kind === "here" ? await this.#load(entry) : null;
+        if (reader === null) reply.elsewhereIds.push(entry.streamId);
+        else addToReply(entry.streamId, reader);
+      } catch (error) {
+        if (!isPicoError(error)) throw error;
+        reply.failures.push({ readerIds: [entry.streamId], reason: error.message });
+      }
     });
-    const leftCount = unloaded.length - LOADS_PER_SURVEY_MAX;
-    if (leftCount > 0) throw unavailable(`${leftCount} groups and subscriptions are still to be loaded`);
+    const leftIds = unloaded.slice(LOADS_PER_SURVEY_MAX).map(({ streamId }) => streamId);
+    if (leftIds.length > 0) reply.failures.push({ readerIds: leftIds, reason: `${leftIds.length} readers are still to be loaded` });
     await Promise.all(matching.map((reader) => reader.whenDurable()));
     return reply;
   }
@@ -161,7 +188,7 @@ export class ClusterReaders {
     try {
       return (await this.#kindOf(entry)?.load(entry)) ?? null;
     } catch (error) {
-      // If this failed the survey, no queue would ever trim again. This way the queues name the reader, and pass it over in the end.
+      // Unlike an unreachable reader, this one will not come back. So the queues wait for it only once.
       if (isPicoError(error, "corrupt")) return UNREADABLE;
       throw error;
     }
@@ -172,7 +199,7 @@ export class ClusterReaders {
     this.#warnAtMs ??= clock.monotonicMs() + WARN_AFTER_MS;
     if (clock.monotonicMs() < this.#warnAtMs) return;
     this.#warnAtMs = Number.POSITIVE_INFINITY;
-    log.warn("failed to ask groups and subscriptions how far they have read; queues do not trim until that succeeds", { error });
+    log.warn("failed to ask groups and subscriptions how far they have read; queues keep finished jobs for up to 7 days", { error });
   }
 
   #listReaders(limitPerKind: number): StreamEntry[] {
@@ -182,4 +209,20 @@ export class ClusterReaders {
   #kindOf({ name }: StreamEntry): ReaderKind | undefined {
     return this.kinds.find(({ streamPrefix }) => name.startsWith(streamPrefix));
   }
+}
+
+function combineReplies(names: ReadonlySet<string>, replies: readonly SurveyReply[], nowMs: number): ProgressByStream {
+  const allFound = replies.flatMap(({ found }) => found);
+  const byStream = Map.groupBy(allFound, ({ stream }) => stream);
+  const failedIds = replies.flatMap(({ failures }) => failures).flatMap(({ readerIds }) => readerIds);
+  // Sorted, so that each survey names the same reader.
+  const unreachableIds = new Set(failedIds.sort((left, right) => left - right));
+  const [readerId] = unreachableIds;
+  const combined = new Map<string, StreamReaders>();
+  for (const stream of names) {
+    const readers = byStream.get(stream) ?? [];
+    if (readerId !== undefined) readers.push({ readerId, stream, activeAtMs: nowMs, isUnreachable: true, positions: [] });
+    combined.set(stream, { readers, unreachableIds });
+  }
+  return combined;
 }

@@ -10,8 +10,8 @@ export type ReaderName =
 
 /** A reader as the owner of its hidden stream knows it. */
 export interface LocalReader {
-  /** Whether consumers are connected to a group. Always false for a subscription. */
-  readonly hasMembers: boolean;
+  /** The cluster's time at which a group last had a member or a commit, or at which a worker last tried to claim a subscription. */
+  readonly activeAtMs: number;
   /** Returns those of the streams and topics that it reads, even if it has no position in them yet. */
   select(names: ReadonlySet<string>): string[];
   /** Returns the first offset that it has not committed or acknowledged, or 0 if it has no position in the stream. */
@@ -37,7 +37,9 @@ export interface ReaderProgress {
   readonly readerId: number;
   /** The name of the stream or topic. */
   readonly stream: string;
-  readonly hasMembers: boolean;
+  readonly activeAtMs: number;
+  /** This stands for all readers that cannot be asked, of which `readerId` is one. They may read any stream, and may be active. */
+  readonly isUnreachable: boolean;
   /** The reader still needs every record of a partition or segment that is missing here. */
   readonly positions: readonly (readonly [streamId: number, position: number])[];
 }

@@ -92,6 +92,8 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
   /** For streams that were just created or linked. It is separate from the sweep, so that they never wait behind quiet ones. */
   readonly lookup: TailLookup;
   readonly sweep: TailSweep;
+  /** The cluster's time of the last attempt to claim, even if it found no work. It is 0 if there has been none since the load. */
+  lastClaimAtMs = 0;
   readonly #pages: LinkPages;
   #config: SubscriptionConfig;
   /** Resolves when the next tails are noted. Null while no request waits for that. */
@@ -262,6 +264,7 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
   }
 
   claim(worker: string): Promise<Offer> {
+    this.lastClaimAtMs = this.deps.metadata.databaseNowMs();
     return this.respond(() => {
       const { wake, generation } = this.#state;
       if (wake?.phase === "leased") {

@@ -22,9 +22,9 @@ export function subscriptionReaders(host: CoordinatorHost<Runner>): ReaderKind {
   };
 }
 
-function readerOf({ links, log }: Runner): LocalReader {
+function readerOf({ links, log, lastClaimAtMs }: Runner): LocalReader {
   return {
-    hasMembers: false,
+    activeAtMs: lastClaimAtMs,
     select: (names) => [...names].filter((name) => links.selection.includes(name)),
     positionIn: (streamId) => links.acknowledgedIn(streamId),
     whenDurable: () => log.whenDurable(),

@@ -156,6 +156,9 @@ export const QueueReader = t.Object(
     messages: Count("The finished messages that are still stored there"),
     bytes: Count("Their estimated size in the store"),
     idleMs: Count("For how long it has been behind without progress. After 7 days, the queue stops waiting for it"),
+    unreachable: t.Optional(
+      t.Boolean({ description: "It cannot be asked what it reads, usually because its node is down or runs an older release" }),
+    ),
   },
   { description: "The reader that is furthest behind, of those that keep finished messages from being trimmed. Absent if there is none" },
 );

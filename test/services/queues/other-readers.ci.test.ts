@@ -1,60 +1,26 @@
 /** A queue keeps its finished jobs for the groups and subscriptions that read its source. */
 import { describe, expect, spyOn, test } from "bun:test";
-import type { NodeCore } from "../../../src/node/core/node-core.ts";
-import { streamsOf } from "../../../src/services/cluster/units.ts";
 import { Coordinator as GroupCoordinator } from "../../../src/services/groups/coordinator.ts";
 import type { Groups } from "../../../src/services/groups/groups.ts";
 import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { silentLog } from "../../support/silent-log.ts";
-import { joinRequest } from "../groups/classic/requests.ts";
 import { append, entryOf, ownerOf, startTransfer } from "../ownership/node-group.ts";
-import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
+import { PayloadCluster } from "../payloads/payload-cluster.ts";
 import { QueueRequests, receiptsOf } from "./queue-requests.ts";
-
-const NEVER = new AbortController().signal;
-const DAY_MS = 24 * HOUR_MS;
-const TRIM_MS = 12_000;
-/** Enough for a queue or group to leave memory. */
-const IDLE_MS = 75_000;
-/** Enough for a queue that is not in memory to be loaded, and to trim. */
-const WAKE_MS = 45_000;
-const SESSION = { instanceId: null, clientId: "client", sessionTimeoutMs: 600_000, rebalanceTimeoutMs: 10_000 };
-
-/** Runs jobs, and gives the queue time to trim them. */
-async function finish(queue: QueueRequests, count: number): Promise<void> {
-  await queue.sendAll(Array.from({ length: count }, (_, at) => ({ key: `key ${at}`, body: "job" })));
-  await queue.settle({ ack: receiptsOf(await queue.receive()) });
-  await queue.cluster.clock.advance(TRIM_MS);
-}
-
-function commit({ groups }: NodeCore, position: number, unit = "/jobs", group = "audit"): Promise<void> {
-  return settled(groups.commit(group, [{ unit, streamId: null, position, metadata: null }], null));
-}
-
-function trimPoints({ node, source }: QueueRequests, name = source): number[] {
-  return streamsOf(node.core.metadata.view, name).map(({ startOffset }) => startOffset);
-}
-
-/** Collects the fields of the warnings that contain the text. */
-function watchWarnings(cluster: PayloadCluster, text: string): unknown[] {
-  const found: unknown[] = [];
-  cluster.log = {
-    ...silentLog,
-    child: () => cluster.log,
-    warn: (message, fields) => void (message.includes(text) && found.push(fields)),
-  };
-  return found;
-}
-
-const JOINS: Record<string, (core: NodeCore) => Promise<unknown>> = {
-  http: ({ groups }) => groups.join("audit", { ...SESSION, memberId: null, subscription: ["/jobs"], isIncremental: true }, NEVER),
-  classic: ({ groups }) => groups.classic.join("audit", joinRequest(null, { subscription: ["/jobs"] }), NEVER),
-  consumer: ({ groups }) => {
-    const member = { ...SESSION, memberId: "member", epoch: 0, clientHost: "", zone: null, assignor: null, holding: null };
-    return groups.consumer.heartbeat("audit", { ...member, names: [], pattern: "jo.*", match: async () => ["/jobs"] }, NEVER);
-  },
-};
+import {
+  commit,
+  DAY_MS,
+  finish,
+  IDLE_MS,
+  JOINS,
+  passLastHour,
+  STORE_MS,
+  TRIM_MS,
+  trimPoints,
+  WAKE_MS,
+  waitDays,
+  watchWarnings,
+} from "./reader-steps.ts";
 
 describe("a trim waits", () => {
   test.each(Object.entries(JOINS))("for a group of the %s protocol before its first commit", async (_protocol, join) => {
@@ -169,9 +135,11 @@ test("a group is passed over after 7 days without progress, across restarts, and
   const warnings = watchWarnings(cluster, "no progress");
   let queue = await QueueRequests.create(cluster);
   const restartAfter = async (days: number): Promise<number[]> => {
+    await cluster.clock.advance(STORE_MS);
     await cluster.skip(days * DAY_MS);
     queue = await queue.restart();
     await cluster.clock.advance(WAKE_MS);
+    await passLastHour(cluster);
     return trimPoints(queue);
   };
   await commit(queue.node.core, 0);
@@ -197,7 +165,7 @@ test("a waiting queue and its group leave memory and cost nothing, and the queue
   const { core } = queue.node;
   await commit(core, 0);
   await finish(queue, 5);
-  await cluster.clock.advance(IDLE_MS);
+  await cluster.clock.advance(STORE_MS + IDLE_MS);
   using queueLoads = spyOn(Coordinator, "load");
   using groupLoads = spyOn(GroupCoordinator, "load");
   using proposals = spyOn(core.metadata, "propose");
@@ -217,8 +185,7 @@ test("a group whose state is corrupt is named, and holds the trim back for only 
   queue = await queue.restart();
   await finish(queue, 2);
   expect(await queue.describe()).toMatchObject({ slowestReader: { name: "audit", messages: 2 } });
-  await cluster.skip(7 * DAY_MS);
-  await cluster.clock.advance(TRIM_MS);
+  await waitDays(cluster, 7);
   expect(trimPoints(queue)).toEqual([2]);
 });
 

@@ -43,6 +43,8 @@ class QueueReader:
     bytes: int
     #: The seconds for which it has been behind without progress. After 7 days, the queue stops waiting for it.
     idle: float
+    #: It cannot be asked what it reads, usually because its node is down or runs an older release.
+    unreachable: bool = False
 
 
 @dataclass(frozen=True)
@@ -156,7 +158,7 @@ class Queue:
         slowest = None
         if reader := status.get("slowestReader"):
             fields = {name: reader[name] for name in ("kind", "name", "stream", "messages", "bytes")}
-            slowest = QueueReader(**fields, idle=reader["idleMs"] / 1000)
+            slowest = QueueReader(**fields, idle=reader["idleMs"] / 1000, unreachable=reader.get("unreachable", False))
         return QueueStatus(
             **{state: status[state] for state in states},
             deduplication_kept=None if kept_ms is None else kept_ms / 1000,

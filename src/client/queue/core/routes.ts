@@ -76,6 +76,8 @@ export interface QueueStatus extends QueueSettings {
     readonly bytes: number;
     /** For how long it has been behind without progress. After 7 days, the queue stops waiting for it. */
     readonly idleMs: number;
+    /** It cannot be asked what it reads, usually because its node is down or runs an older release. */
+    readonly unreachable?: boolean;
   };
   /** The node that coordinates the queue. */
   readonly nodeId: number;

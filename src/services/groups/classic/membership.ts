@@ -135,6 +135,13 @@ export class ClassicMembership {
     return new Set(this.size === 0 ? this.#lastSubscription : this.#members.values().flatMap(({ stored }) => stored.subscription));
   }
 
+  /** Removes names from the subscription that a group without members remembers. */
+  forgetNames(names: ReadonlySet<string>): void {
+    if (this.size > 0 || !this.#lastSubscription.some((name) => names.has(name))) return;
+    this.#lastSubscription = this.#lastSubscription.filter((name) => !names.has(name));
+    this.#hasUnsavedChange = true;
+  }
+
   /** `newId` is used if the request has no member id. */
   join(request: ClassicJoin, newId: string, nowMs: number, reply: Reply<JoinResult>): void {
     const { memberId, profile } = request;

@@ -56,7 +56,7 @@ import { StepOwners } from "../steps/step-owners.ts";
 import { StepStreams } from "../steps/step-streams.ts";
 import { Steps } from "../steps/steps.ts";
 import { HoldReport } from "../trimming/hold-report.ts";
-import { durableFloors, type TrimmerDeps } from "../trimming/trimmer.ts";
+import { durableFloors, Trimmer, type TrimmerDeps } from "../trimming/trimmer.ts";
 import { countMessages } from "./counts.ts";
 import { Delivery } from "./delivery.ts";
 import { Driver } from "./driver.ts";
@@ -94,6 +94,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
   readonly #deadLetters: DeadLetters;
   readonly #delivery: Delivery;
   readonly #holdReport: HoldReport;
+  readonly #trimmer: Trimmer;
   readonly #upkeep: Upkeep;
   readonly #driver: Driver;
   /** A delete of the queue calls `ownedStreams`, and then deletes those streams. The jobs that this removes are not logged as lost. */
@@ -147,7 +148,9 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
     const stepCleaner = new StepCleaner(this.#context, { streams, intake: this.#intake, letters: letters.index });
     this.#holdReport = new HoldReport(this.#context, deps.readers);
     this.#loggedLost = state.totals.lost;
+    this.#trimmer = new Trimmer(this.#context, deps);
     this.#upkeep = new Upkeep(this.#context, deps, {
+      trimmer: this.#trimmer,
       intake: this.#intake,
       receivers: this.#receivers,
       deadLetters: this.#deadLetters,
@@ -200,6 +203,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       await refreshView(this.deps.metadata);
       await this.#deadLetters.appender.flush();
       this.#isDeleteExpected = true;
+      this.#trimmer.expectDelete();
       return ownedStreams(this.#context, this.deps.queues);
     });
   }
@@ -219,7 +223,7 @@ export class Coordinator extends BaseCoordinator<QueueRecord> {
       await refreshView(this.deps.metadata);
       await this.#intake.lookAhead();
       const counts = await countMessages(this.#context, this.#intake, this.#deadLetters);
-      const slowestReader = await this.#holdReport.findSlowestReader();
+      const slowestReader = await this.#holdReport.findSlowestReader(this.#trimmer.activeHolds);
       const stalled = this.#upkeep.stall ?? this.#intake.failure;
       return { ...this.#info(), ...counts, slowestReader, stalled, nodeId: this.deps.metadata.registration?.nodeId ?? 0 };
     });

@@ -7,7 +7,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { breakSince, isKnownJump } from "../../coordination/history-break.ts";
+import { breakSince, isKnownJump, mayHaveLostRecords } from "../../coordination/history-break.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { queueOfStream } from "../queue-service.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
@@ -58,10 +58,9 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
   const ledger = new LetterLedger(state);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
-  if (isKnownJump(breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs))) {
-    wakeAll(state, time.nowMs());
-    forgetPurgePoints(state);
-  }
+  const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
+  if (isKnownJump(historyBreak)) wakeAll(state, time.nowMs());
+  if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
   const change = state.takeChange(time.nowMs());
   if (change !== null) log.write(change);
   await log.whenDurable();

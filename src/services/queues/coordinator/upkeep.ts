@@ -5,7 +5,7 @@ import type { Intake } from "../messages/intake.ts";
 import type { Scheduler } from "../schedules/scheduler.ts";
 import type { TickAppender } from "../schedules/tick-appender.ts";
 import type { StepCleaner } from "../steps/step-cleaner.ts";
-import { mayNeedTrim, type TrimmerDeps, trimSettled } from "../trimming/trimmer.ts";
+import { mayNeedTrim, type Trimmer, type TrimmerDeps } from "../trimming/trimmer.ts";
 import type { Receivers } from "./receivers.ts";
 
 /** The interval between two runs, while there is anything to do. */
@@ -18,13 +18,12 @@ interface UpkeepParts {
   readonly scheduler: Scheduler;
   readonly ticks: TickAppender;
   readonly stepCleaner: StepCleaner;
+  readonly trimmer: Trimmer;
   readonly endIfIdle: (isBusy: boolean) => void;
 }
 
 export class Upkeep {
   #isTrimming = false;
-  /** The last trim could not ask the groups and subscriptions. */
-  #mustRepeatTrim = false;
   #lastStall: string | null = null;
   #hasLoggedForgottenIds = false;
 
@@ -40,7 +39,13 @@ export class Upkeep {
    */
   get isNeeded(): boolean {
     const { state } = this.context;
-    return !state.isEmpty || state.stepEnds.isTracking || !this.parts.scheduler.isUnused || mayNeedTrim(this.context);
+    return (
+      !state.isEmpty ||
+      state.stepEnds.isTracking ||
+      !this.parts.scheduler.isUnused ||
+      mayNeedTrim(this.context) ||
+      this.parts.trimmer.mustStayLoaded
+    );
   }
 
   /** Why the queue cannot take jobs, store dead letters or send ticks, or null if it can. */
@@ -52,9 +57,9 @@ export class Upkeep {
   /** Whether the queue has work that keeps its coordinator in memory, even without requests. */
   get #isBusy(): boolean {
     const { entries, schedules } = this.context.state;
-    const { receivers, deadLetters, stepCleaner } = this.parts;
+    const { receivers, deadLetters, stepCleaner, trimmer } = this.parts;
     const { leased, reserved, dead } = entries.counts;
-    const hasWorkInProgress = this.#isTrimming || this.#mustRepeatTrim || deadLetters.taker.isBusy || stepCleaner.isBusy;
+    const hasWorkInProgress = this.#isTrimming || trimmer.mustStayLoaded || deadLetters.taker.isBusy || stepCleaner.isBusy;
     return hasWorkInProgress || leased + reserved + dead > 0 || receivers.size > 0 || schedules.byName.size > 0;
   }
 
@@ -104,13 +109,9 @@ export class Upkeep {
   #startTrim(): void {
     if (this.#isTrimming) return;
     this.#isTrimming = true;
-    const trimmed = trimSettled(this.context, this.deps)
-      .then((result) => {
-        this.#mustRepeatTrim = result === "repeat";
-      })
-      .finally(() => {
-        this.#isTrimming = false;
-      });
+    const trimmed = this.parts.trimmer.trim().finally(() => {
+      this.#isTrimming = false;
+    });
     this.context.inBackground(trimmed);
   }
 }

@@ -49,7 +49,6 @@ import {
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
 import type { QueueRecord } from "../state/record.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../state/record-format.ts";
-import { logUnreadAtDelete } from "../trimming/trimmer.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 import { QueueJobs } from "./job-service.ts";
 import { deleteOutputs, endOutputs } from "./output-cleanup.ts";
@@ -313,7 +312,6 @@ export class Queues implements QueueService {
       if (followed.size > 0) await sleep(clock, LAST_EVENT_MS);
       await deleteOutputs(this.deps, listOutputs(metadata.view, source, streamId));
     } else for (const name of owned) await cluster.delete(name);
-    logUnreadAtDelete(this.deps, entry, owned);
     try {
       await topics.changeStream(streamId, { kind: "delete" });
     } catch (error) {

@@ -26,7 +26,7 @@ export interface QueueConfig {
   readonly sourceId?: number;
   /** Oldest first. Since version 2. */
   readonly earlierDelays?: readonly EarlierDelay[];
-  /** See `trimming/purge-points.ts`. It needs no version: an older node keeps it, and waits for no reader anyway. */
+  /** See `trimming/purge-points.ts`. Version 5, because an older node would keep the points after a restore. */
   readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
   readonly createdAtMs: number;
   readonly updatedAtMs: number;

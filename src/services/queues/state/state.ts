@@ -92,6 +92,8 @@ export class QueueState {
   canStoreVersion4 = false;
   /** While this is false, the holds on keys and the losses are only in memory. */
   canStoreVersion5 = false;
+  /** Stands in for `config.purgePoints` until version 5 can be stored. */
+  unstoredPurgePoints: readonly (readonly [streamId: number, offset: number])[] = [];
   /** The latest `atMs` among the loaded records, or 0 if none has one. */
   loadedAtMs = 0;
   /** The streams that the source had according to the loaded records, oldest first. */

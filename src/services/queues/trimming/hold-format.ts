@@ -1,55 +1,104 @@
 /**
- * A *hold* records that a group or subscription has not read records that a queue would otherwise trim, and since when.
+ * A *hold* records that a group or subscription has not read records that a queue would otherwise trim, and since when. A reader has one
+ * for each stream, partition or segment in which it is behind.
  *
- * Each hold is an option of the queue's hidden stream. It is therefore in the view, where it survives restarts, and where a node can watch
- * it while the queue is not in memory. An older node keeps these options, and ignores them.
+ * The holds that last are stored as options of the queue's hidden stream. They are therefore in the view, where they survive restarts, and
+ * where a node can watch them while the queue is not in memory. An older node keeps these options, and ignores them.
  *
- * - The name is `hold:{readerId}:{stream}`.
- * - The value is a JSON object with `positionSum`, `sinceMs` and `isPassedOver`.
+ * - The name is `hold:{readerId}:{stream}`, or `hold:unreachable:{stream}`.
+ * - The value is a JSON object with `version`, `readerId` and `rows`. Each row is `[streamId, position, sinceMs, skippedTo, isPassedOver]`.
+ *
+ * A value that this node cannot read counts as absent. That loses no record, because the queue then starts to wait anew.
  */
 import type { OptionsChange } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 
-const OPTION_NAME = /^hold:(\d+):(.+)$/s;
+const HOLD_VERSION = 1;
+const OPTION_NAME = /^hold:(\d+|unreachable):(.+)$/s;
 /** Keeps a command small if thousands of readers change at once. The next trims store the rest. */
-const CHANGES_MAX = 200;
+const CHANGE_LENGTH_MAX = 64_000;
 
 export interface Hold {
   /** The id of the reader's hidden stream. */
   readonly readerId: number;
+  /** The hold is for all readers that cannot be asked, and `readerId` is one of them. */
+  readonly isUnreachable: boolean;
   /** The name of the queue's source, or of its stream of dead letters. */
   readonly stream: string;
-  /** The sum of the reader's positions in all partitions. It rises whenever the reader makes progress in any of them. */
-  readonly positionSum: number;
-  /** The cluster's time since which the reader has been behind without progress. */
+  /** The id of that stream, or of one of its partitions or segments. */
+  readonly streamId: number;
+  readonly position: number;
+  /** The cluster's time at which the queue began to wait at this position, or at which it passed the reader over. */
   readonly sinceMs: number;
+  /** The queue has already waited its full time for the records below this offset. */
+  readonly skippedTo: number;
   /** The queue has given up waiting. The hold is kept so that the next jobs do not wait for the same reader all over again. */
   readonly isPassedOver: boolean;
 }
 
+type Row = readonly [streamId: number, position: number, sinceMs: number, skippedTo: number, isPassedOver: 0 | 1];
+
+/** Tells readers apart. Those that cannot be asked share a key, so their time goes on whichever of them is named. */
+export function readerKeyOf({ readerId, isUnreachable }: Pick<Hold, "readerId" | "isUnreachable">): string {
+  return isUnreachable ? "unreachable" : String(readerId);
+}
+
 export function holdsOf(queue: StreamEntry | null): Hold[] {
-  return Object.entries(queue?.settings.options ?? {}).flatMap(([name, value]): Hold[] => {
-    const [, readerId, stream] = OPTION_NAME.exec(name) ?? [];
-    return stream === undefined ? [] : [{ readerId: Number(readerId), stream, ...JSON.parse(String(value)) }];
+  return storedOptions(queue).flatMap(([name, text]) => {
+    const [, key, stream = ""] = OPTION_NAME.exec(name) ?? [];
+    const value = parseValue(text);
+    if (value === null) return [];
+    const reader = { readerId: value.readerId, isUnreachable: key === "unreachable", stream };
+    return value.rows.map(([streamId, position, sinceMs, skippedTo, isPassedOver]) => {
+      return { ...reader, streamId, position, sinceMs, skippedTo, isPassedOver: isPassedOver === 1 };
+    });
   });
 }
 
-/** Returns the holds of the readers that the queue is still waiting for. */
+/** Returns the stored holds of the readers that the queue is still waiting for. */
 export function activeHoldsOf(queue: StreamEntry | null): Hold[] {
   return holdsOf(queue).filter(({ isPassedOver }) => !isPassedOver);
 }
 
-/** Returns the change of options that turns one list of holds into another, or null if they are the same. */
-export function changeOfHolds(before: readonly Hold[], after: readonly Hold[]): OptionsChange | null {
-  const stored = new Map(before.map(toOption));
-  const wanted = new Map(after.map(toOption));
-  // New holds come first, so that the changes of busy readers cannot keep an abandoned reader's time from ever starting.
-  const added = [...wanted].filter(([name]) => !stored.has(name));
-  const changed = [...stored].flatMap(([name, value]) => (wanted.get(name) === value ? [] : [[name, wanted.get(name) ?? null] as const]));
-  const changes = [...added, ...changed];
-  return changes.length === 0 ? null : Object.fromEntries(changes.slice(0, CHANGES_MAX));
+/** Returns the change of options that replaces the queue's stored holds with these, or null if they are the same. */
+export function changeOfHolds(queue: StreamEntry | null, holds: readonly Hold[]): OptionsChange | null {
+  const stored = new Map(storedOptions(queue));
+  const wanted = Map.groupBy(holds, (hold) => `hold:${readerKeyOf(hold)}:${hold.stream}`);
+  const change: Record<string, string | null> = {};
+  let length = 0;
+  for (const name of new Set([...wanted.keys(), ...stored.keys()])) {
+    const value = formatValue(wanted.get(name) ?? []);
+    if (value === stored.get(name)) continue;
+    change[name] = value;
+    length += name.length + (value?.length ?? 0);
+    if (length >= CHANGE_LENGTH_MAX) break;
+  }
+  return length === 0 ? null : change;
 }
 
-function toOption({ readerId, stream, positionSum, sinceMs, isPassedOver }: Hold): [name: string, value: string] {
-  return [`hold:${readerId}:${stream}`, JSON.stringify({ positionSum, sinceMs, isPassedOver })];
+function storedOptions(queue: StreamEntry | null): [name: string, value: string][] {
+  const options = Object.entries(queue?.settings.options ?? {});
+  return options.filter(([name]) => OPTION_NAME.test(name)).map(([name, value]) => [name, String(value)]);
+}
+
+function formatValue(holds: readonly Hold[]): string | null {
+  const [first] = holds;
+  if (first === undefined) return null;
+  const rows = holds.map((hold): Row => [hold.streamId, hold.position, hold.sinceMs, hold.skippedTo, hold.isPassedOver ? 1 : 0]);
+  return JSON.stringify({ version: HOLD_VERSION, readerId: first.readerId, rows });
+}
+
+function parseValue(text: string): { readonly readerId: number; readonly rows: readonly Row[] } | null {
+  try {
+    const { version, readerId, rows } = JSON.parse(text) ?? {};
+    const isValid = version === HOLD_VERSION && Number.isInteger(readerId) && Array.isArray(rows) && rows.every(isRow);
+    return isValid ? { readerId, rows } : null;
+  } catch (error) {
+    if (error instanceof SyntaxError) return null;
+    throw error;
+  }
+}
+
+function isRow(row: unknown): row is Row {
+  return Array.isArray(row) && row.length === 5 && row.every(Number.isInteger);
 }

@@ -4,8 +4,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { SlowestReader } from "../queue-service.ts";
-import { activeHoldsOf } from "./hold-format.ts";
-import { timeWithoutProgressMs } from "./hold-rules.ts";
+import { type Hold, readerKeyOf } from "./hold-format.ts";
 
 /** The records of one stream, partition or segment that the queue has finished and not trimmed. */
 interface Kept {
@@ -23,23 +22,30 @@ export class HoldReport {
   ) {}
 
   /** If readers hold both the source and the dead letters, this reports the stream with more kept records. */
-  async findSlowestReader(): Promise<SlowestReader | undefined> {
-    const { state, view, queueId, nowMs } = this.context;
+  async findSlowestReader(activeHolds: readonly Hold[]): Promise<SlowestReader | undefined> {
+    const { state, nowMs } = this.context;
     if (!state.config.settings.trim) return undefined;
-    const byStream = Map.groupBy(activeHoldsOf(view.streamById(queueId)), ({ stream }) => stream);
+    const byStream = Map.groupBy(activeHolds, ({ stream }) => stream);
     const candidates = [...byStream].flatMap(([stream, holds]) => {
       const kept = this.#keptIn(stream);
       const messages = kept.reduce((sum, { count }) => sum + count, 0);
-      return holds.flatMap((hold) => {
-        const reader = this.readers.nameOf(hold.readerId);
-        return reader === null || kept[0] === undefined ? [] : [{ hold, reader, messages, largest: kept[0] }];
+      const [largest] = kept;
+      return [...Map.groupBy(holds, readerKeyOf).values()].flatMap((ofReader) => {
+        const oldest = ofReader.reduce((left, right) => (left.sinceMs <= right.sinceMs ? left : right));
+        const reader = this.readers.nameOf(oldest.readerId);
+        const lag = ofReader.reduce((sum, hold) => sum + state.floorOf(hold.streamId) - Math.max(hold.position, hold.skippedTo), 0);
+        return reader === null || largest === undefined ? [] : [{ oldest, reader, messages, lag, largest }];
       });
     });
-    const [slowest] = candidates.sort((left, right) => right.messages - left.messages || left.hold.positionSum - right.hold.positionSum);
+    // An unreachable reader comes first, because the positions of the others may then be outdated.
+    const unreachable = candidates.filter(({ oldest }) => oldest.isUnreachable);
+    const ranked = unreachable.length > 0 ? unreachable : candidates;
+    const [slowest] = ranked.sort((left, right) => right.messages - left.messages || right.lag - left.lag);
     if (slowest === undefined) return undefined;
-    const { hold, reader, messages, largest } = slowest;
+    const { oldest, reader, messages, largest } = slowest;
     const bytes = Math.round(messages * (await this.#recordBytesOf(largest)));
-    return { ...reader, stream: hold.stream, messages, bytes, idleMs: timeWithoutProgressMs(view, hold, nowMs()) };
+    const idleMs = Math.max(0, Math.floor(nowMs() - oldest.sinceMs));
+    return { ...reader, stream: oldest.stream, messages, bytes, idleMs, ...(oldest.isUnreachable && { unreachable: true }) };
   }
 
   /** Largest first. */

@@ -1,37 +1,62 @@
-/** Decides for how long a queue waits for a reader that is behind. Pure. */
-import { QUEUE_READER_WAIT_MS } from "../../../domain/limits.ts";
-import { lastRestore } from "../../../metadata/state/restores.ts";
-import type { View } from "../../../metadata/state/view.ts";
-import type { ReaderProgress } from "../../readers/reader.ts";
-import type { Hold } from "./hold-format.ts";
-
-export function positionSumOf({ positions }: ReaderProgress): number {
-  return positions.reduce((sum, [, position]) => sum + position, 0);
-}
-
-/** A restore starts the time again, because no reader could make progress in a backup. */
-export function timeWithoutProgressMs(view: View, { sinceMs }: Hold, nowMs: number): number {
-  return Math.max(0, Math.floor(nowMs - Math.max(sinceMs, lastRestore(view)?.registeredAtMs ?? 0)));
-}
-
-export function isOverdue(view: View, hold: Hold, nowMs: number): boolean {
-  return timeWithoutProgressMs(view, hold, nowMs) >= QUEUE_READER_WAIT_MS;
-}
-
 /**
- * Returns a reader's new hold (`hold-format.ts`), given its current positions. `previous` is its stored hold, if it was behind or passed
- * over at the last trim.
+ * Decides for how long a queue waits for a reader that is behind. Pure.
+ *
+ * The rule applies to each partition separately. The queue waits while the reader's position moves. Once that has stood still for 7 days,
+ * the queue passes the reader over. If the reader is active after that, the queue waits again, but only for later records.
  */
-export function nextHold(view: View, reader: ReaderProgress, previous: Hold | undefined, nowMs: number): Hold {
-  const { readerId, stream, hasMembers } = reader;
-  const positionSum = positionSumOf(reader);
-  // A sum that falls is no progress: it also does that when a trim removes a whole segment of an elastic topic.
-  const hasProgressed = previous !== undefined && positionSum > previous.positionSum;
-  // If the queue has given up on a group that has members again, it waits again at once. It could otherwise trim the records that they are
-  // reading, before their first commit shows any progress.
-  const hasReturned = previous?.isPassedOver === true && hasMembers;
-  if (previous === undefined || hasProgressed || hasReturned) {
-    return { readerId, stream, positionSum, sinceMs: Math.floor(nowMs), isPassedOver: false };
+import { QUEUE_READER_WAIT_MS } from "../../../domain/limits.ts";
+import type { View } from "../../../metadata/state/view.ts";
+import { breakSince, isKnownJump } from "../../coordination/history-break.ts";
+import type { ReaderProgress } from "../../readers/reader.ts";
+import { queuesOf } from "../directory.ts";
+import { activeHoldsOf, type Hold } from "./hold-format.ts";
+
+/** A reader's position in one partition, in which only readers may still need the records from `from` to `to`. */
+export interface Standing {
+  readonly reader: ReaderProgress;
+  readonly streamId: number;
+  readonly position: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface HoldTime {
+  /** The cluster's time. */
+  readonly nowMs: number;
+  /** The holds that began at or before this time have had their 7 days, and their last hour (`last-hour.ts`). */
+  readonly expiredUpToMs: number;
+}
+
+/** Returns the reader's hold, or null if it needs none. `last` is its hold of the previous trim. */
+export function nextHold(standing: Standing, last: Hold | undefined, { nowMs, expiredUpToMs }: HoldTime): Hold | null {
+  const { reader, streamId, position, from, to } = standing;
+  const { readerId, isUnreachable, stream, activeAtMs } = reader;
+  const previous = last?.position === position ? last : undefined;
+  const skippedTo = previous?.skippedTo ?? 0;
+  const isBehind = Math.max(from, position, skippedTo) < to;
+  const started: Hold = { readerId, isUnreachable, stream, streamId, position, sinceMs: nowMs, skippedTo, isPassedOver: false };
+  if (previous?.isPassedOver === true) {
+    // Progress cannot be the condition, because a reader can make none while its records are trimmed before it looks.
+    const hasReturned = activeAtMs > previous.sinceMs;
+    return isBehind && hasReturned ? started : previous;
   }
-  return { ...previous, positionSum, isPassedOver: previous.isPassedOver || isOverdue(view, previous, nowMs) };
+  if (!isBehind) return null;
+  if (previous === undefined) return started;
+  if (previous.sinceMs <= expiredUpToMs) return { ...started, skippedTo: to, isPassedOver: true };
+  return { ...previous, readerId };
+}
+
+export function isOverdue({ sinceMs, isPassedOver }: Hold, nowMs: number): boolean {
+  return !isPassedOver && nowMs - sinceMs >= QUEUE_READER_WAIT_MS;
+}
+
+/** A restore or a loss of data voids a hold. No reader could make progress in a backup, and new records may get the skipped offsets. */
+export function isVoid(view: View, { sinceMs }: Hold): boolean {
+  return isKnownJump(breakSince(view, null, sinceMs));
+}
+
+/** Whether a queue on one of these streams waits for the reader, or would if it finished a job. `idleMs` is since the reader's last use. */
+export function isAwaitedByQueue(view: View, readerId: number, names: readonly string[], idleMs: number): boolean {
+  const queues = names.flatMap((name) => queuesOf(view, name));
+  return queues.some((queue) => idleMs < QUEUE_READER_WAIT_MS || activeHoldsOf(queue).some((hold) => hold.readerId === readerId));
 }

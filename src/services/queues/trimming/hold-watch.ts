@@ -12,9 +12,8 @@ import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { queueStreamName } from "../queue-service.ts";
-import { activeHoldsOf, type Hold } from "./hold-format.ts";
-import { isOverdue, positionSumOf } from "./hold-rules.ts";
-import { askReaders } from "./trim-points.ts";
+import { activeHoldsOf, type Hold, readerKeyOf } from "./hold-format.ts";
+import { isOverdue } from "./hold-rules.ts";
 import type { TrimmerDeps } from "./trimmer.ts";
 
 const INTERVAL_MS = 30_000;
@@ -40,11 +39,12 @@ async function loadReleasedQueues(deps: HoldWatchDeps): Promise<void> {
   if (metadata.isRetentionPaused) return;
   const releasedIds = new Set<number>();
   // All holds are checked at once, so that they share one survey of the readers.
-  const checks = (await findWaitingQueues(deps)).flatMap((queue) =>
-    activeHoldsOf(queue).map(async (hold) => {
-      if (await isOutdated(deps, hold)) releasedIds.add(queue.streamId);
-    }),
-  );
+  const checks = (await findWaitingQueues(deps)).flatMap((queue) => {
+    const byReader = Map.groupBy(activeHoldsOf(queue), (hold) => `${readerKeyOf(hold)} ${hold.stream}`);
+    return Array.from(byReader.values(), async (holds) => {
+      if (await areOutdated(deps, holds)) releasedIds.add(queue.streamId);
+    });
+  });
   await Promise.all(checks);
   await mapConcurrently([...releasedIds], CONCURRENT_LOADS_MAX, async (queueId) => {
     try {
@@ -75,10 +75,15 @@ async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: HoldWatch
   }
 }
 
-async function isOutdated(deps: HoldWatchDeps, hold: Hold): Promise<boolean> {
-  const { metadata } = deps;
-  const readers = await askReaders(deps, hold.stream);
-  if (readers === null) return false;
-  const reader = readers.find(({ readerId }) => readerId === hold.readerId);
-  return reader === undefined || positionSumOf(reader) !== hold.positionSum || isOverdue(metadata.view, hold, metadata.databaseNowMs());
+/** The holds are those of one reader in one stream or topic. */
+async function areOutdated(deps: HoldWatchDeps, holds: readonly Hold[]): Promise<boolean> {
+  const [first] = holds;
+  if (first === undefined) return false;
+  const { readers, unreachableIds } = await deps.readers.progressIn(first.stream);
+  if (!first.isUnreachable && unreachableIds.has(first.readerId)) return false;
+  const reader = readers.find(({ readerId, isUnreachable }) => readerId === first.readerId && isUnreachable === first.isUnreachable);
+  if (reader === undefined) return true;
+  const positions = new Map(reader.positions);
+  const nowMs = deps.metadata.databaseNowMs();
+  return holds.some((hold) => (positions.get(hold.streamId) ?? 0) !== hold.position || isOverdue(hold, nowMs));
 }

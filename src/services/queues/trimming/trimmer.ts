@@ -3,14 +3,20 @@
  * queue's own stream of dead letters. `trim-points.ts` says how far. This file trims, and stores which readers the queue is waiting for.
  */
 import type { Logger } from "../../../lib/telemetry/log.ts";
+import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
-import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { ownsDeadLetters } from "../letters/owned-streams.ts";
 import type { Floors, QueueContext } from "../messages/context.ts";
-import { queueOfStream, queueStreamName } from "../queue-service.ts";
-import { activeHoldsOf, changeOfHolds, type Hold, holdsOf } from "./hold-format.ts";
+import { queueStreamName } from "../queue-service.ts";
+import { changeOfHolds, type Hold, holdsOf } from "./hold-format.ts";
+import { isOverdue, isVoid } from "./hold-rules.ts";
+import { LastHour } from "./last-hour.ts";
 import { findTrimPoints, type TrimPointDeps } from "./trim-points.ts";
+
+/** Storing a hold takes a command. A healthy reader is behind at nearly every trim, but moves within this time, and so costs none. */
+const STORE_AFTER_MS = 120_000;
+const PASSED_OVER = "a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it";
 
 export interface TrimmerDeps extends TrimPointDeps {
   readonly log: Logger;
@@ -29,77 +35,107 @@ export function mayNeedTrim({ state, view }: QueueContext): boolean {
   return state.cursors.entries().some(([streamId, { position }]) => position > (view.streamById(streamId)?.startOffset ?? 0));
 }
 
-/**
- * Trims as far as is allowed now. Resolves with `repeat` if the readers could not be asked. No hold then shows that a trim is pending, so
- * the queue must stay in memory and try again.
- *
- * A trim is a command, so this fails or waits while the database is down. Run it in the background, where that delays no job.
- */
-export async function trimSettled(context: QueueContext, deps: TrimmerDeps): Promise<"done" | "repeat"> {
-  const { state, view, cluster, queueId } = context;
-  const { source, deadLetters } = state.config.settings;
-  if (deps.metadata.isRetentionPaused) return "done";
-  const floors = mayNeedTrim(context) ? await durableFloors(context) : [];
-  const stored = holdsOf(view.streamById(queueId));
-  const current: Hold[] = [];
-  let hasAskedAll = true;
-  for (const name of [source, deadLetters]) {
-    const previous = stored.filter(({ stream }) => stream === name);
-    const canTrim = hasSettledRecords(context, name, floors) && (name === source || (await ownsDeadLetters(context)));
-    if (!canTrim) {
-      // No reader holds anything back, but the queue must remember the ones that it has passed over.
-      current.push(...previous.filter(({ isPassedOver }) => isPassedOver));
-      continue;
-    }
-    const { offsets, holds } = await findTrimPoints(context, deps, name, floors);
-    const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
-    await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
-    if (holds === null) hasAskedAll = false;
-    else logPassedOver(context, deps, previous, holds);
-    current.push(...(holds ?? previous));
+export class Trimmer {
+  /** As of the last trim. */
+  #holds: readonly Hold[];
+  #unreachableIds: ReadonlySet<number> = new Set();
+  #holdsBeforeDelete: readonly Hold[] = [];
+  #mustStayLoaded = false;
+  readonly #lastHour: LastHour;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: TrimmerDeps,
+  ) {
+    const { clock, view, queueId, ended } = context;
+    this.#holds = holdsOf(view.streamById(queueId)).filter((hold) => !isVoid(view, hold));
+    this.#lastHour = new LastHour(clock);
+    ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
-  await storeHolds(context, deps, stored, current);
-  return hasAskedAll ? "done" : "repeat";
+
+  /** The holds of the readers that the queue is waiting for. */
+  get activeHolds(): Hold[] {
+    return this.#holds.filter(({ isPassedOver }) => !isPassedOver);
+  }
+
+  /** Whether a hold is not stored yet, so that nothing would load the queue again, or is in its last hour. */
+  get mustStayLoaded(): boolean {
+    return this.#mustStayLoaded;
+  }
+
+  /**
+   * Trims as far as is allowed now. A trim is a command, so this fails or waits while the database is down. Run it in the background,
+   * where that delays no job.
+   */
+  async trim(): Promise<void> {
+    const { context, deps } = this;
+    const { state, view, cluster } = context;
+    const { source, deadLetters } = state.config.settings;
+    if (deps.metadata.isRetentionPaused) return;
+    const ownFloors = mayNeedTrim(context) ? await durableFloors(context) : [];
+    const nowMs = Math.floor(deps.metadata.databaseNowMs());
+    const time = { nowMs, expiredUpToMs: this.#lastHour.update(this.#holdsThatCanExpire(), nowMs) };
+    let current: Hold[] = [];
+    for (const name of [source, deadLetters]) {
+      const previous = this.#holds.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
+      const canTrim = hasSettledRecords(context, name, ownFloors) && (name === source || (await ownsDeadLetters(context)));
+      if (!canTrim) {
+        // No reader holds anything back, but the queue must remember the ones that it has passed over.
+        current = current.concat(previous.filter(({ isPassedOver }) => isPassedOver));
+        continue;
+      }
+      const { offsets, holds, unreachableIds } = await findTrimPoints(context, deps, { name, ownFloors, previous, time });
+      this.#unreachableIds = unreachableIds;
+      const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
+      await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
+      const justPassedOver = holds.filter(({ isPassedOver, sinceMs }) => isPassedOver && sinceMs === nowMs);
+      this.#warn(PASSED_OVER, justPassedOver);
+      current = current.concat(holds);
+    }
+    this.#holds = current;
+    await this.#storeLastingHolds(nowMs);
+  }
+
+  /** Call it before a delete of the queue removes its streams. Like a purge, that does not wait for readers, but it logs them. */
+  expectDelete(): void {
+    this.#holdsBeforeDelete = this.activeHolds;
+  }
+
+  /** A reader cannot commit while its node is down, so its last hour must come after that. The hold of all such readers bounds the wait. */
+  #holdsThatCanExpire(): Hold[] {
+    return this.#holds.filter(({ readerId, isUnreachable }) => isUnreachable || !this.#unreachableIds.has(readerId));
+  }
+
+  async #storeLastingHolds(nowMs: number): Promise<void> {
+    const { clock, view, queue, queueId, ended } = this.context;
+    const lasting = this.#holds.filter(({ sinceMs, skippedTo }) => skippedTo > 0 || nowMs - sinceMs >= STORE_AFTER_MS);
+    const options = changeOfHolds(view.streamById(queueId), lasting);
+    const isAllStored = options === null && lasting.length === this.#holds.length;
+    this.#mustStayLoaded = !isAllStored || this.#holdsThatCanExpire().some((hold) => isOverdue(hold, nowMs));
+    if (options === null || ended.aborted) return;
+    // The command is rejected only if the queue has been deleted meanwhile, and then needs no holds.
+    const proposal = this.deps.metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} });
+    await awaitOutcome(clock, proposal, queueStreamName(queue));
+  }
+
+  #logUnreadAtDelete(): void {
+    const deleted = this.#holdsBeforeDelete.filter(({ streamId }) => liveEntry(this.context.view, streamId) === null);
+    this.#warn("a queue was deleted with records that a reader had not read; keepSource would have kept them", deleted);
+  }
+
+  /** Logs one line for all partitions of a reader. */
+  #warn(message: string, holds: readonly Hold[]): void {
+    const { log, readers } = this.deps;
+    const byReader = new Map(holds.map((hold) => [`${hold.readerId} ${hold.stream}`, hold]));
+    for (const { readerId, stream, isUnreachable } of byReader.values()) {
+      const reader = readers.nameOf(readerId);
+      if (reader === null) continue;
+      log.warn(message, { queue: this.context.queue, stream, [reader.kind]: reader.name, ...(isUnreachable && { isUnreachable }) });
+    }
+  }
 }
 
 function hasSettledRecords({ view }: QueueContext, name: string, floors: Floors): boolean {
   const byStreamId = new Map(floors);
   return streamsOf(view, name).some(({ streamId, startOffset }) => (byStreamId.get(streamId) ?? 0) > startOffset);
-}
-
-function logPassedOver({ queue }: QueueContext, { log, readers }: TrimmerDeps, before: readonly Hold[], after: readonly Hold[]): void {
-  const loggedIds = new Set(before.filter(({ isPassedOver }) => isPassedOver).map(({ readerId }) => readerId));
-  for (const { readerId, stream, sinceMs, isPassedOver } of after) {
-    const reader = isPassedOver && !loggedIds.has(readerId) ? readers.nameOf(readerId) : null;
-    if (reader === null) continue;
-    const fields = { queue, stream, [reader.kind]: reader.name, behindSince: new Date(sinceMs).toISOString() };
-    log.warn("a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it", fields);
-  }
-}
-
-/** Like a purge, a delete of the queue does not wait for readers. This names those that had not read the finished jobs of a deleted stream. */
-export function logUnreadAtDelete(
-  { log, readers }: Pick<TrimmerDeps, "log" | "readers">,
-  queue: StreamEntry,
-  deletedNames: readonly string[],
-): void {
-  for (const { readerId, stream } of activeHoldsOf(queue)) {
-    const reader = deletedNames.includes(stream) ? readers.nameOf(readerId) : null;
-    if (reader === null) continue;
-    const fields = { queue: queueOfStream(queue.name), stream, [reader.kind]: reader.name };
-    log.warn("a queue was deleted with records that a reader had not read; keepSource would have kept them", fields);
-  }
-}
-
-async function storeHolds(
-  context: QueueContext,
-  { metadata }: TrimmerDeps,
-  before: readonly Hold[],
-  after: readonly Hold[],
-): Promise<void> {
-  const { clock, queue, queueId, ended } = context;
-  const options = changeOfHolds(before, after);
-  if (options === null || ended.aborted) return;
-  // The command is rejected only if the queue has been deleted meanwhile, and then needs no holds.
-  await awaitOutcome(clock, metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} }), queueStreamName(queue));
 }

@@ -14,6 +14,7 @@ export class GroupModel {
   usedAtMs;
   /** By record, the latest time at which an unfinished job is known to have kept it stored. */
   #neededAtMs = new Map();
+  #jump = { fromMs: 0, toMs: 0 };
 
   constructor(readonly world) {
     this.createdAtMs = world.nowMs;
@@ -40,7 +41,13 @@ export class GroupModel {
     if (this.hasRead(record) || record.purgedBy.length > 0 || (!hasMember && this.commits.size === 0)) return false;
     const firstUnread = record.stream.records.find((other) => other.segment === record.segment && !this.hasRead(other));
     const progressAtMs = this.commits.get(record.segment)?.atMs ?? this.createdAtMs;
-    return nowMs - Math.max(progressAtMs, firstUnread.timestamp) < PATIENCE_MS - HOUR_MS;
+    const waitedUntilMs = nowMs - this.#jump.toMs < HOUR_MS ? this.#jump.fromMs : nowMs;
+    return waitedUntilMs - Math.max(progressAtMs, firstUnread.timestamp) < PATIENCE_MS - HOUR_MS;
+  }
+
+  /** Call after days in which no queue has run. If the group's time has ended in them, it gets another hour. */
+  noteJump(durationMs) {
+    this.#jump = { fromMs: this.world.nowMs - durationMs, toMs: this.world.nowMs };
   }
 
   /** Call after a jump of the clock. A queue begins to wait for the group only once no job keeps it from trimming. */

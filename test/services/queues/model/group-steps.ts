@@ -2,6 +2,7 @@
 import { succeeded } from "./api.ts";
 import { fail } from "./difference.ts";
 import { GroupModel, SESSION_MS } from "./group-rules.ts";
+import { HOUR_MS } from "./set-ups.ts";
 
 const GROUP_PATH = "/_groups/readers";
 /** A queue that keeps records for a group notices within this many upkeeps that it need not. */
@@ -56,6 +57,10 @@ export async function checkSourceIsTrimmed(session) {
     await session.run({ do: "idle" });
     const left = records.filter((record) => !record.isRemoved && !world.group?.mayHold(record));
     if (left.length === 0) return;
+    // A group whose week is over gets a last hour, which begins when the queue notices that.
+    if (round === UPKEEPS_UNTIL_TRIMMED / 2 && left.every((record) => world.group?.hasRead(record) === false)) {
+      await session.node.jump(HOUR_MS);
+    }
     if (round === UPKEEPS_UNTIL_TRIMMED) fail("a queue trims what no reader needs", `/jobs still has ${left.map(({ body }) => body)}`);
   }
 }

@@ -272,6 +272,10 @@ const SEQUENCES = {
     WITH_GROUP,
     [...finish("a"), ...on("a", "commit"), { do: "weekend", isHoliday: true }, ...finish("b")],
   ],
+  "a trim waits for a group after the node was stopped for more than a week": [
+    WITH_GROUP,
+    [...finish("a"), ...on("a", "commit"), ...finish("b"), { do: "weekend", isHoliday: true, isStopped: true }, ...finish("c")],
+  ],
   "a trim waits for a group only until a purge": [
     WITH_GROUP,
     [...finish("a"), ...on("a", "commit"), ...finish("b"), send("c"), { do: "purge" }, CRASH, ...finish("d")],

@@ -252,6 +252,7 @@ export const STEPS = {
     }
     if (isStopped) await node.stop();
     await node.jump(isHoliday ? HOLIDAY_MS : WEEKEND_MS);
+    world.group?.noteJump(isHoliday ? HOLIDAY_MS : WEEKEND_MS);
     world.group?.noteUnfinishedJobs();
     if (isStopped) await node.start();
     for (const queue of isReadEarly ? world.queues.values() : []) {

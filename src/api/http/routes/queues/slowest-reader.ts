@@ -12,8 +12,8 @@ export async function slowestReaderDocument(
   reader: SlowestReader,
 ): Promise<Document<typeof QueueReader>> {
   const access = new GroupAccess(grant);
-  const { kind, stream, messages, bytes, idleMs } = reader;
-  const unnamed = { kind, name: null, stream: access.shown(stream), messages, bytes, idleMs };
+  const { kind, stream, messages, bytes, idleMs, unreachable } = reader;
+  const unnamed = { kind, name: null, stream: access.shown(stream), messages, bytes, idleMs, ...(unreachable && { unreachable }) };
   if (grant !== null && !(await mayList(groups, grant, reader))) return unnamed;
   if (reader.kind === "group") return { ...unnamed, name: access.listedName(reader.name) };
   return { ...unnamed, name: reader.name, root: reader.root };
