@@ -18,6 +18,7 @@ import { requireCurrentView } from "../../metadata/log/refresh-view.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import { requireClient } from "../ownership/client-gone.ts";
 import { listenerOf } from "../ownership/owner-listener.ts";
+import { Reroutes } from "../ownership/reroutes.ts";
 import type { ListenerKind } from "../ownership/router.ts";
 import type { PayloadService, SentRecord } from "../payloads/payload-service.ts";
 import type { TailSummary } from "../streams/service/peek.ts";
@@ -51,6 +52,8 @@ export interface TailOptions {
   readonly isUncommitted?: boolean;
   /** Finds the first record from this time on, and the tail only if there is none. */
   readonly sinceMs?: number | null;
+  /** For how long the whole call follows streams that are moving. @default as long as any request does */
+  readonly followMsMax?: number;
 }
 
 export interface ClusterStreamsDeps extends OwnerCallsDeps {
@@ -264,11 +267,13 @@ export class ClusterStreams {
     return (tail.sizeBytes ?? 0) / Math.max(1, tail.nextOffset - (this.deps.metadata.view.streamById(streamId)?.startOffset ?? 0));
   }
 
-  async #locate(all: SegmentRequests["locate"]["parts"], { sinceMs = null, isUncommitted = false }: TailOptions): Promise<Located[]> {
+  async #locate(all: SegmentRequests["locate"]["parts"], options: TailOptions): Promise<Located[]> {
+    const { sinceMs = null, isUncommitted = false, followMsMax } = options;
+    const reroutes = new Reroutes(this.deps.clock, followMsMax);
     const ask = (parts: typeof all) =>
       this.deps.topics.dispatcher.send("locate", { parts, sinceMs, isUncommitted }, this.#listenerOf(parts));
     const locate = async (parts: typeof all): Promise<Located[]> => {
-      const results = await followMoves(this.deps, parts, ask);
+      const results = await followMoves(this.deps, parts, ask, reroutes);
       return parts.map(({ streamId }, at) => [streamId, valueOrError(results[at])]);
     };
     const found: Located[] = [];

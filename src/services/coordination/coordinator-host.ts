@@ -85,14 +85,14 @@ export class CoordinatorHost<Coordinator extends Hosted> {
 
   /**
    * Like `get`, but resolves with null if there is no such stream. A load can take long, so a request that has waited for one is rejected
-   * if its client has gone by then. Other requests are not, because a client may send a last commit and close its connection at once.
+   * if its client has gone by then, unless `isHarmless` says that it can undo nothing. A request that need not wait is never rejected.
    */
-  find(streamName: string, clientGone?: AbortSignal): Promise<Coordinator | null> {
+  find(streamName: string, clientGone?: AbortSignal, isHarmless?: (coordinator: Coordinator) => boolean): Promise<Coordinator | null> {
     const entry = this.deps.metadata.view.streamByName(streamName);
     const waitsForLoad = entry !== null && !this.#running.has(entry.streamId);
     return this.get(streamName).then(
       (coordinator) => {
-        if (waitsForLoad) requireClient(clientGone);
+        if (waitsForLoad && isHarmless?.(coordinator) !== true) requireClient(clientGone);
         return coordinator;
       },
       (error: unknown) => (isPicoError(error, "not_found") ? null : Promise.reject(error)),

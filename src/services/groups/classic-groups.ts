@@ -69,7 +69,7 @@ export class ClassicGroups implements ClassicGroupService {
   }
 
   async commit(group: string, changes: OffsetChanges, claim: ClassicClaim, onApplied?: OnApplied): Promise<void> {
-    const coordinator = await (claim.generation < 0 ? this.lookup.create(group) : this.lookup.find(group));
+    const coordinator = await (claim.generation < 0 ? this.lookup.create(group, changes) : this.lookup.find(group, changes));
     if (coordinator === null) throw new PicoError("illegal_generation", `there is no group ${JSON.stringify(group)}; join again`);
     return coordinator.respond((nowMs) => {
       if (claim.generation < 0) coordinator.checkNoMembers("http");

@@ -6,6 +6,9 @@ import { unitName, unitsOf } from "../cluster/units.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { DescribeOptions, GroupDescription, GroupSummary, UnitDescription } from "./group-service.ts";
 
+/** If a stream takes longer to move to another node, the description reports its tail as unknown. */
+const FOLLOW_MS_MAX = 2000;
+
 /** A lag in time may cost a read from the store, so only the units with the most unread records get one. */
 const TIMED_UNITS_MAX = 256;
 
@@ -67,7 +70,7 @@ export async function describeGroup(
   const tails = await cluster.knownTails(
     units.flatMap(({ entry }) => (entry.segment?.seal ? [] : [entry.streamId])),
     // By default, Kafka's consumers read open transactions.
-    { isUncommitted: group.kind === "kafka" },
+    { isUncommitted: group.kind === "kafka", followMsMax: FOLLOW_MS_MAX },
   );
   const described = units.map(({ entry, ...unit }): UnitDescription => {
     const nextOffset = entry.segment?.seal?.finalOffset ?? tails.get(entry.streamId) ?? null;

@@ -32,6 +32,7 @@ import type {
 import { type GroupHostDeps, hostGroups } from "./host.ts";
 import { GroupLookup, newMemberId } from "./lookup.ts";
 import { resolveCommits } from "./offsets.ts";
+import type { StoredOffset } from "./record-format.ts";
 import { TransactionalOffsets } from "./transactional-offsets.ts";
 
 export interface GroupsDeps extends GroupHostDeps {
@@ -107,10 +108,15 @@ export class Groups implements GroupService {
   async commit(group: string, commits: readonly UnitCommit[], claim: MemberClaim | null): Promise<void> {
     const { metadata } = this.deps;
     if (commits.some(({ unit }) => findUnit(metadata.view, unit) === null)) await requireCurrentView(metadata);
-    if (claim !== null) return (await this.lookup.ofMember(group, claim.memberId)).commit(commits, claim);
+    const offsets = commits.flatMap(({ unit, position }): StoredOffset[] => {
+      const entry = findUnit(metadata.view, unit);
+      return entry === null || entry === "removed" ? [] : [[entry.streamId, position, null]];
+    });
+    const changes = { offsets, deletedOffsets: [] };
+    if (claim !== null) return (await this.lookup.ofMember(group, claim.memberId, changes)).commit(commits, claim);
     // A commit that is rejected must not create the group.
     resolveCommits(metadata.view, commits);
-    return (await this.lookup.create(group)).commit(commits, null);
+    return (await this.lookup.create(group, changes)).commit(commits, null);
   }
 
   async offsets(group: string, names: readonly string[]): Promise<ReadonlyMap<string, CommittedOffset>> {

@@ -8,7 +8,7 @@ import type { StreamService } from "../streams/stream-service.ts";
 import { STATE_STREAM } from "../streams/stream-service.ts";
 import { unknownMember } from "./classic/admission.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { type GroupGuard, groupStreamName } from "./group-service.ts";
+import { type GroupGuard, groupStreamName, type OffsetChanges } from "./group-service.ts";
 
 export interface LookupDeps {
   readonly metadata: Pick<Metadata, "view">;
@@ -49,8 +49,13 @@ export class GroupLookup {
     return this.host.running.get(streamId) ?? null;
   }
 
-  async find(group: string): Promise<Coordinator | null> {
-    const coordinator = await this.host.find(groupStreamName(group), this.clientGone);
+  /**
+   * A commit passes its `changes`. A consumer may send its last commit and close the connection at once, so one that moves no offset back
+   * is carried out even if its client leaves during the load.
+   */
+  async find(group: string, changes?: OffsetChanges): Promise<Coordinator | null> {
+    const isHarmless = changes && (({ offsets }: Coordinator) => offsets.isOnlyForward(changes));
+    const coordinator = await this.host.find(groupStreamName(group), this.clientGone, isHarmless);
     if (coordinator !== null) this.checkGuard(coordinator);
     return coordinator;
   }
@@ -61,15 +66,15 @@ export class GroupLookup {
     return coordinator;
   }
 
-  async ofMember(group: string, memberId: string): Promise<Coordinator> {
-    const coordinator = await this.find(group);
+  async ofMember(group: string, memberId: string, changes?: OffsetChanges): Promise<Coordinator> {
+    const coordinator = await this.find(group, changes);
     if (coordinator === null) throw unknownMember(memberId);
     return coordinator;
   }
 
-  async create(group: string): Promise<Coordinator> {
+  async create(group: string, changes?: OffsetChanges): Promise<Coordinator> {
     const { metadata, streams } = this.deps;
-    const known = await this.find(group);
+    const known = await this.find(group, changes);
     if (known !== null) return known;
     // An older node could be given the group's stream, and would not coordinate it.
     requireFeature(metadata.view, "groups");

@@ -5,7 +5,7 @@ import { PicoError } from "../../lib/errors.ts";
 import { liveEntry } from "../../metadata/live-entry.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { findUnit } from "../cluster/units.ts";
-import type { CommittedOffset, UnitCommit } from "./group-service.ts";
+import type { CommittedOffset, OffsetChanges, UnitCommit } from "./group-service.ts";
 import { EARLIEST_POSITION, type StoredOffset } from "./record-format.ts";
 
 export class GroupOffsets {
@@ -47,6 +47,13 @@ export class GroupOffsets {
       this.#stored.delete(streamId);
       this.#positions.delete(streamId);
     }
+  }
+
+  /** Whether the changes neither delete an offset nor move one back. */
+  isOnlyForward({ offsets, deletedOffsets }: OffsetChanges): boolean {
+    return (
+      deletedOffsets.length === 0 && offsets.every(([streamId, position]) => position >= (this.#positions.get(streamId)?.position ?? 0))
+    );
   }
 
   /** Drops the offsets of deleted streams, and returns the others. */

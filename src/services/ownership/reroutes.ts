@@ -10,12 +10,15 @@ export class Reroutes {
   #count = 0;
   #giveUpAtMs = 0;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(
+    private readonly clock: Clock,
+    private readonly durationMsMax: number = REROUTE_MS_MAX,
+  ) {}
 
   /** Resolves when the next attempt may start: the first time at once. Returns false if the request has tried for too long. */
   async next(): Promise<boolean> {
     const { clock } = this;
-    if (this.#count === 0) this.#giveUpAtMs = clock.monotonicMs() + REROUTE_MS_MAX;
+    if (this.#count === 0) this.#giveUpAtMs = clock.monotonicMs() + this.durationMsMax;
     else await sleep(clock, Math.min(2 ** this.#count, REROUTE_PAUSE_MS_MAX));
     this.#count += 1;
     return clock.monotonicMs() < this.#giveUpAtMs;

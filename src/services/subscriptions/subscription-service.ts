@@ -133,7 +133,7 @@ export interface SubscriptionService {
   describe(name: SubscriptionName, page?: LinkPageRequest): Promise<SubscriptionDescription>;
   /**
    * Keeps the cursors and any lease. A wake that has not been delivered goes to the new URL at once. Like each call with `clientGone`, it
-   * throws `unavailable` if that aborts while the subscription is being loaded.
+   * throws `unavailable` if that aborts while the call waits, for example for the subscription to be loaded.
    */
   setWebhookUrl(name: SubscriptionName, url: string, clientGone?: AbortSignal): Promise<void>;
   /** Returns false if the subscription does not exist. */

@@ -184,6 +184,7 @@ export class Subscriptions implements SubscriptionService {
     }
     await this.#checkWebhookUrl(url);
     await enableFeature(metadata, "webhookChange", clock);
+    requireClient(clientGone);
     await runner.setWebhookUrl(url);
   }
 
@@ -205,6 +206,7 @@ export class Subscriptions implements SubscriptionService {
     const idsByName = new Map(streams.map((stream) => [stream, streamIdsOfName(metadata.view, stream)]));
     const tails = new Map(await this.#cursorsAtTails([...idsByName.values()].flat()));
     const cursorsOf = (streamIds: readonly number[]) => streamIds.map((streamId): StoredCursor => [streamId, tails.get(streamId) ?? 0]);
+    requireClient(clientGone);
     await runner.link(new Map(Array.from(idsByName, ([stream, streamIds]) => [stream, cursorsOf(streamIds)])));
     this.#table.reindex(runner);
     // The streams may have grown, or been created, before the index knew of them.

@@ -9,7 +9,7 @@ import { NO_ADDRESSES } from "../../support/core-settings.ts";
 import { eventually } from "../../support/eventually.ts";
 import { quiet, settled } from "../../support/manual-clock.ts";
 import { testContext } from "../../support/test-listener.ts";
-import { create, NodeGroup } from "../ownership/node-group.ts";
+import { create, entryOf, NodeGroup } from "../ownership/node-group.ts";
 
 const SUBSCRIPTION = "/app/__ds/subscriptions/s";
 const commitOf = (position: number) => [{ unit: "/app/a", position, metadata: null, streamId: null }];
@@ -53,7 +53,7 @@ async function stateOf({ groups, subscriptions }: NodeCore) {
 }
 
 describe.each([
-  ["PUT /_groups/g/offsets", { offsets: { "/app/a": { position: 2 } } }],
+  ["PUT /_groups/g/offsets", { offsets: { "/app/a": { position: 0 } } }],
   ["DELETE /_groups/g", undefined],
   [`POST ${SUBSCRIPTION}/streams`, { streams: ["b"] }],
   [`DELETE ${SUBSCRIPTION}/streams/a`, undefined],
@@ -71,16 +71,40 @@ describe.each([
   });
 });
 
-test("a Kafka commit whose connection has closed is dropped after a load, but runs if it need not wait", async () => {
+test("a Kafka commit that moves back and whose connection has closed is dropped after a load, but runs if it need not wait", async () => {
   using nodes = new NodeGroup();
   const { node, resume } = await startWithSlowLoads(nodes);
   const connection = new AbortController();
   const { groups } = new GroupCall({ groups: node.groups }, { grant: null, signal: connection.signal });
-  const late = groups.commit("g", commitOf(2), null);
+  const late = groups.commit("g", commitOf(0), null);
   connection.abort();
   resume();
   await expect(late).rejects.toMatchObject({ code: "unavailable" });
   expect(await stateOf(node)).toMatchObject({ position: 1 });
-  await settled(groups.commit("g", commitOf(2), null));
+  await settled(groups.commit("g", commitOf(0), null));
+  expect(await stateOf(node)).toMatchObject({ position: 0 });
+});
+
+test.each(["Kafka", "HTTP"])("a last commit over %s that moves forward is stored, although its client has not waited", async (protocol) => {
+  using nodes = new NodeGroup();
+  const { node, resume } = await startWithSlowLoads(nodes);
+  const groups = node.groups.forClient(AbortSignal.abort());
+  const changes = { offsets: [[entryOf(node, "/app/a").streamId, 2, null]], deletedOffsets: [] } as const;
+  const claim = { memberId: "", instanceId: null, generation: -1 };
+  const last = protocol === "Kafka" ? groups.classic.commit("g", changes, claim) : groups.commit("g", commitOf(2), null);
+  resume();
+  await settled(last);
   expect(await stateOf(node)).toMatchObject({ position: 2 });
+});
+
+test("a link is dropped if its client leaves after the load, while the tails are read", async () => {
+  using nodes = new NodeGroup();
+  const { node, before, resume } = await startWithSlowLoads(nodes);
+  resume();
+  await stateOf(node);
+  const connection = new AbortController();
+  const late = node.subscriptions.addStreams({ root: "/app", id: "s" }, ["/app/b"], connection.signal);
+  connection.abort();
+  await expect(settled(late)).rejects.toMatchObject({ code: "unavailable" });
+  expect(await stateOf(node)).toEqual(before);
 });
