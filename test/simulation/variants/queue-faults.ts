@@ -58,5 +58,5 @@ export function loseWake(): () => void {
 
 /** A queue finds no groups on its source. */
 export function ignoreReaders(): () => void {
-  return patchMethod(ClusterReaders.prototype, "progressIn", () => async () => []);
+  return patchMethod(ClusterReaders.prototype, "progressIn", () => async () => ({ readers: [], unreachableIds: new Set<number>() }));
 }
