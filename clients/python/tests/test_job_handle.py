@@ -2,6 +2,7 @@
 
 from picomq_client import Client
 from support.proxy import DROP, LOSE_RESPONSE, PASS, first
+from support.waiting import WAIT_SECONDS_MAX, wait_until
 
 HOUR_MS = 3_600_000
 
@@ -70,3 +71,15 @@ def test_a_job_whose_source_was_deleted_is_lost(pico, queue):
     pico.stream(f"/{queue.name}").delete()
     status = job.describe()
     assert (status.state, status.outcome, status.lost) == ("done", None, True)
+
+
+def test_the_description_names_the_group_that_keeps_a_finished_job(node, queue):
+    source = f"/{queue.name}"
+    node.request("PUT", f"/_groups/{queue.name}/offsets", {"offsets": {source: {"position": 0}}})
+    job = queue.job(queue.send(1))
+    assert queue.describe().slowest_reader is None
+    job.cancel()
+    reader = wait_until(lambda: queue.describe().slowest_reader)
+    assert (reader.kind, reader.name, reader.stream, reader.messages, reader.unreachable) == ("group", queue.name, source, 1, False)
+    assert reader.bytes > 0
+    assert 0 <= reader.idle < WAIT_SECONDS_MAX

@@ -383,3 +383,20 @@ test("a last line without a line break is the result, even if a process in the b
   process.kill(Number(readFileSync(pathOf("background"), "utf8")));
   expect((await start(`result unterminated ${ref}`)).output).toBe('"done"\n');
 });
+
+test.each([
+  [{}, 'group "audit", which is behind; let it catch up, or run pico group delete'],
+  [{ name: null, idleMs: 7_201_000 }, "a group, which has made no progress for 2h;"],
+  [
+    { kind: "subscription", root: "/app" },
+    'subscription "audit" under /app, which is behind; let it catch up, or run pico subscription delete',
+  ],
+  [{ unreachable: true }, 'group "audit", which cannot be asked how far it has read; start or upgrade its node'],
+])("describe explains a slowest reader with %j", async (fields, note) => {
+  await start("create unread");
+  const slowestReader = { kind: "group", name: "audit", stream: "/unread", messages: 3, bytes: 2048, idleMs: 0, ...fields };
+  const description = await (await fetch(`${node.picoUrl}/_sys/queues/unread`)).json();
+  await using server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => Response.json({ ...description, slowestReader }) });
+  const { errors } = await start(`describe unread --endpoint ${server.url.origin}`);
+  expect(errors).toContain(`/unread keeps 3 finished messages (2.0 KiB) for ${note}`);
+});

@@ -69,6 +69,48 @@ describeInBrowser("the jobs of a queue", () => {
   );
 
   test(
+    "a job that a trim has removed is shown as lost",
+    async () => {
+      const ref = await (await createQueue("trimmed")).send("order");
+      await fetch(`${dashboard.picoUrl}/trimmed`, { method: "POST", headers: { "pico-trim-seq": "1" } });
+      const page = await dashboard.open("#/queues/trimmed");
+      await page.getByText("removed 1 unfinished message from the source").waitFor();
+      await page.getByLabel("Find by reference").fill(ref);
+      await page.getByText("removed this job before it had finished").waitFor();
+      expect(await page.locator(".job .tag").allTextContents()).toEqual(["lost"]);
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
+    "a warning names the group that keeps finished jobs stored, unless it is only briefly behind",
+    async () => {
+      const queue = await createQueue("unread");
+      const body = JSON.stringify({ offsets: { "/unread": { position: 0 } } });
+      await fetch(`${dashboard.picoUrl}/_groups/audit/offsets`, { method: "PUT", body });
+      await queue.job(await queue.send("order")).cancel();
+      const page = await dashboard.open("#/queues/unread");
+      // The warning needs a minute without progress, so the test changes the node's response.
+      let changes: object = { idleMs: 60_000 };
+      await page.route(/\/queues\/unread$/, async (route) => {
+        const response = await route.fetch();
+        const json = await response.json();
+        if (json.slowestReader) Object.assign(json.slowestReader, changes);
+        await route.fulfill({ response, json });
+      });
+      const warning = page.getByText("/unread keeps 1 finished message");
+      expect(await warning.textContent()).toContain("for the group audit, which is behind. Let it catch up");
+      changes = { idleMs: 60_000, name: HOSTILE, unreachable: true };
+      await page.getByText(`for the group ${HOSTILE}, which cannot be asked`).waitFor();
+      expect(await dashboard.hasRun(page)).toBe(false);
+      changes = { idleMs: 0 };
+      await warning.waitFor({ state: "detached" });
+      await page.unrouteAll({ behavior: "ignoreErrors" });
+    },
+    TEST_MS_MAX,
+  );
+
+  test(
     "the bar shows progress that is a number, a text or an object, and the open output keeps the focus",
     async () => {
       const queue = await createQueue("progress");

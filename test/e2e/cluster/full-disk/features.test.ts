@@ -168,3 +168,28 @@ test("a table waits for space, says why, and then catches up", async () => {
   filler.free();
   await eventually("the table has the record", async () => (await status()).lagRecords === 0, 120_000);
 });
+
+test("a queue names the group whose unread jobs fill the disk, and a commit and the group's delete free them", async () => {
+  await using small = await SmallNode.create(128);
+  await small.node.start();
+  await small.append("/s0");
+  const queue = new PicoClient({ url: `http://127.0.0.1:${small.node.ports.pico}` }).queue("jobs");
+  await queue.create({ source: "/s0", trim: true, leaseMs: 600_000 });
+  const commit = (position: number) => small.call("PUT", "/_groups/audit/offsets", { offsets: { "/s0": { position } } });
+  await commit(0);
+  expect((await small.fill()).status).toBe(503);
+  const storedBytes = small.appendedBytes;
+  while ((await queue.describe()).ready > 0) {
+    const jobs = await queue.receive({ max: 100, waitMs: 1000 });
+    await queue.settle({ ack: jobs.map(({ receipt }) => receipt) });
+  }
+  await commit(1);
+  const unreadCount = (small.streams.get("/s0")?.size ?? 0) - 1;
+  await eventually("the read job is trimmed", async () => (await queue.describe()).slowestReader?.messages === unreadCount, 120_000);
+  const { slowestReader } = await queue.describe();
+  expect(slowestReader?.name).toBe("audit");
+  expect(slowestReader?.bytes).toBeGreaterThan(storedBytes / 2);
+
+  await small.call("DELETE", "/_groups/audit");
+  await small.expectSpaceFor(storedBytes / 2);
+});
