@@ -95,7 +95,8 @@ export class Notifier {
       return {
         kind: "failed",
         problem: `the webhook responded with status ${status}${status < 400 ? "; redirects are not followed" : ""}`,
-        retryAfterMs: parseRetryAfter(retryAfter, clock.nowMs()),
+        // No number is too large here, because the runner shortens the delay to an hour.
+        retryAfterMs: parseRetryAfter(retryAfter, clock.nowMs(), Number.POSITIVE_INFINITY),
       };
     } catch (error) {
       return { kind: "failed", problem: messageOf(error) };
