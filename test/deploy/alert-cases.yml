@@ -216,7 +216,10 @@ tests:
     interval: 1m
     input_series:
       - { series: 'pico_queue_held_bytes{job="picomq", instance="a", queue="orders"}', values: 0x20 }
-      - { series: 'pico_queue_unread_bytes{job="picomq", instance="a", queue="orders", kind="group", reader="audit"}', values: 2147483648x20 }
+      - {
+          series: 'pico_queue_unread_bytes{job="picomq", instance="a", queue="orders", kind="group", reader="audit"}',
+          values: 2147483648x20,
+        }
     alert_rule_test:
       - alertname: PicoQueueHoldsStorage
         eval_time: 20m

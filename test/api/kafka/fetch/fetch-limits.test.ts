@@ -58,12 +58,14 @@ test("a waiting fetch responds after a minute at most", async () => {
 
 test("a large record is reserved before it is encoded, and released if that fails", async () => {
   const { turns, fetchFrom } = startListener();
-  const [first, second] = [await fetchFrom(0), await fetchFrom(0)];
-  expect([turns.length, first.correlationIds, second.correlationIds]).toEqual([1, [], [1]]);
+  // Two responses always fit, so that one stalled reader blocks no other.
+  const sockets = [await fetchFrom(0), await fetchFrom(0), await fetchFrom(0)];
+  expect(turns).toHaveLength(2);
+  expect(sockets.map(({ correlationIds }) => correlationIds)).toEqual([[], [], [1]]);
   turns[0]?.reject(new Error("failed"));
   await quiet();
   await fetchFrom(0);
-  expect(turns).toHaveLength(2);
+  expect(turns).toHaveLength(3);
 });
 
 describe("a small wrapped batch does not keep its WAL segment in memory", () => {

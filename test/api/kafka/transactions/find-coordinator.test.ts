@@ -21,6 +21,7 @@ function failingOver() {
   const context = {
     clock,
     brokers,
+    groups: { forClient: () => ({}) },
     metadata: { view: { unendedRegistrations: () => [], streamByName: () => null } },
   } as unknown as KafkaContext;
   /** Returns a function that gives the outcome so far. */
