@@ -1,6 +1,7 @@
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
 import { unavailable } from "../../../src/lib/errors.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { settled } from "../../support/manual-clock.ts";
 import { append, NodeGroup, ownerOf, startTransfer } from "../ownership/node-group.ts";
@@ -210,7 +211,7 @@ describe("with a second queue on the source", () => {
     return { queue, failed: await createAnother(queue, "failed"), audit: await createAnother(queue, "audit", { source: "/jobs" }) };
   }
 
-  test("a redrive withdraws the waiting letters in their order, and leaves a leased one for later", async () => {
+  test("a redrive takes the letters in their order, and withdraws those that no worker has", async () => {
     await using cluster = new PayloadCluster();
     const { queue, failed, audit } = await arrange(cluster, { ordered: true });
     for (const body of ["a", "leased", "finished", "b"]) {
@@ -220,14 +221,14 @@ describe("with a second queue on the source", () => {
     await queue.dead();
     const [first, leased, finished] = receiptsOf(await failed.receive({ max: 3 }));
     await failed.settle({ release: [first], ack: [finished] });
-    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 2 });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 3 });
     expect([await failed.describe(), await audit.describe()]).toMatchObject([{ ready: 0, leased: 1 }, { ready: 4 }]);
     await failed.settle({ release: [leased] });
-    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 1 });
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 0 });
 
     // The dead-letter queue has settled every letter, but must not trim them yet.
     await cluster.clock.advance(15_000);
-    for (const body of ["a", "b", "leased"]) {
+    for (const body of ["a", "leased", "b"]) {
       const message = await queue.receiveOne();
       expect(message.body).toBe(body);
       await queue.settle({ ack: [message.receipt] });
@@ -240,21 +241,65 @@ describe("with a second queue on the source", () => {
     const { queue, failed } = await arrange(cluster);
     for (let round = 0; round < 3; round++) await kill(queue, ...Array.from({ length: 700 }, () => "a"));
     if (leased > 0) await failed.receiveOne();
-    expect(await cluster.during(queue.call("POST", "/redrive"))).toEqual({ redriven: 2100 - leased });
+    expect(await cluster.during(queue.call("POST", "/redrive"))).toEqual({ redriven: 2100 });
     expect(await failed.describe()).toMatchObject({ ready: 0, leased });
-    expect(await cluster.during((await queue.restart()).describe())).toMatchObject({ ready: 2100 - leased, dead: 0 });
+    expect(await cluster.during((await queue.restart()).describe())).toMatchObject({ ready: 2100, dead: 0 });
   });
 
-  test("a redrive that has no room to pass a leased letter stops, and takes the rest once the lease has ended", async () => {
+  test("a redrive passes a leased letter, even with more letters than the queue has room for", async () => {
     await using cluster = new PayloadCluster();
     cluster.budgets = { ...cluster.budgets, queueEntries: 5 };
     const { queue, failed } = await arrange(cluster);
     await kill(queue, ..."abcdefg");
     const { receipt } = await failed.receiveOne();
-    expect(await queue.errorOf("POST", "/redrive")).toMatch(/^409 .*pause the dead-letter queue/);
+    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 7 });
     await failed.settle({ ack: [receipt] });
-    expect(await queue.call("POST", "/redrive")).toEqual({ redriven: 6 });
-    expect(bodiesOf(await queue.receive())).toEqual([..."bcdefg"]);
+    expect([bodiesOf(await queue.receive()), await failed.receive()]).toEqual([[..."abcdefg"], []]);
+  });
+
+  test.each(["retry", "redrive"])("a worker of the dead-letter queue can %s its job, and still acknowledge the letter", async (action) => {
+    await using cluster = new PayloadCluster();
+    const { queue, failed } = await arrange(cluster);
+    await kill(queue, "a");
+    const [{ ref }] = await queue.dead();
+    const { receipt } = await failed.receiveOne();
+    expect(await queue.call("GET", `/messages/${ref}`)).toMatchObject({ state: "dead" });
+    await queue.call("POST", action === "retry" ? `/messages/${ref}/retry` : "/redrive");
+    expect(await failed.describe()).toMatchObject({ leased: 1 });
+    await failed.settle({ ack: [receipt] });
+    await cluster.clock.advance(15_000);
+    expect(await queue.receive()).toMatchObject([{ ref, body: "a" }]);
+  });
+
+  test("a retry succeeds if the dead-letter queue fails, and withdraws the letter later", async () => {
+    await using cluster = new PayloadCluster();
+    const { queue, failed } = await arrange(cluster);
+    await kill(queue, "a");
+    const [{ ref }] = await queue.dead();
+    using _failing = spyOn(Coordinator.prototype, "discard").mockImplementationOnce(() => Promise.reject(unavailable("it is moving")));
+    expect(await new PicoClient({ url: queue.node.url }).queue("jobs").job(ref).retry()).toBe(true);
+    await cluster.clock.advance(2000);
+    expect([bodiesOf(await queue.receive()), await failed.receive()]).toEqual([["a"], []]);
+  });
+
+  test("letters are withdrawn from a backlog that the dead-letter queue has no room to read", async () => {
+    await using cluster = new PayloadCluster();
+    cluster.budgets = { ...cluster.budgets, queueEntries: 5 };
+    const { queue, failed } = await arrange(cluster);
+    const backlog = ["a", "b", "c", "d", "e"];
+    await failed.sendAll(backlog);
+    await failed.describe();
+    await kill(queue, "cancelled", "retried", "purged");
+    const [cancelled, retried] = await queue.dead();
+    await queue.call("DELETE", `/messages/${cancelled.ref}`);
+    await queue.call("POST", `/messages/${retried.ref}/retry`);
+    expect(await queue.call("POST", "/purge", { dead: true })).toMatchObject({ purged: 1 });
+    const restarted = await queue.restart();
+    expect(bodiesOf(await restarted.receive())).toEqual(["retried"]);
+    const reloaded = new QueueRequests(cluster, restarted.node, "failed");
+    const messages = await reloaded.receive();
+    await reloaded.settle({ ack: receiptsOf(messages) });
+    expect([bodiesOf(messages), await reloaded.receive()]).toEqual([backlog, []]);
   });
 
   test("an interrupted redrive loses no job, and its repeat withdraws the letters", async () => {

@@ -4,7 +4,7 @@
  */
 import { unavailable } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
-import { DEAD_LETTER_QUEUE_LABEL, defaultSource } from "../../../wire/queue-settings.ts";
+import { DEAD_LETTER_QUEUE_LABEL, defaultSource, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { letterSendersOf, queuesOf } from "../directory.ts";
 import { jobAtPosition } from "../endings/ending-job.ts";
@@ -12,13 +12,15 @@ import { endJobs } from "../endings/endings.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { queueStreamName } from "../queue-service.ts";
+import { MARKS_MAX } from "../state/marks.ts";
 import type { MessageStatus } from "../state/state.ts";
 
 export interface DeadLetterQueue {
   readonly id: number;
   /**
-   * Whether a redrive appends copies of the letters to the source. Any other reader of the source would see those jobs twice. So this is
-   * true only if an SQS redrive policy asks for it, or if the queue trims its source and no other queue reads it.
+   * Whether a redrive appends copies of the letters to the source. Another queue on the source would run those jobs twice. So this is
+   * true only if an SQS redrive policy asks for it, or if the queue trims its source and no other queue reads it. Groups and subscriptions
+   * do not count: they come and go, and whether a job keeps its reference must not depend on who happens to be reading.
    */
   readonly allowsMoves: boolean;
 }
@@ -63,8 +65,8 @@ export async function statusesOf(context: QueueContext, streamId: number, offset
 }
 
 /**
- * Ends messages of a dead-letter queue, because the queue whose letters they are has redriven or dropped them. A queue can end only the
- * messages that it has taken, so it first takes its source that far.
+ * Ends messages of a dead-letter queue, because the queue whose letters they are has redriven or dropped them. The queue first
+ * reads its source that far, unless they lie deep in its backlog. Those get the mark `skip`, as long as there is room for marks.
  */
 export async function withdrawMessages(
   { state, queue, nowMs }: QueueContext,
@@ -72,13 +74,17 @@ export async function withdrawMessages(
   streamId: number,
   offsets: readonly number[],
 ): Promise<void> {
-  const isTaken = () => offsets.every((offset) => offset < (state.cursors.get(streamId)?.position ?? 0));
-  if (!isTaken()) await intake.fill(isTaken);
-  if (!isTaken())
-    throw unavailable(
-      `messages cannot be removed from the queue ${JSON.stringify(queue)}: ${intake.stall ?? intake.failure ?? "its source has changed"}`,
-    );
+  const isUnread = (offset: number) => offset >= (state.cursors.get(streamId)?.position ?? 0);
+  const canMark = () =>
+    state.canStoreVersion2 && state.cursors.has(streamId) && (state.marks.of(streamId)?.size ?? 0) + offsets.length <= MARKS_MAX;
+  const hasReadEnough = () => !offsets.some(isUnread) || (state.entries.size >= QUEUE_LOOKAHEAD && canMark());
+  if (!hasReadEnough()) await intake.fill(hasReadEnough);
+  if (offsets.some(isUnread) && !canMark()) {
+    const reason = intake.stall ?? intake.failure ?? "its source has changed";
+    throw unavailable(`messages cannot be removed from the queue ${JSON.stringify(queue)}: ${reason}`);
+  }
   const unsettled = offsets.filter((offset) => state.statusOf(streamId, offset) !== "settled");
+  for (const offset of unsettled.filter(isUnread)) state.marks.put({ streamId, offset, mark: "skip" });
   const jobs = unsettled.map((offset) => jobAtPosition(state, { streamId, offset }));
   endJobs(state, jobs, "withdrawn", nowMs());
 }

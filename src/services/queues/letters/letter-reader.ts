@@ -28,7 +28,8 @@ const COUNT_WAIT_MS = 2000;
 
 /**
  * - `listed`: the queue shows it, and can redrive or purge it.
- * - `leased`: a worker of the dead-letter queue has it, so it cannot be redriven, purged or cancelled now.
+ * - `leased`: a worker of the dead-letter queue has it, so it cannot be moved now. If the queue redrives in place, such a letter stays
+ *   `listed`, so that this worker can retry or cancel its job.
  * - `finished`: the dead-letter queue has settled it.
  * - `hidden`: it is in a stream that the queue no longer uses.
  */
@@ -76,11 +77,11 @@ export class LetterReader {
   async #statusesOf(holder: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
     if (holder === null || offsets.length === 0) return offsets.map(() => "listed");
     // If the dead-letter queue has just been deleted, it cannot say what it has finished. Its letters count as leased, so this request
-    // leaves them alone.
+    // moves none.
     const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
     return statuses.map((status) => {
       if (status === "settled") return "finished";
-      return status === "leased" ? "leased" : "listed";
+      return status === "leased" && holder.allowsMoves ? "leased" : "listed";
     });
   }
 

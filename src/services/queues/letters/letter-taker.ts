@@ -8,18 +8,20 @@
  * Each letter that is taken is also *withdrawn* from the dead-letter queue, if there is one, so that its workers do not get it. The two
  * queues cannot change in one write. So a redrive withdraws a letter only once its job is durable again: an interruption then leaves the
  * job in both queues, and never in neither.
+ *
+ * A worker of the dead-letter queue keeps a letter that it has leased. It may be the caller, and its handler must not be interrupted.
  */
 
 import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
 import type { StoredRecord } from "../../../engine/records/record.ts";
-import { PicoError, unavailable } from "../../../lib/errors.ts";
+import { sleep } from "../../../lib/clock.ts";
+import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
 import { type EndingJob, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { fromDeadLetter, messageIdOf, toRedriven, wantsOutput } from "../message-format.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { isRedriving } from "../state/cursors.ts";
-import { MARKS_MAX } from "../state/marks.ts";
 import { LATE_MS } from "../state/message-ids.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
@@ -28,6 +30,10 @@ import type { SenderMark } from "./sender-mark.ts";
 
 /** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
 const CAUSES = { redrive: "moved", purge: "discarded", cancel: "cancelled" } as const;
+
+/** Together these outlast a failover of the dead-letter queue. */
+const WITHDRAW_ATTEMPTS_MAX = 60;
+const WITHDRAW_PAUSE_MS = 1000;
 
 type Action = keyof typeof CAUSES;
 
@@ -115,7 +121,7 @@ export class LetterTaker {
       ledger.remove(streamId, [offset]);
       this.deps.intake.takeNow(streamId, letter);
       ledger.noteTaken(1);
-      if (holder !== null) await this.#withdraw(holder, streamId, [offset]);
+      if (holder !== null) await this.#withdrawRetried(holder, streamId, offset, WITHDRAW_ATTEMPTS_MAX);
     } else {
       const page: Letters = { streamId, from: offset, next: offset, listed: [letter], leased: [], finished: [] };
       if (holder !== null) await this.#moveOrDrop(action, holder, page);
@@ -163,37 +169,13 @@ export class LetterTaker {
     return { taken, left };
   }
 
-  /**
-   * The cursor makes a job of each letter that it passes, so it must stop at the first letter that a worker of the dead-letter queue has.
-   * Each letter after that one is redriven singly, which costs an entry and a mark.
-   */
-  async #redriveInPlace(holder: DeadLetterQueue, page: Letters): Promise<void> {
-    const { state, ledger, nowMs } = this.context;
-    const { intake } = this.deps;
-    const { streamId, from, next, listed, leased, finished } = page;
-    const hasCursorStopped = ledger.firstOffset(streamId) < from;
-    const stop = hasCursorStopped ? from : (leased[0] ?? next);
-    const passed = listed.filter(({ offset }) => offset < stop);
-    const single = listed.filter(({ offset }) => offset >= stop);
-    ledger.remove(streamId, finished, { from, to: passed[0]?.offset ?? stop });
-    if (!hasCursorStopped) ledger.redriveBelow(streamId, stop, nowMs());
-    intake.noteMove();
-    await this.#withdraw(holder, streamId, offsetsOf(passed));
-    if (single.length === 0) return;
-    // The earlier letters of a key must get their entries first.
-    if (state.config.settings.ordered) await intake.fill(() => !isRedriving(state.cursors.get(streamId)));
-    this.#requireRoom(streamId, single.length);
-    ledger.remove(streamId, offsetsOf(single));
-    for (const letter of single) intake.takeNow(streamId, letter);
-    await this.#withdraw(holder, streamId, offsetsOf(single));
-  }
-
-  #requireRoom(streamId: number, letterCount: number): void {
-    const { entries, entriesMax, marks } = this.context.state;
-    const markCount = marks.of(streamId)?.size ?? 0;
-    if (entries.size + letterCount <= entriesMax && markCount + letterCount <= MARKS_MAX) return;
-    const problem = "the queue cannot redrive more dead letters while a worker of its dead-letter queue has an earlier one";
-    throw new PicoError("conflict", `${problem}; pause the dead-letter queue, and repeat the redrive once its leases have ended`);
+  async #redriveInPlace(holder: DeadLetterQueue, { streamId, from, next, listed, finished }: Letters): Promise<void> {
+    const { ledger, nowMs } = this.context;
+    // The cursor makes a job of each letter that it passes, so the finished ones must be removed first.
+    ledger.remove(streamId, finished, { from, to: listed[0]?.offset ?? next });
+    ledger.redriveBelow(streamId, next, nowMs());
+    this.deps.intake.noteMove();
+    await this.#withdraw(holder, streamId, offsetsOf(listed));
   }
 
   /** Withdraws the letters of the unfinished jobs that earlier redrives have made, in case one of them was interrupted before it did so. */
@@ -238,16 +220,38 @@ export class LetterTaker {
     return jobs;
   }
 
-  /** Stores the queue's state, and then takes the letters from the dead-letter queue. */
+  /**
+   * Withdraws the letter of a job that was retried singly. If the dead-letter queue fails, the retry still succeeds, and this goes on in the
+   * background. An error would not help: the job is ready by now, so the client would find nothing to retry.
+   */
+  async #withdrawRetried(holder: DeadLetterQueue, streamId: number, offset: number, attemptsLeft: number): Promise<void> {
+    const { clock, ended, store, inBackground, warnings } = this.context;
+    // A failure to store the job must reach the caller.
+    await store();
+    try {
+      await this.#withdraw(holder, streamId, [offset]);
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      const tryAgain = () => this.#withdrawRetried(holder, streamId, offset, attemptsLeft - 1);
+      if (attemptsLeft > 1) inBackground(sleep(clock, WITHDRAW_PAUSE_MS, ended).then(tryAgain));
+      else warnings.logOnce("letterNotWithdrawn");
+    }
+  }
+
+  /** Stores the queue's state, and then takes those of the letters from the dead-letter queue that wait there. */
   async #withdraw(holder: DeadLetterQueue, streamId: number, offsets: readonly number[]): Promise<void> {
     await this.context.store();
     for (let at = 0; at < offsets.length; at += PAGE_RECORDS) {
-      await this.deps.queues.discard(holder.id, [streamId, offsets.slice(at, at + PAGE_RECORDS)]);
+      const page = offsets.slice(at, at + PAGE_RECORDS);
+      const statuses = await this.deps.queues.statuses(holder.id, [streamId, page]);
+      const waiting = page.filter((_, index) => statuses?.result[index] === "waiting");
+      if (waiting.length > 0) await this.deps.queues.discard(holder.id, [streamId, waiting]);
     }
   }
 
   /** Withdraws the page's listed letters from the dead-letter queue. A redrive first copies them to the source. */
   async #moveOrDrop(action: Action, holder: DeadLetterQueue, { streamId, listed: letters }: Letters): Promise<void> {
+    if (!holder.allowsMoves) return this.#withdraw(holder, streamId, offsetsOf(letters));
     const { state, cluster, store } = this.context;
     // This throws if the coordinator has been replaced or its queue deleted, so that it does not go on changing other streams.
     await store();

@@ -10,6 +10,7 @@ const WARNINGS = {
   keysMoved:
     "an ordered queue's source has gained partitions, so a key's new jobs may overtake those that still wait; " +
     "add partitions only while the queue is empty, or use an elastic topic",
+  letterNotWithdrawn: "failed to take a retried job out of the dead-letter queue, so it may run there too; cancel it in that queue",
 } as const;
 
 export class QueueWarnings {

@@ -50,6 +50,10 @@ const SEQUENCES = {
     { source: "own", twin: "own letters", letters: "trims" },
     [...die("a"), ...die("b"), ...on("b", "cancel"), { do: "check", queue: "letters" }, { do: "purgeDead" }],
   ],
+  "a job that runs from its letter can be retried while a worker of the dead-letter queue has that letter": [
+    { source: "stream", letters: "trims" },
+    [...die("a"), { do: "receive", queue: "letters" }, { do: "check" }, ...on("a", "runNow"), { do: "check", queue: "letters" }],
+  ],
   "the count of dead letters leaves out those that a dead-letter queue has settled": [
     { source: "stream", letters: "trims" },
     [...die("a"), ...die("b"), ...finishInLetterQueue("b")],

@@ -241,6 +241,8 @@ export class QueueModel {
 
   /** Returns the number of dead letters. */
   redrive() {
+    // It also withdraws the letters of the jobs that already run from them.
+    if (!this.movesLetters) for (const job of this.unfinished) this.#takeFromDeadLetterQueue(job, job.record);
     this.#forgetFinishedLetters();
     const dead = this.inState("dead").sort((left, right) => left.letter.offset - right.letter.offset);
     for (const job of dead) this.#redrive(job);
@@ -292,7 +294,7 @@ export class QueueModel {
     if (job.letter === null) return true;
     if (job.letter.stream.name !== this.settings.deadLetters) return false;
     const copy = this.copyOf(job);
-    return copy === undefined || (!copy.isFinished && copy.state === "waiting");
+    return copy === undefined || (!copy.isFinished && (copy.state === "waiting" || !this.movesLetters));
   }
 
   /** Until a redrive or a purge, a letter that the dead-letter queue has finished is only hidden. */
@@ -300,9 +302,10 @@ export class QueueModel {
     for (const job of this.jobs) if (job.state === "dead" && this.copyOf(job)?.isFinished) this.#end(job, "vanished");
   }
 
-  #takeFromDeadLetterQueue(job) {
-    const copy = this.copyOf(job);
-    if (copy !== undefined) this.deadLetterQueue.#end(copy, "withdrawn");
+  /** A worker of the dead-letter queue keeps the letter that it has. */
+  #takeFromDeadLetterQueue(job, letter = job.letter) {
+    const copy = this.copyOf({ letter });
+    if (copy?.state === "waiting") this.deadLetterQueue.#end(copy, "withdrawn");
   }
 
   #redrive(job) {
