@@ -38,7 +38,8 @@ function createTable(): Map<string, Inheritance> {
     [FILE_NAME_HEADER, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [SUBJECT_HEADER, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [CLAIMED_SUBJECT_HEADER, { child: "keep", deadLetter: "keep", redrive: "keep" }],
-    [SQS_ID_HEADER, { child: "keep", deadLetter: "keep", redrive: "keep" }],
+    // SQS consumers tell messages apart by this id.
+    [SQS_ID_HEADER, { child: "drop", deadLetter: "keep", redrive: "keep" }],
 
     // These identify a moved job, so a child that had them would pass for its parent. Each move of a dead letter updates them.
     [MOVE_HEADERS.firstRef, { child: "drop", deadLetter: "essential", redrive: "keep" }],

@@ -1,5 +1,6 @@
 /** The jobs that a handler sends with copies of its job's headers, or after a redrive. `forwarded-headers.test.ts` has the basic rules. */
 import { describe, expect, test } from "bun:test";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
 import { QueueRecord } from "../../../src/client/queue/core/message.ts";
 import { RunningParents } from "../../../src/client/queue/core/parent-jobs.ts";
@@ -101,6 +102,48 @@ describe("copied headers", () => {
     expect(await Array.fromAsync(children.schedules())).toMatchObject([{ headers: [TENANT] }]);
   });
 
+  test("are recognised in the context of another handler, as behind a shared limiter, even after that one has ended", async () => {
+    const inContextOfOther = await handle([{ ...ID, value: "other" }], () => AsyncLocalStorage.snapshot());
+    await handle([ID, UNIQUE], ({ headers }) => {
+      expect(inContextOfOther(() => sentHeaders({ headers: decoded(headers) }))).toEqual(sentHeaders({ headers }));
+    });
+    expect(inContextOfOther(() => sentHeaders({ headers: [ID] }))).toEqual({ [ID.name]: "x" });
+  });
+
+  test("drop no child if a step has stored them before the job was moved", async () => {
+    await using node = await MemoryNode.start();
+    const { parents, children } = await createQueues(node, { deadLetters: "/failed" });
+    await parents.send("parent", { id: "x" });
+    for (const values of [[1], [1, 2, 3]]) {
+      await workOff(parents, async (message) => {
+        const headers = await message.step("prepare", () => decoded(message.headers));
+        for (const value of values) await children.send(value, { headers });
+        throw new PermanentError("failed");
+      });
+      await parents.redrive();
+    }
+    expect(await valuesIn(children)).toEqual([1, 2, 3]);
+  });
+
+  test.each([
+    ["the process has received", 'noteParent({ headers: [{ name: "pico-unique", value: Buffer.from("u") }] });'],
+    ["an earlier send had as a header", 'send("u");'],
+  ])("cause one warning outside a handler, if they have a name that %s", async (_, before) => {
+    // The warning is printed once in a process.
+    const program = `
+      import { noteParent } from "./core/parent-jobs.ts";
+      import { toMessageRecord } from "./sending/send-options.ts";
+      const send = (value) => toMessageRecord(1, { headers: [{ name: "pico-unique", value }] }, 0);
+      console.warn = console.log;
+      ${before}
+      for (const value of ["other", "u", "u"]) {
+        send(value);
+        console.log("sent");
+      }`;
+    const child = Bun.spawn([process.execPath, "-e", program], { cwd: `${import.meta.dir}/../../../src/client/queue` });
+    expect(await child.stdout.text()).toMatch(/^sent\n.*pico-unique "u".*option unique.*\nsent\nsent\n$/);
+  });
+
   test("are compared with all running handlers in a runtime without async contexts", async () => {
     const context = new RunningParents();
     const parent = { firstRef: "q-0-0-5", headers: encoded([ID]) };
@@ -121,7 +164,7 @@ describe("an id is kept", () => {
     });
   });
 
-  test("outside the handler of the job that has it, even in a worker that this handler has started", async () => {
+  test("outside all handlers, and in that of a plain job, even if the job with the id has started its worker", async () => {
     const { promise, resolve } = Promise.withResolvers();
     const sendId = () => sentHeaders({ headers: [ID] })[ID.name];
     const ids = [];
@@ -133,10 +176,9 @@ describe("an id is kept", () => {
     await outer.deliver("0.1", { headers: [ID] });
     ids.push(sendId());
     await inner.deliver("1.1");
-    await inner.deliver("2.1", { headers: [UNIQUE] });
     resolve();
     await Promise.all([outer.stop(), inner.stop()]);
-    expect(ids).toEqual(["x", "x", "x"]);
+    expect(ids).toEqual(["x", "x"]);
   });
 });
 
@@ -156,6 +198,15 @@ describe("a derived id or name", () => {
     expect(second[UNIQUE.name]).toBe(first[UNIQUE.name]);
     expect(second[ID.name]).not.toBe(first[ID.name]);
     expect(ofOtherName[UNIQUE.name]).not.toBe(first[UNIQUE.name]);
+  });
+
+  test.each([
+    ["unique", ID],
+    ["id", UNIQUE],
+  ])("differs between children that differ only in the option %s", (option, header) => {
+    const derivedWith = (value) => sentHeaders({ headers: receivedHeaders([header]), [option]: value })[header.name];
+    expect(derivedWith("a")).toBe(derivedWith("a"));
+    expect(derivedWith("a")).not.toBe(derivedWith("b"));
   });
 
   test("is the one that 0.6.0 derives, for a parent with one header and one option", () => {
@@ -205,4 +256,17 @@ test("unique and attemptsMax apply to a job that has the headers of a dead lette
   expect(byName(child.headers)["pico-dead-error"]).toBe("no such address");
   await children.settle({ retry: [{ receipt: child.receipt }] });
   expect((await children.job(child.ref).describe()).state).toBe("dead");
+});
+
+test("a child does not get the MessageId that its parent has in SQS", () => {
+  expect(sentHeaders({ headers: receivedHeaders([TENANT, { name: "sqs:id", value: "m" }]) })).toEqual({ tenant: "acme" });
+});
+
+test("a schedule takes the headers of a delayed job that has no id", async () => {
+  await using node = await MemoryNode.start();
+  const { parents, children } = await createQueues(node);
+  await parents.send("parent", { delayMs: 0, headers: [TENANT] });
+  const [{ headers }] = await parents.receive();
+  await children.schedule("daily", 1, { cron: "@daily", headers });
+  expect(await Array.fromAsync(children.schedules())).toMatchObject([{ headers: [TENANT] }]);
 });

@@ -4,16 +4,20 @@
  *
  * A parent is recognised in two ways:
  * - Anywhere in the process, if the header's value is the very array that the client has read. This also covers `receive` and lists of jobs.
- * - Within the job's handler, if the value is equal, so that decoded and cloned headers work too. Elsewhere an equal id is meant to be
- *   equal, as when a webhook arrives again while its first job is running.
+ * - Within a handler's async context, if the value equals that of its job or of another running one. So decoded and cloned headers work
+ *   too. Elsewhere an equal id may be meant to be equal, as when a webhook arrives again while its first job is running. It stays, and
+ *   `repeated-ids.ts` warns.
  */
 
 import type { RecordHeader } from "../../../engine/records/record.ts";
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { inheritanceOf } from "../../../wire/header-inheritance.ts";
+import { MOVE_HEADERS } from "../../../wire/jobs.ts";
+import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { type CallContext, nativeCallContext } from "../../core/environment.ts";
 import { binaryOf } from "../../core/input.ts";
 import type { PicoHeaderInput } from "../../pico/record-input.ts";
+import { noteIdOrName } from "./repeated-ids.ts";
 
 export interface Parent {
   readonly headers: readonly RecordHeader[];
@@ -40,7 +44,15 @@ const lenientDecoder = /* @__PURE__ */ new TextDecoder();
 /** Call it for each job that is read from a queue. */
 export function noteParent(job: Parent): void {
   for (const header of job.headers) {
-    if (header.value !== null && isIdOrName(header)) parentsByValue.set(header.value, job);
+    const { name, value } = header;
+    if (value === null) continue;
+    if (isIdOrName(header)) {
+      parentsByValue.set(value, job);
+      noteIdOrName(name, lenientDecoder.decode(value));
+    } else if (name === MESSAGE_HEADERS.deliverAt) {
+      // A schedule must recognise this header, to leave it out.
+      parentsByValue.set(value, job);
+    }
   }
 }
 
@@ -57,7 +69,7 @@ function runInContext<Job>(parent: Parent | null, job: Job, handler: (job: Job) 
   return runtime[CONTEXT].run(parent, () => handler(job));
 }
 
-/** Returns the job from which this id or unique name was passed on, or undefined if the program has chosen it. */
+/** Returns the job from which this id, unique name or due time was passed on, or undefined if the program has chosen it. */
 export function findParent(header: PicoHeaderInput): Parent | undefined {
   const byIdentity = header.value instanceof Uint8Array ? parentsByValue.get(header.value) : undefined;
   return byIdentity ?? runtime[CONTEXT]?.candidates().find((parent) => hasHeader(parent, header));
@@ -65,7 +77,9 @@ export function findParent(header: PicoHeaderInput): Parent | undefined {
 
 /** Compares the values as text, so that a value that is not valid UTF-8 still matches after a handler has decoded it. */
 export function hasHeader(parent: Parent, header: PicoHeaderInput): boolean {
-  return parent.headers.some((own) => own.name === header.name && textOf(own) === textOf(header));
+  // A step may have stored the job's headers before a move gave the job another id.
+  const formerName = header.name === MESSAGE_HEADERS.messageId ? MOVE_HEADERS.firstMessageId : null;
+  return parent.headers.some((own) => (own.name === header.name || own.name === formerName) && textOf(own) === textOf(header));
 }
 
 /** Returns null if the value is neither a string nor bytes. A string is decoded too, so that both forms lose a byte order mark. */
@@ -85,6 +99,8 @@ function createContext(): HandlerContext {
 
 /** Follows a handler through all that it starts, including a send that it does not await. */
 class AsyncParent implements HandlerContext {
+  readonly #running = new RunningParents();
+
   constructor(private readonly storage: CallContext<Parent | null>) {}
 
   get isInherited(): boolean {
@@ -92,17 +108,18 @@ class AsyncParent implements HandlerContext {
   }
 
   run(parent: Parent | null, call: () => unknown): unknown {
-    return this.storage.run(parent, call);
+    return this.storage.run(parent, () => this.#running.run(parent, call));
   }
 
   candidates(): readonly Parent[] {
     const parent = this.storage.getStore();
-    return parent ? [parent] : [];
+    // A limiter that handlers share starts each task when another ends, and so runs one handler's task in the context of another.
+    return parent ? [parent, ...this.#running.candidates()] : [];
   }
 }
 
 /**
- * For runtimes without `AsyncLocalStorage`, such as browsers. They cannot tell which handler has made a call, so every running one counts.
+ * Counts every running handler as a candidate. Runtimes without `AsyncLocalStorage`, such as browsers, have nothing else to go by.
  * A wrong guess lets a duplicate run, whereas no guess would lose jobs.
  */
 export class RunningParents implements HandlerContext {

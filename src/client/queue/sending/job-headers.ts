@@ -19,6 +19,7 @@ import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
 import { findParent, hasHeader, type Parent, textOf } from "../core/parent-jobs.ts";
+import { warnIfRepeated } from "../core/repeated-ids.ts";
 
 /** The headers of W3C Trace Context. They name a span, which differs in each attempt. */
 const TRACE_HEADERS: readonly string[] = ["traceparent", "tracestate"];
@@ -57,8 +58,9 @@ export function inheritedHeaders(given: readonly PicoHeaderInput[], job: NewJob)
  * them. They stay if no parent is recognised, so that a program that sets them itself gets that error.
  */
 export function withoutParentsIdAndTimes(headers: readonly PicoHeaderInput[]): readonly PicoHeaderInput[] {
-  const id = headers.find((header) => header?.name === MESSAGE_HEADERS.messageId);
-  const parent = id === undefined ? undefined : findParent(id);
+  const named = (name: string) => headers.find((header) => header?.name === name);
+  const idOrTime = named(MESSAGE_HEADERS.messageId) ?? named(MESSAGE_HEADERS.deliverAt);
+  const parent = idOrTime === undefined ? undefined : findParent(idOrTime);
   if (parent === undefined) return headers;
   const setByTick: readonly string[] = [...Object.values(MESSAGE_HEADERS), ...Object.values(TICK_HEADERS)];
   return Array.from(headers).filter((header) => !(setByTick.includes(header?.name) && hasHeader(parent, header)));
@@ -90,7 +92,11 @@ function isIdOfMove(header: PicoHeaderInput): boolean {
 /** Returns what the job gets in place of this id or unique name, which is one of `headers`. Returns null if it gets none. */
 function ownIdOrName(header: PicoHeaderInput, headers: readonly PicoHeaderInput[], job: NewJob): PicoHeaderInput | null {
   const parent = findParent(header);
-  if (parent === undefined) return isIdOfMove(header) ? null : header;
+  if (parent === undefined) {
+    if (isIdOfMove(header)) return null;
+    warnIfRepeated(header.name, textOf(header) ?? "");
+    return header;
+  }
 
   // The children of a moved job must get the ids that they got before the move, or none if it was sent without an id.
   const original = isIdOfMove(header) ? parent.headers.findLast(({ name }) => name === MOVE_HEADERS.firstMessageId) : header;
@@ -114,6 +120,8 @@ function contentOf({ body, options, subject }: NewJob, headers: readonly PicoHea
   const counted = record.headers.filter((header) =>
     isUserHeader(header.name) ? !TRACE_HEADERS.includes(header.name) : !hasHeader(parent, header),
   );
+  if (options.id !== undefined) counted.push(textHeader(MESSAGE_HEADERS.messageId, options.id));
+  if (options.unique !== undefined) counted.push(textHeader(JOB_HEADERS.unique, options.unique));
   return { ...record, headers: counted.sort(compareNames) };
 }
 
