@@ -79,8 +79,9 @@ function rewind(state: QueueState, ledger: LetterLedger, streamId: number, to: n
 }
 
 /**
- * Returns the digests of the ids whose jobs the restore has lost. An id is stored in the record that moves the cursor past its job. So this
- * collects the ids of each record that moves a cursor into lost offsets, and then leaves out those whose jobs are still in the source.
+ * Returns the digests of the ids whose jobs the restore has lost. `records` are those of the queue's hidden stream, where an id is stored
+ * in the record that moves the cursor past its job. So this collects the ids of each record that moves a cursor into lost offsets, and then
+ * leaves out those whose jobs are still in the source.
  */
 async function findLostIds(cluster: ClusterStreams, records: readonly QueueRecord[], rewinds: Rewinds): Promise<Set<string>> {
   const lostIds = new Set<string>();

@@ -1,9 +1,11 @@
 /**
- * Finds the jobs whose dead letters the queue has appended, but that the stream of dead letters no longer has after a break in the cluster's
- * history. The queue's own records still tell of their deaths.
+ * Finds the jobs whose dead letters the queue has appended, but that the stream of dead letters no longer has after a *break*, such as a
+ * restore or an accepted loss of data (`coordination/history-break.ts`). The queue's hidden stream still records that these jobs died.
  *
- * If the stream has lost its end, the queue's last batch is above the epoch that the stream knows for the queue as a producer. If it has
- * lost a part in the middle, with a hole in a WAL, its offsets have a gap.
+ * The queue appends letters in numbered batches, and uses each batch's number as its producer epoch. A loss shows in one of two ways:
+ *
+ * - If the stream has lost its end, the last epoch that it knows is lower than the number of the queue's last batch.
+ * - If it has lost a part in the middle, because of a hole in a WAL, its offsets have a gap.
  */
 
 import { isPicoError } from "../../../lib/errors.ts";
@@ -60,10 +62,12 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
   let storedBatch = 0;
   for (const entry of streams) {
     try {
+      // The epoch is null if the stream is gone, or its owner's version cannot report it. Every batch then counts as stored.
       storedBatch = Math.max(
         storedBatch,
         (await deps.cluster.epochOf(entry, deadLetterProducerId(log.streamId))) ?? Number.POSITIVE_INFINITY,
       );
+      // Gaps are looked for only after a restore or an accepted loss, and not after a crash.
       if (isKnownJump(kind)) await readRecentLetters(deps, log.streamId, entry, recentFromMs, recent);
     } catch (error) {
       if (isPicoError(error) && isFutileToAwait(view, entry, error)) return [];
@@ -122,7 +126,10 @@ function isInGap(state: QueueState, entry: Entry, { origins, gaps }: RecentLette
   return gaps.some(isNear) && !origins.has(JSON.stringify({ segmentId, offset, timestampMs }));
 }
 
-/** Returns the messages that were in a batch, in order. Leaves out those that were redriven, purged or left in another stream. */
+/**
+ * Returns the dead jobs that were put into a batch of letters, in order. Leaves out those from before the last redrive or purge of all
+ * letters, and from before the last change of the setting `deadLetters`.
+ */
 function deathsIn(records: readonly QueueRecord[]): Entry[] {
   const deaths = new Map<string, Entry>();
   let deadCount = 0;

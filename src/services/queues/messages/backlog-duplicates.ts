@@ -47,7 +47,7 @@ export class BacklogDuplicates {
     this.index = new BacklogIndex(context);
   }
 
-  /** Drops the duplicates of dead jobs. Only their ids matter, because a dead job no longer holds a unique name. */
+  /** Drops the duplicates of dead jobs before a purge frees their ids. Only ids matter, because a dead job holds no unique name. */
   async dropOfLetters(jobs: readonly EndingJob[]): Promise<void> {
     const holders = jobs.flatMap(({ origin, hasOutput, ids: own }): KeyedJob[] => {
       const id = own?.digest ?? null;
@@ -204,6 +204,7 @@ export class BacklogDuplicates {
     // Marks need version 2 of the queue's records, so nothing can be dropped early until all nodes can read that.
     if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
     const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
+    // The search for an id ends with its window, plus a fixed allowance for duplicates that an outbox appends late. A name has no window.
     const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateMsOf(times)), 0);
     const untilMs = holders.some(({ name }) => name !== null) ? Number.POSITIVE_INFINITY : latestMs + state.config.settings.deduplicationMs;
     const offsets = (await this.index.find(streamId, tail, digests, untilMs)).filter((offset) => this.#isUnread(streamId, offset));

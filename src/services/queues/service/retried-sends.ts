@@ -1,5 +1,6 @@
 /**
- * Tells `/locate` where the jobs of a retried send are, even if they have been trimmed.
+ * Tells `/locate` where the jobs of a retried send are, even if they have been trimmed. A sender calls that route for its jobs' references
+ * if it cannot make them from the response to its append.
  *
  * If a batch has gone to several segments, a sender up to 0.6.0 ignores the offsets in the response, and calls `/locate` with the records'
  * digests. Those do not show which record went to which segment, but the retry just before did. So its result is kept in memory. The two
@@ -30,6 +31,7 @@ export class RetriedSends {
 
   /** Does nothing unless an earlier attempt has stored some of the parts. */
   async note(source: string, { producerId, producerEpoch, seq }: ProducerStamp, parts: readonly StoredPart[]): Promise<void> {
+    // A part is one segment's share of the batch. It has several positions if several attempts have each stored some of its records.
     const isRetry = parts.some(({ result }) => result.kind === "duplicate" || (result.positions?.length ?? 0) > 1);
     const origins = isRetry ? originsOf(parts) : null;
     const streamId = this.#firstSegmentOf(source);

@@ -3,6 +3,7 @@
  *
  * A cancel ends a running job at once, but cannot stop its handler. So the delivery leaves a *hold* on the job's key, which keeps the key's
  * next job waiting as the lease did. `EntryTable` releases the hold when the worker sends any outcome of that delivery, or at `untilMs`.
+ * That is when the lease would have expired, but at most `KEY_HOLD_MS_MAX` after the cancel.
  */
 import { type HeapItem, IndexedHeap } from "../../../lib/collections/indexed-heap.ts";
 import type { DeliveryId, KeyHold, KeyHoldRow } from "./record.ts";
@@ -13,7 +14,10 @@ export class KeyHolds {
   /** The number of holds by `keyHash`. An ordered key has several if one SQS receive has leased several of its jobs. */
   readonly #counts = new Map<number, number>();
   readonly #changed = new Map<string, KeyHoldRow>();
-  /** False until the first call of `takeChanged` that returns a row. Until then no hold is stored, so a release needs no row. */
+  /**
+   * Whether `takeChanged` has ever returned a row. Until then no hold is stored, so a release needs no row. This keeps releases from piling
+   * up in `#changed` during an upgrade, when holds cannot be stored yet.
+   */
   #hasStored = false;
 
   get size(): number {
@@ -69,6 +73,7 @@ export class KeyHolds {
   }
 
   #count({ keyHash }: KeyHold, change: 1 | -1): void {
+    // In a queue that is not ordered, the hash is 0. The hold then uses one of its key's concurrency slots, which `KeySlots` counts.
     if (keyHash === 0) return;
     const count = (this.#counts.get(keyHash) ?? 0) + change;
     if (count === 0) this.#counts.delete(keyHash);

@@ -1,3 +1,11 @@
+/**
+ * Works out how far a queue may trim its source or its stream of dead letters. A record is kept while any of these needs it:
+ *
+ * - A queue that reads the stream. Its *floor* is the lowest offset that it has not durably settled.
+ * - A queue that sends its dead letters to the stream, and may still redrive them.
+ * - A *reader*, which is a group or a subscription. A *hold* records since when the queue has waited for a reader that is behind. A reader
+ *   that stands still for too long is *passed over*: the queue stops waiting for it (`hold-rules.ts`).
+ */
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { streamsOf } from "../../cluster/units.ts";
@@ -20,13 +28,14 @@ export interface TrimPoints {
   readonly offsets: ReadonlyMap<number, number>;
   /** The holds of the readers that are behind or passed over. */
   readonly holds: readonly Hold[];
+  /** The readers that could not be asked. Together they count as one reader at position 0, which has its own holds. */
   readonly unreachableIds: ReadonlySet<number>;
 }
 
 interface TrimInput {
   /** A stream or topic. */
   readonly name: string;
-  /** They must be durable. */
+  /** This queue's floors. They must be durable, or a crash could bring back a job whose record has been trimmed. */
   readonly ownFloors: Floors;
   /** The holds that the last trim has found in this stream or topic. */
   readonly previous: readonly Hold[];
@@ -59,7 +68,7 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
 
   const offsets = new Map(ranges.map(({ streamId, to }) => [streamId, to]));
   const previousHolds = new Map(previous.map((hold) => [`${readerKeyOf(hold)} ${hold.streamId}`, hold]));
-  // A failover must not restart the time of the readers that it hides, so their holds are carried over.
+  // A reader cannot be asked while its node fails over. Its holds are carried over, so that the queue's wait for it does not start again.
   const holds = previous.filter(({ readerId, isUnreachable }) => !isUnreachable && unreachableIds.has(readerId));
   for (const reader of readers) {
     const positions = new Map(reader.positions);
