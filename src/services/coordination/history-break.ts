@@ -37,7 +37,7 @@ export function mayHaveLostRecords(kind: Break): boolean {
 }
 
 /** Whether an operator has gone on without records. Clients that outlived this may have read them, even beyond their stored positions. */
-export function isKnownJump(kind: Break): boolean {
+export function isRestoreOrAcceptedLoss(kind: Break): boolean {
   return kind === "restore" || kind === "accepted_loss";
 }
 

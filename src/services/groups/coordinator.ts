@@ -19,7 +19,7 @@ import type { View } from "../../metadata/state/view.ts";
 import { isSegment } from "../../metadata/tables/topic-table.ts";
 import { unitName, unitsOf } from "../cluster/units.ts";
 import { BaseCoordinator, IDLE_MS } from "../coordination/base-coordinator.ts";
-import { breakSince, isKnownJump } from "../coordination/history-break.ts";
+import { breakSince, isRestoreOrAcceptedLoss } from "../coordination/history-break.ts";
 import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup } from "./classic/membership.ts";
@@ -102,7 +102,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const pendingPositions = pending.offsets().map(([streamId, position]) => [streamId, position] as const);
     const rewinds = new Map(await findRewinds(deps, log, [...positions, ...pendingPositions]));
     const hasMembers = stored.membership.members.length + stored.classic.members.length > 0;
-    const hasJumped = isKnownJump(breakSince(deps.view, deps.metadata.registration, log.lastWrittenAtMs));
+    const hasJumped = isRestoreOrAcceptedLoss(breakSince(deps.view, deps.metadata.registration, log.lastWrittenAtMs));
     if (rewinds.size > 0 || (hasMembers && hasJumped)) {
       const isAhead = ([streamId, position]: StoredOffset) => position > (rewinds.get(streamId) ?? position);
       const moveBack = (all: readonly StoredOffset[]) =>

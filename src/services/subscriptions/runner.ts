@@ -22,7 +22,7 @@ import { liveEntry } from "../../metadata/live-entry.ts";
 import type { Metadata } from "../../metadata/log/metadata.ts";
 import type { View } from "../../metadata/state/view.ts";
 import { BaseCoordinator } from "../coordination/base-coordinator.ts";
-import { breakSince, isKnownJump } from "../coordination/history-break.ts";
+import { breakSince, isRestoreOrAcceptedLoss } from "../coordination/history-break.ts";
 import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-check.ts";
 import { StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import type { SubscriptionKeys } from "./keys.ts";
@@ -145,7 +145,7 @@ export class Runner extends BaseCoordinator<SubscriptionRecord> {
     const runner = new Runner(deps, log, config);
     for (const record of records) runner.#apply(record);
     const rewinds = await findRewinds(deps, log, runner.links.cursors());
-    const hasJumped = isKnownJump(breakSince(deps.metadata.view, deps.metadata.registration, log.lastWrittenAtMs));
+    const hasJumped = isRestoreOrAcceptedLoss(breakSince(deps.metadata.view, deps.metadata.registration, log.lastWrittenAtMs));
     if (rewinds.length > 0 || (runner.#state.wake !== null && hasJumped)) {
       // A worker that outlived the restore could acknowledge the wrong positions again, so its wake ends.
       const record = { state: { ...runner.#state, wake: null }, cursors: rewinds };

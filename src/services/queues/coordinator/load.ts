@@ -7,7 +7,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { PicoError } from "../../../lib/errors.ts";
 import { MIB } from "../../../lib/units.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
-import { breakSince, isKnownJump, mayHaveLostRecords } from "../../coordination/history-break.ts";
+import { breakSince, isRestoreOrAcceptedLoss, mayHaveLostRecords } from "../../coordination/history-break.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { queueOfStream } from "../queue-service.ts";
 import { LetterLedger } from "../state/letter-ledger.ts";
@@ -59,7 +59,7 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   const ledger = new LetterLedger(state);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
-  if (isKnownJump(historyBreak)) wakeAll(state, time.nowMs());
+  if (isRestoreOrAcceptedLoss(historyBreak)) wakeAll(state, time.nowMs());
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
   const change = state.takeChange(time.nowMs());
   if (change !== null) log.write(change);

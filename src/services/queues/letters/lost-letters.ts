@@ -13,7 +13,7 @@ import { liveEntry } from "../../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
 import type { TailOptions } from "../../cluster/cluster-streams.ts";
 import { streamsOf } from "../../cluster/units.ts";
-import { breakSince, CLOCK_MARGIN_MS, isKnownJump } from "../../coordination/history-break.ts";
+import { breakSince, CLOCK_MARGIN_MS, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
 import { isFutileToAwait, type RestoreCheckDeps } from "../../coordination/restore-check.ts";
 import type { StateLog } from "../../coordination/state-log.ts";
 import { isKnownLetterStream } from "../directory.ts";
@@ -68,7 +68,7 @@ export async function findLostLetters(deps: RestoreCheckDeps, { log, state, ledg
         (await deps.cluster.epochOf(entry, deadLetterProducerId(log.streamId))) ?? Number.POSITIVE_INFINITY,
       );
       // Gaps are looked for only after a restore or an accepted loss, and not after a crash.
-      if (isKnownJump(kind)) await readRecentLetters(deps, log.streamId, entry, recentFromMs, recent);
+      if (isRestoreOrAcceptedLoss(kind)) await readRecentLetters(deps, log.streamId, entry, recentFromMs, recent);
     } catch (error) {
       if (isPicoError(error) && isFutileToAwait(view, entry, error)) return [];
       throw error;

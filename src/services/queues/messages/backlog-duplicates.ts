@@ -21,7 +21,7 @@ import { type EndingJob, isComplete } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import { attemptsMaxOf, checkRetention, dueTimeOf, messageIdOf, wantsOutput } from "../message-format.ts";
 import { MARKS_MAX } from "../state/marks.ts";
-import { digestOf, isWithinWindow, type JobTimes, lateMsOf } from "../state/message-ids.ts";
+import { digestOf, isWithinWindow, type JobTimes, lateAllowanceMsOf } from "../state/message-ids.ts";
 import { BacklogIndex } from "./backlog-index.ts";
 import type { QueueContext } from "./context.ts";
 import { delaysOf } from "./delays.ts";
@@ -205,7 +205,7 @@ export class BacklogDuplicates {
     if (!state.canStoreVersion2 || tail <= (state.cursors.get(streamId)?.position ?? tail)) return [];
     const digests = holders.flatMap(({ id, name }) => [id, name]).filter((digest) => digest !== null);
     // The search for an id ends with its window, plus a fixed allowance for duplicates that an outbox appends late. A name has no window.
-    const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateMsOf(times)), 0);
+    const latestMs = holders.reduce((latest, { times }) => Math.max(latest, times.timestampMs + lateAllowanceMsOf(times)), 0);
     const untilMs = holders.some(({ name }) => name !== null) ? Number.POSITIVE_INFINITY : latestMs + state.config.settings.deduplicationMs;
     const offsets = (await this.index.find(streamId, tail, digests, untilMs)).filter((offset) => this.#isUnread(streamId, offset));
     const segmentId = state.segmentIdOf(streamId) ?? 0;

@@ -37,12 +37,12 @@ export function digestOf(id: Uint8Array): string {
  * append. So the appends are compared too. Otherwise the result would depend on whether `expireBefore` had happened to run.
  */
 export function isWithinWindow(job: JobTimes, holder: JobTimes, windowMs: number): boolean {
-  if (Math.abs(job.timestampMs - holder.timestampMs) >= windowMs + lateMsOf(holder)) return false;
+  if (Math.abs(job.timestampMs - holder.timestampMs) >= windowMs + lateAllowanceMsOf(holder)) return false;
   return Math.abs(windowStartOf(job) - windowStartOf(holder)) < windowMs;
 }
 
 /** Returns for how long after its window's length a duplicate of this job may still be appended. */
-export function lateMsOf({ createdAtMs }: JobTimes): number {
+export function lateAllowanceMsOf({ createdAtMs }: JobTimes): number {
   return createdAtMs === null ? 0 : LATE_MS;
 }
 
@@ -172,7 +172,7 @@ export class MessageIds {
     // An iterator that is not advanced keeps the map's earlier tables in memory.
     this.#oldest = null;
     for (const [digest, row] of this.#rows) {
-      if (row.timestampMs + lateMsOf(row) >= timestampMs) return;
+      if (row.timestampMs + lateAllowanceMsOf(row) >= timestampMs) return;
       this.#rows.delete(digest);
       this.#expired.push(digest);
     }

@@ -6,7 +6,7 @@
  */
 import { QUEUE_READER_WAIT_MS } from "../../../domain/limits.ts";
 import type { View } from "../../../metadata/state/view.ts";
-import { breakSince, isKnownJump } from "../../coordination/history-break.ts";
+import { breakSince, isRestoreOrAcceptedLoss } from "../../coordination/history-break.ts";
 import type { ReaderProgress } from "../../readers/reader.ts";
 import { queuesOf } from "../directory.ts";
 import { activeHoldsOf, type Hold } from "./hold-format.ts";
@@ -52,7 +52,7 @@ export function isOverdue({ sinceMs, isPassedOver }: Hold, nowMs: number): boole
 
 /** A restore or a loss of data voids a hold. No reader could make progress in a backup, and new records may get the skipped offsets. */
 export function isVoid(view: View, { sinceMs }: Hold): boolean {
-  return isKnownJump(breakSince(view, null, sinceMs));
+  return isRestoreOrAcceptedLoss(breakSince(view, null, sinceMs));
 }
 
 /** Whether a queue on one of these streams waits for the reader, or would if it finished a job. `idleMs` is since the reader's last use. */
