@@ -101,6 +101,8 @@ describeInBrowser("a node that dies and restarts", () => {
       await page.getByText("Live", { exact: true }).waitFor();
       await append(dashboard.picoUrl, "/ends", "last", { "pico-closed": "true" });
       await page.getByText("The stream is closed; no more records will arrive").waitFor();
+      // Rows are drawn in the next animation frame, so they can follow the notice.
+      await page.locator(".record-preview").first().waitFor();
       expect(await page.locator(".record-preview").allTextContents()).toEqual(["last"]);
       await page.goto(`${dashboard.adminUrl}/#/streams/tail?view=live`);
       await page.getByText("Live", { exact: true }).waitFor();
