@@ -17,7 +17,7 @@ import { MESSAGE_HEADERS } from "../../../wire/queue-settings.ts";
 import { type CallContext, nativeCallContext } from "../../core/environment.ts";
 import { binaryOf } from "../../core/input.ts";
 import type { PicoHeaderInput } from "../../pico/record-input.ts";
-import { noteIdOrName } from "./repeated-ids.ts";
+import { noteIdOrName } from "../../pico/repeated-ids.ts";
 
 export interface Parent {
   readonly headers: readonly RecordHeader[];

@@ -18,8 +18,8 @@ import { isCopyId, JOB_HEADERS, MOVE_HEADERS } from "../../../wire/jobs.ts";
 import { encodePicoNewRecord } from "../../../wire/pico-binary-batch.ts";
 import { MESSAGE_HEADERS, TICK_HEADERS } from "../../../wire/queue-settings.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "../../pico/record-input.ts";
+import { warnIfRepeated } from "../../pico/repeated-ids.ts";
 import { findParent, hasHeader, type Parent, textOf } from "../core/parent-jobs.ts";
-import { warnIfRepeated } from "../core/repeated-ids.ts";
 
 /** The headers of W3C Trace Context. They name a span, which differs in each attempt. */
 const TRACE_HEADERS: readonly string[] = ["traceparent", "tracestate"];

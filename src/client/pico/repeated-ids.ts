@@ -2,8 +2,8 @@
  * Warns if a new job has the id or unique name of another job among its headers, and no parent is recognised (`parent-jobs.ts`). The
  * program may have chosen that value on purpose, so it stays. But it may also have copied it, and would then lose the job unnoticed.
  */
-import { JOB_HEADERS } from "../../../wire/jobs.ts";
-import { printWarning } from "../../core/environment.ts";
+import { JOB_HEADERS } from "../../wire/jobs.ts";
+import { printWarning } from "../core/environment.ts";
 
 /** Enough for the ids and names of the largest `receive`, twice over. */
 const GENERATION_SIZE = 4000;
