@@ -2,7 +2,7 @@
 
 import { CLAIMED_SUBJECT_HEADER, SUBJECT_HEADER } from "../domain/auth/subject-header.ts";
 import { FILE_NAME_HEADER } from "../domain/file-name.ts";
-import { JOB_HEADERS, MOVE_HEADERS, SQS_ID_HEADER } from "./jobs.ts";
+import { FIRST_UNIQUE_HEADER, JOB_HEADERS, MOVE_HEADERS, SQS_ID_HEADER } from "./jobs.ts";
 import { DEAD_LETTER_HEADERS, MESSAGE_HEADERS, TICK_HEADERS } from "./queue-settings.ts";
 
 /** `drop` leaves the old value out. The new record may still get a value of its own for that header. */
@@ -31,6 +31,7 @@ function createTable(): Map<string, Inheritance> {
     [MESSAGE_HEADERS.deliverAt, { child: "keep", deadLetter: "drop", redrive: "drop" }],
     [MESSAGE_HEADERS.createdAt, { child: "drop", deadLetter: "drop", redrive: "drop" }],
 
+    [FIRST_UNIQUE_HEADER, { child: "drop", deadLetter: "essential", redrive: "keep" }],
     [JOB_HEADERS.attemptsMax, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [JOB_HEADERS.output, { child: "keep", deadLetter: "essential", redrive: "keep" }],
     [TICK_HEADERS.name, { child: "keep", deadLetter: "essential", redrive: "keep" }],

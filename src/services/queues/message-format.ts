@@ -11,6 +11,7 @@ import type { NewRecord, RecordHeader, StoredRecord } from "../../engine/records
 import { utf8Encoder } from "../../lib/bytes.ts";
 import { inheritanceOf } from "../../wire/header-inheritance.ts";
 import {
+  FIRST_UNIQUE_HEADER,
   firstRefOf,
   formatCopyId,
   formatRef,
@@ -146,6 +147,8 @@ export function toDeadLetter(origin: Origin, { record, segmentId }: SentMessage,
   ];
   // `SUBJECT_HEADER` is left out here because `added` has it, where `limitHeaders` cannot drop it.
   const own = record.headers.filter(({ name }) => inheritanceOf(name).deadLetter !== "drop" && name !== SUBJECT_HEADER);
+  const uniqueName = uniqueNameOf(record);
+  if (uniqueName !== null) own.push({ name: FIRST_UNIQUE_HEADER, value: uniqueName });
   return { key: record.key, headers: [...limitHeaders(own, RECORD_HEADERS_MAX - added.length), ...added], body: record.body };
 }
 
@@ -219,7 +222,20 @@ export function toRedriven(streamId: number, letter: StoredRecord): NewRecord {
   return { key, headers, body, ...(isReference === true && { isReference }) };
 }
 
-/** Restores the message as it was sent, except for the headers that a dead letter loses: its delay, unique name and creation time. */
+/**
+ * Returns the record as a worker gets it. A redriven job has its unique name in the original header again, so that a handler which passes
+ * its headers on sends the same jobs as before. The queue must not look for duplicates by that name.
+ */
+export function withUniqueNameRestored(record: StoredRecord): StoredRecord {
+  const value = headerValue(record, FIRST_UNIQUE_HEADER);
+  if (value === null) return record;
+  const isDeadLetter = headerValue(record, DEAD_LETTER_HEADERS.queueId) !== null;
+  if (isDeadLetter || headerValue(record, JOB_HEADERS.unique) !== null) return record;
+  const others = record.headers.filter(({ name }) => name !== FIRST_UNIQUE_HEADER);
+  return { ...record, headers: [...others, { name: JOB_HEADERS.unique, value }] };
+}
+
+/** Restores the message as it was sent, but without its delay and creation time. Its unique name stays in `FIRST_UNIQUE_HEADER`. */
 export function fromDeadLetter(letter: StoredRecord): DeadLetter {
   const names = DEAD_LETTER_HEADERS;
   const numberOf = (name: string): number | null => {

@@ -17,7 +17,7 @@ import type { StateLog } from "../../coordination/state-log.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
 import { applySettlement, extendedEntries, releaseLease } from "../endings/settlement.ts";
 import type { LetterAppender } from "../letters/appender.ts";
-import { attemptsMaxOf, fromDeadLetter, uniqueNameOf } from "../message-format.ts";
+import { attemptsMaxOf, fromDeadLetter, uniqueNameOf, withUniqueNameRestored } from "../message-format.ts";
 import { endMissing, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { Message, Received, ReceiveRequest, Settlement } from "../queue-service.ts";
@@ -195,7 +195,7 @@ export class Delivery {
     const uniqueName = uniqueNameOf(record);
     if (uniqueName !== null) state.uniques.noteLease(uniqueName, entry.streamId, entry.offset, nowMs);
     return {
-      record,
+      record: withUniqueNameRestored(record),
       segmentId,
       receipt: receiptOf(entry.offset),
       attempt: entry.attempts,
