@@ -9,7 +9,7 @@ import { utf8Encoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
 import { binaryOf, describeValue, invalidInput, remedyFor, TEXT_REMEDY } from "../core/input.ts";
 import { StreamError } from "../core/stream-error.ts";
-import { toNewRecord } from "./record-input.ts";
+import { toAppendedRecord, toNewRecord } from "./record-input.ts";
 
 /** An `INSERT` for the application to run in its own Postgres transaction. It has no effect until then. */
 export interface OutboxStatement {
@@ -66,20 +66,20 @@ export function toStatement(rows: readonly OutboxRow[]): OutboxStatement {
 /** Converts the arguments of `outboxStatement` of a stream or topic. */
 export function toRecordsStatement(stream: string, records: OutboxRecord | readonly OutboxRecord[], extra: unknown): OutboxStatement {
   if (extra !== undefined) throw invalidInput("outboxStatement takes no options; put them in each record, as in { key, headers, body }");
-  if (!Array.isArray(records)) return toStatement([toRow(stream, records as OutboxRecord, "the record")]);
+  if (!Array.isArray(records)) return toStatement([toRow(stream, records as OutboxRecord, "the record", toAppendedRecord)]);
   // Unlike `map`, this visits the holes of a sparse array.
-  return toStatement(Array.from(records, (record: OutboxRecord, index) => toRow(stream, record, `record ${index}`)));
+  return toStatement(Array.from(records, (record: OutboxRecord, index) => toRow(stream, record, `record ${index}`, toAppendedRecord)));
 }
 
 /** Throws `bad_request` or `payload_too_large`. `subject` names the record in the error. */
-export function toRow(stream: string, record: OutboxRecord, subject: string): OutboxRow {
+export function toRow(stream: string, record: OutboxRecord, subject: string, check: typeof toNewRecord = toNewRecord): OutboxRow {
   rejectBytes(record, subject);
   const fields = typeof record === "string" ? { body: record } : record;
   if (!isObject(fields as unknown)) throw notText(record, subject, BODY_REMEDY);
   const key = toNullableText(fields.key, `the key of ${subject}`, TEXT_REMEDY);
   const body = toNullableText(fields.body, `the body of ${subject}`, BODY_REMEDY);
   // The checks of an append: unknown members, the form and number of the headers, and unpaired surrogates.
-  toNewRecord(record, subject);
+  check(record, subject);
   const row = { stream, key, body, headers: toHeaderMap(fields.headers ?? [], subject) };
 
   const size = sizeOf(row);

@@ -9,6 +9,7 @@ import type { HttpRequest, HttpResponse, Transport } from "../http/transport.ts"
 import type { PayloadSource, PayloadUploadOptions } from "../payload/source.ts";
 import { uploadPayload } from "../payload/upload.ts";
 import { type PicoHeaderInput, type PicoRecordFields, toNewRecord } from "./record-input.ts";
+import { warnIfRecordsShareId } from "./repeated-ids.ts";
 
 /** The options of `appendPayload`: those of the upload, and the key and headers of the record that refers to the payload. */
 export interface PayloadRecordOptions extends PayloadUploadOptions, PicoRecordFields {
@@ -31,7 +32,10 @@ export async function uploadPayloadRecord(
   const encode = (bytes: Uint8Array | null): string | null => (bytes === null ? null : encodeBase64(bytes));
   const record = { key_b64: encode(key), headers: headers.map((header) => ({ name: header.name, value_b64: encode(header.value) })) };
   const ticket = await uploadPayload(transport, name, source, options);
-  return toBytes(JSON.stringify({ records: [{ ...record, payload: ticket }] }));
+  const request = toBytes(JSON.stringify({ records: [{ ...record, payload: ticket }] }));
+  // The payload is not in memory, so the request, which has its ticket, stands in for it.
+  warnIfRecordsShareId({ key, headers, body: request });
+  return request;
 }
 
 function fileNameHeaders(source: PayloadSource, { fileName }: PayloadRecordOptions, others: readonly PicoHeaderInput[]): PicoHeaderInput[] {

@@ -18,6 +18,7 @@ import {
 } from "../core/input.ts";
 import { encodeJson, listOfValues } from "../core/json-input.ts";
 import { StreamError } from "../core/stream-error.ts";
+import { warnIfRecordsShareId } from "./repeated-ids.ts";
 
 /** A header of a record to append. A string value is stored as UTF-8. */
 export interface PicoHeaderInput {
@@ -78,12 +79,19 @@ export function toNewRecord(input: PicoRecordInput, subject = "the record"): New
   return checkSize(record, subject);
 }
 
+/** Like `toNewRecord`, for a record that the program gives to a stream or topic, and not to a queue. */
+export function toAppendedRecord(input: PicoRecordInput, subject?: string): NewRecord {
+  const record = toNewRecord(input, subject);
+  warnIfRecordsShareId(record);
+  return record;
+}
+
 /** Converts the argument of an `append`. Throws unless every record is valid, so that no part of the batch is sent. */
 export function toNewRecords(records: PicoRecordInput | readonly PicoRecordInput[]): NewRecord[] {
-  if (!Array.isArray(records)) return [toNewRecord(records as PicoRecordInput)];
+  if (!Array.isArray(records)) return [toAppendedRecord(records as PicoRecordInput)];
   if (records.length === 0) throw invalidInput("an append needs a record; to close a stream or topic use close()");
   // Unlike `map`, this visits the holes of a sparse array.
-  return Array.from(records, (record: PicoRecordInput, index) => toNewRecord(record, `record ${index}`));
+  return Array.from(records, (record: PicoRecordInput, index) => toAppendedRecord(record, `record ${index}`));
 }
 
 /** For the calls that take whole records. Others take the key and headers as options, so this mistake is easy to make. */
@@ -94,7 +102,7 @@ export function rejectRecordInOptions(options: unknown): void {
 /** Converts the arguments of a producer's `write` or `append`. */
 export function toProducedRecord(input: PicoRecordInput, extra: unknown): NewRecord {
   rejectRecordInOptions(extra);
-  return toNewRecord(input);
+  return toAppendedRecord(input);
 }
 
 /** Converts the arguments of an `appendJson`. */
@@ -110,7 +118,7 @@ export function toJsonRecord<Value>(value: Value, defaults: JsonRecordOptions<Va
   const key = typeof keyOption === "function" ? keyOption(value) : keyOption;
   // A misspelled member would otherwise cost every record its key, and so its order.
   if (key === undefined) throw invalidInput("the key function returned undefined; return a string or bytes, or null for no key");
-  return toNewRecord({ key, headers: typeof headersOption === "function" ? headersOption(value) : headersOption, body });
+  return toAppendedRecord({ key, headers: typeof headersOption === "function" ? headersOption(value) : headersOption, body });
 }
 
 /** True if nothing is lost without this member: it is undefined, or it only describes a record that was read. */

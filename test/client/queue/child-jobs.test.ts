@@ -54,6 +54,11 @@ async function handle(headers, handler) {
   return promise;
 }
 
+/** Runs a program in a new process, which has read no job and printed no warning. */
+function outputOf(program) {
+  return Bun.spawn([process.execPath, "-e", program], { cwd: `${import.meta.dir}/../../../src/client/queue` }).stdout.text();
+}
+
 describe("copied headers", () => {
   test.each([{ id: "x" }, { unique: "u" }])("of a job with %o drop no child, also within steps", async (options) => {
     await using node = await MemoryNode.start();
@@ -110,10 +115,24 @@ describe("copied headers", () => {
     expect(inContextOfOther(() => sentHeaders({ headers: [ID] }))).toEqual({ [ID.name]: "x" });
   });
 
-  test("drop no child if a step has stored them before the job was moved", async () => {
+  test("are recognised in the context of a plain job's handler, which has none until the process has read a job with an id", async () => {
+    const program = `
+      import { AsyncLocalStorage } from "node:async_hooks";
+      import { findParent, noteParent, runAsParent } from "./core/parent-jobs.ts";
+      const runPlainJob = () => runAsParent({ headers: [] }, () => AsyncLocalStorage.snapshot());
+      const job = { firstRef: "parent", headers: [{ name: "pico-message-id", value: Buffer.from("x") }] };
+      await runPlainJob();
+      console.log(typeof globalThis[Symbol.for("picomq.handlerContext")]);
+      noteParent(job);
+      const inPlainJob = await runPlainJob();
+      runAsParent(job, () => console.log(inPlainJob(findParent, { name: "pico-message-id", value: "x" })?.firstRef));`;
+    expect(await outputOf(program)).toBe("undefined\nparent\n");
+  });
+
+  test.each([{ id: "x" }, { unique: "u" }])("drop no child if a step has stored them before a job with %o was moved", async (options) => {
     await using node = await MemoryNode.start();
     const { parents, children } = await createQueues(node, { deadLetters: "/failed" });
-    await parents.send("parent", { id: "x" });
+    await parents.send("parent", options);
     for (const values of [[1], [1, 2, 3]]) {
       await workOff(parents, async (message) => {
         const headers = await message.step("prepare", () => decoded(message.headers));
@@ -140,8 +159,31 @@ describe("copied headers", () => {
         send(value);
         console.log("sent");
       }`;
-    const child = Bun.spawn([process.execPath, "-e", program], { cwd: `${import.meta.dir}/../../../src/client/queue` });
-    expect(await child.stdout.text()).toMatch(/^sent\n.*pico-unique "u".*option unique.*\nsent\nsent\n$/);
+    expect(await outputOf(program)).toMatch(/^sent\n.*pico-unique "u".*option unique.*\nsent\nsent\n$/);
+  });
+
+  test.each([
+    "toNewRecords({ body, headers })",
+    "toProducedRecord({ body, headers })",
+    "toJsonRecords(body, { headers })",
+    'toRecordsStatement("/events", { body, headers })',
+  ])("cause one warning if different records get a job's id through %s", async (call) => {
+    const program = `
+      import { toRecordsStatement } from "../pico/outbox-statement.ts";
+      import { toJsonRecords, toNewRecords, toProducedRecord } from "../pico/record-input.ts";
+      import { noteParent } from "./core/parent-jobs.ts";
+      import { toMessageRecord } from "./sending/send-options.ts";
+      const receive = () => noteParent({ headers: [{ name: "pico-message-id", value: Buffer.from("x") }] });
+      const append = (body, value, headers = [{ name: "pico-message-id", value }]) => ${call};
+      console.warn = console.log;
+      for (const body of ["a", "b"]) {
+        receive();
+        for (const id of ["x", "x", "chosen"]) append(body, id);
+        toMessageRecord("other", { id: "x" }, 0);
+      }
+      console.log("forwarded");
+      for (const body of ["c", "d"]) append(body, "x");`;
+    expect(await outputOf(program)).toMatch(/^forwarded\n.*pico-message-id "x".*leave that header out.*\n$/);
   });
 
   test("are compared with all running handlers in a runtime without async contexts", async () => {
@@ -164,21 +206,24 @@ describe("an id is kept", () => {
     });
   });
 
-  test("outside all handlers, and in that of a plain job, even if the job with the id has started its worker", async () => {
+  test("outside all handlers, while its job and a plain one are running", async () => {
     const { promise, resolve } = Promise.withResolvers();
-    const sendId = () => sentHeaders({ headers: [ID] })[ID.name];
+    const scripted = new ScriptedQueue().work(() => promise, { concurrency: 2 });
+    await scripted.deliver("0.1", { headers: [ID] });
+    await scripted.deliver("1.1");
+    const sent = sentHeaders({ headers: [ID] });
+    resolve();
+    await scripted.stop();
+    expect(sent).toEqual({ [ID.name]: "x" });
+  });
+
+  test("in the handler of a plain job, if the job with the id has started its worker and ended", async () => {
     const ids = [];
     const inner = new ScriptedQueue();
-    const outer = new ScriptedQueue().work(() => {
-      inner.work(() => ids.push(sendId()));
-      return promise;
-    });
-    await outer.deliver("0.1", { headers: [ID] });
-    ids.push(sendId());
+    await handle([ID], () => void inner.work(() => ids.push(sentHeaders({ headers: [ID] })[ID.name])));
     await inner.deliver("1.1");
-    resolve();
-    await Promise.all([outer.stop(), inner.stop()]);
-    expect(ids).toEqual(["x", "x"]);
+    await inner.stop();
+    expect(ids).toEqual(["x"]);
   });
 });
 
@@ -238,6 +283,27 @@ describe.each([
     expect(await childrenOf({ id: "x", unique: "u", delayMs: 1, attemptsMax: 2 })).toEqual(["same", 1, 2, 3]);
   });
 
+  test("repeats no waiting child if it has only a unique name", async () => {
+    expect(await childrenOf({ unique: "u" })).toEqual(["same", 1, 2, 3]);
+  });
+
+  test("is delivered with its unique name, but neither drops a job of that name nor is dropped", async () => {
+    await using node = await MemoryNode.start();
+    const { parents } = await createQueues(node, settings);
+    for (const value of [1, 2]) {
+      await parents.send(value, { unique: "u" });
+      await workOff(parents, () => Promise.reject(new PermanentError("failed")));
+      expect(await parents.redrive()).toBe(value);
+    }
+    await parents.send(3, { unique: "u" });
+    const messages = await parents.receive({ max: 10 });
+    expect(messages.map(({ headers }) => decoded(headers).filter(({ name }) => name.endsWith("unique")))).toEqual([
+      [UNIQUE],
+      [UNIQUE],
+      [UNIQUE],
+    ]);
+  });
+
   test("has none of its children dropped if it has no id", async () => {
     expect(await childrenOf({})).toEqual(["same", 1, "same", 2, "same", 3]);
   });
@@ -256,6 +322,16 @@ test("unique and attemptsMax apply to a job that has the headers of a dead lette
   expect(byName(child.headers)["pico-dead-error"]).toBe("no such address");
   await children.settle({ retry: [{ receipt: child.receipt }] });
   expect((await children.job(child.ref).describe()).state).toBe("dead");
+});
+
+test("a child of a dead letter gets no unique name, so each failure of jobs with one name can be reported", async () => {
+  await using node = await MemoryNode.start();
+  const { parents, failed } = await createQueues(node, { deadLetters: "/failed" });
+  await parents.send("parent", { unique: "u" });
+  await workOff(parents, () => Promise.reject(new PermanentError("failed")));
+  const [{ headers }] = await failed.receive({ waitMs: 30_000 });
+  expect(byName(headers)["pico-first-unique"]).toBe("u");
+  expect(Object.keys(sentHeaders({ headers })).join()).not.toContain("unique");
 });
 
 test("a child does not get the MessageId that its parent has in SQS", () => {

@@ -6,7 +6,7 @@
  * - Anywhere in the process, if the header's value is the very array that the client has read. This also covers `receive` and lists of jobs.
  * - Within a handler's async context, if the value equals that of its job or of another running one. So decoded and cloned headers work
  *   too. Elsewhere an equal id may be meant to be equal, as when a webhook arrives again while its first job is running. It stays, and
- *   `repeated-ids.ts` warns.
+ *   `pico/repeated-ids.ts` warns.
  */
 
 import type { RecordHeader } from "../../../engine/records/record.ts";
@@ -26,8 +26,6 @@ export interface Parent {
 
 /** Knows in which job's handler the current code runs. */
 interface HandlerContext {
-  /** Whether a handler that starts now would be taken for a part of another job's handler, unless it is called through `run`. */
-  readonly isInherited: boolean;
   /** `parent` is null for a job that has neither an id nor a unique name. */
   run(parent: Parent | null, call: () => unknown): unknown;
   /** Returns the jobs whose handlers may have made the current call. */
@@ -47,6 +45,7 @@ export function noteParent(job: Parent): void {
     const { name, value } = header;
     if (value === null) continue;
     if (isIdOrName(header)) {
+      runtime[CONTEXT] ??= createContext();
       parentsByValue.set(value, job);
       noteIdOrName(name, lenientDecoder.decode(value));
     } else if (name === MESSAGE_HEADERS.deliverAt) {
@@ -56,17 +55,19 @@ export function noteParent(job: Parent): void {
   }
 }
 
-/** Calls a job's handler. Only a job with an id or a unique name gets a context, since contexts slow down promises in some runtimes. */
+/**
+ * Calls a job's handler. Contexts slow down promises in some runtimes, so handlers get none until the process has read a job with an id or
+ * a unique name. From then on plain jobs get one too, because a shared limiter may run another handler's send in it.
+ */
 export function runAsParent<Job extends Parent>(job: Job, handler: (job: Job) => unknown): unknown {
-  // The context may outlive the handler in a timer or a socket, so it must not refer to the job's body.
-  if (job.headers.some(isIdOrName)) return runInContext({ headers: job.headers, firstRef: job.firstRef }, job, handler);
-  // If another handler's call has woken the worker's loop, the loop runs in that handler's context. This job must leave it.
-  return runtime[CONTEXT]?.isInherited ? runInContext(null, job, handler) : handler(job);
+  const context = runtime[CONTEXT];
+  return context === undefined ? handler(job) : runInContext(context, job, handler);
 }
 
-function runInContext<Job>(parent: Parent | null, job: Job, handler: (job: Job) => unknown): unknown {
-  runtime[CONTEXT] ??= createContext();
-  return runtime[CONTEXT].run(parent, () => handler(job));
+function runInContext<Job extends Parent>(context: HandlerContext, job: Job, handler: (job: Job) => unknown): unknown {
+  // The context may outlive the handler in a timer or a socket, so it must not refer to the job's body.
+  const parent = job.headers.some(isIdOrName) ? { headers: job.headers, firstRef: job.firstRef } : null;
+  return context.run(parent, () => handler(job));
 }
 
 /** Returns the job from which this id, unique name or due time was passed on, or undefined if the program has chosen it. */
@@ -103,18 +104,16 @@ class AsyncParent implements HandlerContext {
 
   constructor(private readonly storage: CallContext<Parent | null>) {}
 
-  get isInherited(): boolean {
-    return Boolean(this.storage.getStore());
-  }
-
   run(parent: Parent | null, call: () => unknown): unknown {
-    return this.storage.run(parent, () => this.#running.run(parent, call));
+    return this.storage.run(parent, parent === null ? call : () => this.#running.run(parent, call));
   }
 
   candidates(): readonly Parent[] {
     const parent = this.storage.getStore();
+    if (parent === undefined) return [];
     // A limiter that handlers share starts each task when another ends, and so runs one handler's task in the context of another.
-    return parent ? [parent, ...this.#running.candidates()] : [];
+    const running = this.#running.candidates();
+    return parent === null ? running : [parent, ...running];
   }
 }
 
@@ -123,7 +122,6 @@ class AsyncParent implements HandlerContext {
  * A wrong guess lets a duplicate run, whereas no guess would lose jobs.
  */
 export class RunningParents implements HandlerContext {
-  readonly isInherited = false;
   readonly #running = new Set<Parent>();
 
   async run(parent: Parent | null, call: () => unknown): Promise<unknown> {
