@@ -195,14 +195,15 @@ describe("a unique name", () => {
     expect([(await queue.receive()).length, (await queue.history()).length]).toEqual([1, 4]);
   });
 
-  test("is not on a dead letter, so a dead-letter queue gets every letter", async () => {
+  test("is in another header on a dead letter, so a dead-letter queue gets every letter", async () => {
     await using cluster = new PayloadCluster();
     const queue = await JobRequests.create(cluster, { deadLetters: "/failed" });
     for (let count = 0; count < 2; count++) {
       await queue.post(SYNC);
       await queue.rejectAll();
     }
-    expect((await queue.dead()).map(({ headers }) => headers)).toEqual([undefined, undefined]);
+    const renamed = [{ name: "pico-first-unique", value: "sync" }];
+    expect((await queue.dead()).map(({ headers }) => headers)).toEqual([renamed, renamed]);
   });
 
   test("gives a dropped job the result of the one that waited, also if its send is repeated", async () => {
