@@ -158,7 +158,8 @@ function factsOf({ state, segment, seq, key, timestamp, attempts, dueAt, deadAt,
   return facts.filter(Boolean).join(" · ");
 }
 
-function factsOfEnd({ outcome, lost, endedAt, attempts, duplicateOf }, nowMs) {
+function factsOfEnd({ outcome, lost, endedAt, attempts, duplicateOf, movedTo }, nowMs) {
+  if (movedTo !== undefined) return `redriven as ${movedTo}`;
   if (lost) return LOST;
   if (outcome === undefined) return duplicateOf === undefined ? UNKNOWN_END : `duplicate of ${duplicateOf}`;
   const facts = [

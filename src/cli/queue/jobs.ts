@@ -103,7 +103,7 @@ function printJob({ self, values }: CommandCall, job: JobStatus): Promise<unknow
 
 function toJson(job: JobStatus): string {
   const { ref, state, attempts, dueAtMs: dueAt, error, outcome, endedAtMs: endedAt, duplicateOf, message } = job;
-  const { isSnoozed: snoozed, wait, waits, lost } = job;
+  const { isSnoozed: snoozed, wait, waits, lost, movedTo } = job;
   const record: object | null = message && JSON.parse(encodePicoJsonRecord({ ...message, offset: message.seq }));
   const payload = message?.payload ?? undefined;
   return JSON.stringify({
@@ -121,6 +121,7 @@ function toJson(job: JobStatus): string {
     wait,
     waits,
     lost,
+    movedTo,
   });
 }
 

@@ -51,6 +51,8 @@ export interface JobStatus<Value = unknown> {
   readonly endedAtMs?: number;
   /** The reference of the job in whose favour a `duplicate` was dropped. */
   readonly duplicateOf?: string;
+  /** The job's new reference, if a redrive has moved it and it has not ended there. `cancel` and `retry` work with either reference. */
+  readonly movedTo?: string;
   /** Includes an attempt that is running. 0 for a job that was purged, or is done without an outcome. */
   readonly attempts: number;
   /** When the delay or the lease ends, in milliseconds since 1970. Null if the job has neither. */
@@ -138,7 +140,8 @@ export class PicoJob<Value = unknown> {
     // If a response is lost, the job may go on to its next wait, and a repeated request must not end that too. The server prevents it by
     // comparing `retryTag`, which names the job's state. An older server has no tags, so each attempt also looks the job up first.
     return this.#routes.repeatThroughFailover(async () => {
-      const job = await this.#routes.attempt("GET", this.#path, signal);
+      let job = await this.#routes.attempt("GET", this.#path, signal);
+      if (typeof job.movedTo === "string") job = await this.#routes.attempt("GET", `/messages/${job.movedTo}`, signal);
       first ??= job;
       if (hasMovedOn(first, job)) return mayHaveChanged ? readJob(first) : null;
       const query = queryOf({ tag: typeof job.retryTag === "string" ? job.retryTag : undefined });
@@ -205,7 +208,7 @@ export class PicoJob<Value = unknown> {
 }
 
 export function readJob<Value>(item: JsonObject): JobStatus<Value> {
-  const { ref, state, attempts = 0, error = null, outcome, duplicateOf, wait, waits } = item as unknown as JobStatus;
+  const { ref, state, attempts = 0, error = null, outcome, duplicateOf, movedTo, wait, waits } = item as unknown as JobStatus;
   const endedAtMs = readOptionalInteger(item, "endedAt");
   const message = state === "done" ? null : new QueueRecord<Value>(readJsonRecord(item), readOptionalInteger(item, "segment"));
   return {
@@ -215,6 +218,7 @@ export function readJob<Value>(item: JsonObject): JobStatus<Value> {
     ...(item.lost === true && { lost: true }),
     ...(endedAtMs !== null && { endedAtMs }),
     ...(duplicateOf !== undefined && { duplicateOf }),
+    ...(movedTo !== undefined && { movedTo }),
     attempts,
     dueAtMs: readOptionalInteger(item, "dueAt"),
     ...(item.snoozed === true && { isSnoozed: true }),

@@ -244,7 +244,14 @@ export interface EndedPage {
 /** `ended` is null if the queue does not remember how the job has ended. It may still know of a loss, or the original of a duplicate. */
 export type FoundJob =
   | Job
-  | { readonly state: "done"; readonly ended: EndedJob | null; readonly duplicateOf?: JobOrigin; readonly isLost?: true };
+  | {
+      readonly state: "done";
+      readonly ended: EndedJob | null;
+      readonly duplicateOf?: JobOrigin;
+      readonly isLost?: true;
+      /** The copy that a redrive has made of the job, unless that has ended. */
+      readonly movedTo?: { readonly origin: JobOrigin; readonly retryTag: string | null };
+    };
 
 /** `routes/queues/job-output.ts` explains the fields. The values are JSON texts, because parsing them would round their numbers. */
 export interface Report {

@@ -36,7 +36,7 @@ function intercept({ node }: QueueRequests, name: string, before: () => Promise<
 test.each([
   ["a redrive policy names", POLICY],
   ["trims the dead letters", { deadLetters: "/failed" }],
-])("a redrive moves only its own waiting messages out of a queue that %s", async (_, settings) => {
+])("a redrive moves only its own unsettled messages out of a queue that %s", async (_, settings) => {
   await using cluster = new PayloadCluster();
   const queue = await QueueRequests.create(cluster, settings);
   const failed = await createAnother(queue, "failed");
@@ -45,13 +45,13 @@ test.each([
   await failed.receiveOne();
   await kill(await createAnother(queue, "other", settings), "of another queue");
   await kill(queue, "b");
-  expect(bodiesOf(await queue.dead())).toEqual(["a", "b"]);
+  expect(bodiesOf(await queue.dead())).toEqual(["leased", "a", "b"]);
   const results = await Promise.all([queue.call("POST", "/redrive"), queue.call("POST", "/redrive")]);
-  expect(results.map(({ redriven }) => redriven).sort()).toEqual([0, 2]);
-  expect([await queue.describe(), await queue.dead()]).toMatchObject([{ ready: 2, dead: 0 }, []]);
+  expect(results.map(({ redriven }) => redriven).sort()).toEqual([0, 3]);
+  expect([await queue.describe(), await queue.dead()]).toMatchObject([{ ready: 3, dead: 0 }, []]);
   expect(bodiesOf(await failed.receive())).toEqual(["of another queue"]);
   await failed.fetch("DELETE", "");
-  expect(bodiesOf(await (await queue.restart()).receive())).toEqual(["a", "b"]);
+  expect(bodiesOf(await (await queue.restart()).receive())).toEqual(["leased", "a", "b"]);
 });
 
 test("a purge of the dead letters removes them from the dead-letter queue, even if they are delayed there", async () => {
@@ -148,6 +148,45 @@ test("once a receive has found a message gone, the dead-letter queue has it", as
   expect((await received).messages).toHaveLength(1);
 });
 
+test.each(["ack", "retry", "reject", "expiry"])("a leased letter is moved once, if its lease ends by %s", async (end) => {
+  await using cluster = new PayloadCluster();
+  const queue = await QueueRequests.create(cluster, { deadLetters: "/failed" });
+  const failed = await createAnother(queue, "failed", { leaseMs: 5000 });
+  await kill(queue, "a");
+  const [{ ref }] = await queue.dead();
+  const { receipt } = await failed.receiveOne();
+  const job = new PicoClient({ url: queue.node.url }).queue("jobs").job(ref);
+  expect([await job.retry(), await job.retry(), await failed.describe()]).toMatchObject([true, false, { leased: 1 }]);
+  if (end === "expiry") await cluster.clock.advance(6000);
+  else await failed.settle({ [end]: [end === "ack" ? receipt : { receipt }] });
+  expect(await failed.describe()).toMatchObject({ ready: 0, leased: 0, delayed: 0, dead: 0, succeeded: end === "ack" ? 1 : 0 });
+  expect([await queue.call("POST", "/redrive"), bodiesOf(await queue.receive())]).toEqual([{ redriven: 0 }, ["a"]]);
+});
+
+test("the first reference retries a moved job, and cancels it in a backlog that the queue has not read", async () => {
+  await using cluster = new PayloadCluster();
+  cluster.budgets = { ...cluster.budgets, queueEntries: 5 };
+  const queue = await QueueRequests.create(cluster, POLICY);
+  await createAnother(queue, "failed");
+  await kill(queue, "moved");
+  const [{ ref }] = await queue.dead();
+  const client = new PicoClient({ url: queue.node.url }).queue("jobs");
+  await client.job(ref).retry();
+  await rejectAll(queue);
+  const [copy] = await queue.dead();
+  const { retryTag } = await queue.call("GET", `/messages/${copy.ref}`);
+  expect(await queue.call("GET", `/messages/${ref}`)).toEqual({ ref, state: "done", movedTo: copy.ref, retryTag });
+
+  await queue.sendAll([..."abcde"]);
+  expect(await client.job(ref).retryAndDescribe()).toMatchObject({ state: "dead" });
+  const { movedTo } = await client.job(ref).describe();
+  expect([await client.job(ref).cancel(), await client.job(ref).cancel()]).toEqual([true, false]);
+  expect(await client.job(movedTo).describe()).toMatchObject({ outcome: "cancelled" });
+  const messages = await queue.receive();
+  await queue.settle({ ack: receiptsOf(messages) });
+  expect([bodiesOf(messages), await queue.receive()]).toEqual([[..."abcde"], []]);
+});
+
 type Change = (queue: QueueRequests, failed: QueueRequests) => Promise<unknown>;
 
 const CHANGES_OF_SOURCE: [string, Change][] = [
@@ -173,8 +212,8 @@ test.each(CHANGES)("letters that were moved, cancelled or purged do not come bac
   await kill(queue, "moved");
   await queue.call("POST", "/redrive");
   await queue.settle({ ack: receiptsOf(await queue.receive()) });
-  await kill(queue, "retried", "cancelled");
-  const [retried, cancelled] = await Array.fromAsync(client.deadLetters());
+  await kill(queue, "left", "retried", "cancelled");
+  const [, retried, cancelled] = await Array.fromAsync(client.deadLetters());
   await client.job(retried.ref).retry();
   await client.job(cancelled.ref).cancel();
   await queue.settle({ ack: receiptsOf(await queue.receive()) });
@@ -182,9 +221,9 @@ test.each(CHANGES)("letters that were moved, cancelled or purged do not come bac
 
   await change(queue, failed);
   queue = await queue.restart();
-  expect(bodiesOf(await queue.dead())).toEqual(["leased"]);
+  expect(bodiesOf(await queue.dead())).toEqual(["left"]);
   expect(await queue.call("POST", "/redrive")).toMatchObject({ redriven: 1 });
-  expect(bodiesOf(await queue.receive())).toEqual(["leased"]);
+  expect(bodiesOf(await queue.receive())).toEqual(["left"]);
   expect(await queue.describe()).toMatchObject({ dead: 0, lost: 0 });
 });
 

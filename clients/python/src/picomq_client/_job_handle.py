@@ -53,6 +53,8 @@ class JobStatus:
     waits: tuple[Wait, ...] = ()
     #: Whether the queue knows that retention, a trim or a delete removed the job before it had finished. It then has no outcome.
     lost: bool = False
+    #: The job's new reference, if a redrive has moved it and it has not ended there. `cancel` and `retry` work with either reference.
+    moved_to: str | None = None
 
 
 @dataclass(frozen=True)
@@ -145,6 +147,9 @@ class JobHandle:
         def attempt() -> bool:
             nonlocal first, may_have_changed
             job = self._transport.attempt(Request("GET", self._path)).document("state")
+            if "movedTo" in job:
+                copy_path = self._path.removesuffix(self.ref) + job["movedTo"]
+                job = self._transport.attempt(Request("GET", copy_path)).document("state")
             first = first or job
             if _has_moved_on(first, job):
                 return may_have_changed
@@ -170,6 +175,7 @@ class JobHandle:
             duplicate_of=job.get("duplicateOf"),
             waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
             lost=job.get("lost", False),
+            moved_to=job.get("movedTo"),
         )
 
     def steps(self) -> list[Step]:

@@ -108,7 +108,7 @@ export function endJobs(state: QueueState, jobs: Iterable<EndingJob>, cause: Cau
 function holdsKey(state: QueueState, cause: Cause): boolean {
   // In SQS a purge frees every message group, and test suites purge between their tests without deleting what they have received.
   if (cause === "purged") return !isCreatedThroughSqs(state.config.settings);
-  return cause === "cancelled" || cause === "withdrawn";
+  return cause === "cancelled";
 }
 
 /** Ends jobs of which the queue knows nothing but their offsets, and returns their number. The caller must move the cursor past them. */

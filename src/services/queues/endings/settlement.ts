@@ -157,8 +157,12 @@ function fail(state: QueueState, entry: Entry, error: string, nowMs: number, del
   else if (putBack(state, entry, nowMs, delayMs, error)) details.noteError(entry, cut(error));
 }
 
-/** Lets a leased job wait for its next delivery. Returns false if the job has ended instead, because its record would not last until then. */
+/** Lets a leased job wait for its next delivery. Returns false if the job has ended instead, for example because its record is gone. */
 function putBack(state: QueueState, entry: Entry, nowMs: number, delayMs: number, reason: string): boolean {
+  if (entry.traits?.isWithdrawn === true) {
+    endEntry(state, entry, "withdrawn", nowMs);
+    return false;
+  }
   if (state.isRemoved(entry)) {
     endWithoutRecords(state, [jobOfEntry(state, entry)], "lost", nowMs);
     return false;
@@ -183,7 +187,8 @@ function storedByMs(state: QueueState, entry: Entry): number {
 
 function kill(state: QueueState, entry: Entry, error: string, nowMs: number): void {
   const job = jobOfEntry(state, entry);
-  if (state.isRemoved(entry)) endWithoutRecords(state, [job], "lost", nowMs);
+  if (entry.traits?.isWithdrawn === true) endJobs(state, [job], "withdrawn", nowMs);
+  else if (state.isRemoved(entry)) endWithoutRecords(state, [job], "lost", nowMs);
   else endJobs(state, [{ ...job, error: cut(error) }], "dead", nowMs);
 }
 

@@ -7,6 +7,7 @@
  */
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { isPicoError, PicoError, unavailable } from "../../../lib/errors.ts";
+import { hasFeature } from "../../../metadata/commands/features.ts";
 import { enableFeature } from "../../../metadata/log/enable-feature.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
@@ -15,7 +16,7 @@ import { streamsOf } from "../../cluster/units.ts";
 import { jobOfEntry, jobOfMessage } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
-import type { LetterStatus } from "../letters/letter-reader.ts";
+import { isListed, type LetterStatus } from "../letters/letter-reader.ts";
 import { type Located, noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import { hasUnknownResult, learnResults } from "../messages/stored-result.ts";
@@ -23,7 +24,8 @@ import type { FoundJob, Job } from "../queue-service.ts";
 import type { Entry } from "../state/entry.ts";
 import type { Mark } from "../state/record.ts";
 import { type JobSummary, jobAt, readRecords, summaryOf } from "./job-list.ts";
-import { retryTagOf } from "./retry-tag.ts";
+import { copiesOf } from "./moved-copies.ts";
+import { retryTagOf, shownRetryTagOf } from "./retry-tag.ts";
 
 const CONCURRENT_LOOKUPS_MAX = 16;
 
@@ -40,14 +42,29 @@ export class Jobs {
   ) {}
 
   async find(origin: JobOrigin): Promise<FoundJob> {
-    await this.dropIfDuplicate(origin);
-    const found = await this.findLatest(origin);
-    if (found !== null && (await this.#statusOf(found)) === "listed") return found.job;
-    const { state } = this.context;
+    const job = await this.#findListed(origin);
+    if (job !== null) return job;
+    const { state, view } = this.context;
+    for await (const copyOrigin of this.#copiesOf(origin)) {
+      const copy = await this.#findListed(copyOrigin);
+      if (copy === null) continue;
+      const retryTag = hasFeature(view, "retryTags") ? shownRetryTagOf(copy) : null;
+      return { state: "done", ended: null, movedTo: { origin: copyOrigin, retryTag } };
+    }
     const duplicateOf = state.originalOf(origin);
     const ended = state.history.find(origin);
     if (ended === null && duplicateOf === null && state.losses.has(origin)) return { state: "done", ended, isLost: true };
     return { state: "done", ended, ...(duplicateOf !== null && { duplicateOf }) };
+  }
+
+  async #findListed(origin: JobOrigin): Promise<Job | null> {
+    await this.dropIfDuplicate(origin);
+    const found = await this.findLatest(origin);
+    return found !== null && isListed(await this.#statusOf(found)) ? found.job : null;
+  }
+
+  #copiesOf(first: JobOrigin): AsyncGenerator<JobOrigin> {
+    return copiesOf(this.context, this.intake.duplicates.index, this.deadLetters.reader.index, first);
   }
 
   /**
@@ -106,9 +123,27 @@ export class Jobs {
    * cancel returns null for it too.
    *
    * `endWaits` is called before a retry wakes a snoozed job. With `retryTag`, the job changes only if it still has that tag
-   * (`retry-tag.ts`). The job can change during each await, so the loop starts again if it has.
+   * (`retry-tag.ts`). If a redrive has moved the job, the change applies to its copy.
    */
   async change(
+    origin: JobOrigin,
+    action: "cancel" | "retry",
+    endWaits: (entry: Entry) => Promise<void>,
+    retryTag?: string,
+  ): Promise<Job | null> {
+    const job = await this.#changeAt(origin, action, endWaits, retryTag);
+    if (job !== null) return job;
+    for await (const copyOrigin of this.#copiesOf(origin)) {
+      // A move that was repeated has left a second copy, which will never run.
+      await this.dropIfDuplicate(copyOrigin);
+      const copy = await this.#changeAt(copyOrigin, action, endWaits, retryTag);
+      if (copy !== null) return copy;
+    }
+    return null;
+  }
+
+  /** The job can change during each await, so the loop starts again if it has. */
+  async #changeAt(
     origin: JobOrigin,
     action: "cancel" | "retry",
     endWaits: (entry: Entry) => Promise<void>,
@@ -125,7 +160,7 @@ export class Jobs {
       await appender.catchUp();
       const found = await this.findLatest(origin);
       if (found === null) return null;
-      if (hasOtherTag(found.job)) return found.job;
+      if (hasOtherTag(found.job)) return isListed(await this.#statusOf(found)) ? found.job : null;
       const { streamId, offset, record } = found;
       const entry = state.entries.find(streamId, offset);
       if (entry !== undefined && record !== null) noteOrigin(this.context, entry, record);

@@ -6,7 +6,11 @@ import type { Job } from "../queue-service.ts";
 import { parseReceipt } from "../receipt.ts";
 
 /** The tag that a lookup shows for a ready or leased job. It never matches, so a retry with it cannot end a delay that begins later. */
-export const TAG_WITHOUT_EFFECT = "none";
+const TAG_WITHOUT_EFFECT = "none";
+
+export function shownRetryTagOf(job: Job): string | null {
+  return job.state === "ready" || job.state === "leased" ? TAG_WITHOUT_EFFECT : retryTagOf(job);
+}
 
 /**
  * Returns a tag that identifies the job's current delay or dead letter, and survives a failover. A job is delivered between any two of its

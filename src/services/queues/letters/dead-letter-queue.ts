@@ -7,7 +7,7 @@ import { hasFeature } from "../../../metadata/commands/features.ts";
 import { DEAD_LETTER_QUEUE_LABEL, defaultSource, QUEUE_LOOKAHEAD } from "../../../wire/queue-settings.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { letterSendersOf, queuesOf } from "../directory.ts";
-import { jobAtPosition } from "../endings/ending-job.ts";
+import { type EndingJob, jobAtPosition } from "../endings/ending-job.ts";
 import { endJobs } from "../endings/endings.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
@@ -58,15 +58,21 @@ export async function findStarts({ state, cluster }: QueueContext): Promise<Read
   return settings.start === "now" ? cluster.requireTails(settings.source, { sinceMs: createdAtMs + 1 }) : new Map();
 }
 
-/** Says what the queue has done with these records, for the queue whose dead letters they are. */
+/** Says what the queue has done with these records, for the queue whose dead letters they are. A withdrawn one counts as settled. */
 export async function statusesOf(context: QueueContext, streamId: number, offsets: readonly number[]): Promise<MessageStatus[]> {
   const start = (await findStarts(context)).get(streamId) ?? 0;
-  return offsets.map((offset) => (offset < start ? "waiting" : context.state.statusOf(streamId, offset)));
+  const { state } = context;
+  return offsets.map((offset) => {
+    if (offset < start) return "waiting";
+    return state.entries.find(streamId, offset)?.traits?.isWithdrawn === true ? "settled" : state.statusOf(streamId, offset);
+  });
 }
 
 /**
  * Ends messages of a dead-letter queue, because the queue whose letters they are has redriven or dropped them. The queue first
  * reads its source that far, unless they lie deep in its backlog. Those get the mark `skip`, as long as there is room for marks.
+ *
+ * A leased message ends only with its lease. Its worker may have asked for the redrive, and the handler must not be interrupted.
  */
 export async function withdrawMessages(
   { state, queue, nowMs }: QueueContext,
@@ -85,7 +91,12 @@ export async function withdrawMessages(
   }
   const unsettled = offsets.filter((offset) => state.statusOf(streamId, offset) !== "settled");
   for (const offset of unsettled.filter(isUnread)) state.marks.put({ streamId, offset, mark: "skip" });
-  const jobs = unsettled.map((offset) => jobAtPosition(state, { streamId, offset }));
+  const jobs: EndingJob[] = [];
+  for (const offset of unsettled) {
+    const entry = state.entries.find(streamId, offset);
+    if (entry?.state !== "leased") jobs.push(jobAtPosition(state, { streamId, offset }));
+    else if (state.canStoreVersion5) state.entries.changeTraits(entry, { isWithdrawn: true });
+  }
   endJobs(state, jobs, "withdrawn", nowMs());
 }
 

@@ -28,12 +28,16 @@ const COUNT_WAIT_MS = 2000;
 
 /**
  * - `listed`: the queue shows it, and can redrive or purge it.
- * - `leased`: a worker of the dead-letter queue has it, so it cannot be moved now. If the queue redrives in place, such a letter stays
- *   `listed`, so that this worker can retry or cancel its job.
+ * - `leased`: a worker of the dead-letter queue has it. It counts as listed, so that this worker can retry or cancel its job.
+ * - `unknown`: the dead-letter queue has just been deleted, and cannot say whether it has finished the letter. This request leaves it.
  * - `finished`: the dead-letter queue has settled it.
  * - `hidden`: it is in a stream that the queue no longer uses.
  */
-export type LetterStatus = "listed" | "leased" | "finished" | "hidden";
+export type LetterStatus = "listed" | "leased" | "unknown" | "finished" | "hidden";
+
+export function isListed(status: LetterStatus | undefined): boolean {
+  return status === "listed" || status === "leased";
+}
 
 /** One page of a stream, up to `next`. */
 export interface Letters {
@@ -42,7 +46,7 @@ export interface Letters {
   readonly next: number;
   readonly listed: readonly StoredRecord[];
   /** The offsets of the letters with these statuses. */
-  readonly leased: readonly number[];
+  readonly unknown: readonly number[];
   readonly finished: readonly number[];
 }
 
@@ -76,12 +80,11 @@ export class LetterReader {
 
   async #statusesOf(holder: DeadLetterQueue | null, streamId: number, offsets: number[]): Promise<LetterStatus[]> {
     if (holder === null || offsets.length === 0) return offsets.map(() => "listed");
-    // If the dead-letter queue has just been deleted, it cannot say what it has finished. Its letters count as leased, so this request
-    // moves none.
-    const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result ?? offsets.map(() => "leased");
+    const statuses = (await this.queues.statuses(holder.id, [streamId, offsets]))?.result;
+    if (statuses === undefined) return offsets.map(() => (holder.allowsMoves ? "unknown" : "listed"));
     return statuses.map((status) => {
       if (status === "settled") return "finished";
-      return status === "leased" && holder.allowsMoves ? "leased" : "listed";
+      return status === "leased" ? "leased" : "listed";
     });
   }
 
@@ -115,8 +118,8 @@ export class LetterReader {
       streamId,
       from,
       next,
-      listed: own.filter((_, at) => statuses[at] === "listed"),
-      leased: offsets.filter((_, at) => statuses[at] === "leased"),
+      listed: own.filter((_, at) => isListed(statuses[at])),
+      unknown: offsets.filter((_, at) => statuses[at] === "unknown"),
       finished: offsets.filter((_, at) => statuses[at] === "finished"),
     };
   }
@@ -202,7 +205,7 @@ export class LetterReader {
       const own = isShared ? await this.index.offsetsIn(streamId, { from, to }) : Array.from({ length: to - from }, (_, at) => from + at);
       const offsets = own.filter((offset) => ledger.has(streamId, offset));
       const statuses = await this.#statusesOf(holder, streamId, offsets);
-      count += statuses.filter((status) => status === "listed").length + ledger.countOffsets(streamId, { from: to, to: tail });
+      count += statuses.filter(isListed).length + ledger.countOffsets(streamId, { from: to, to: tail });
     }
     return Math.min(ledger.count, count);
   }

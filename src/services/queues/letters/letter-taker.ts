@@ -9,7 +9,7 @@
  * queues cannot change in one write. So a redrive withdraws a letter only once its job is durable again: an interruption then leaves the
  * job in both queues, and never in neither.
  *
- * A worker of the dead-letter queue keeps a letter that it has leased. It may be the caller, and its handler must not be interrupted.
+ * A worker of the dead-letter queue keeps its lease on a withdrawn letter, which is not delivered again (`withdrawMessages`).
  */
 
 import { BATCH_PAYLOADS_MAX } from "../../../domain/limits.ts";
@@ -25,7 +25,7 @@ import { isRedriving } from "../state/cursors.ts";
 import { LATE_MS } from "../state/message-ids.ts";
 import type { LetterAppender } from "./appender.ts";
 import type { DeadLetterQueue } from "./dead-letter-queue.ts";
-import { type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
+import { isListed, type LetterReader, type Letters, PAGE_RECORDS, type Tails } from "./letter-reader.ts";
 import type { SenderMark } from "./sender-mark.ts";
 
 /** The ending that each action gives to the letter's job. A redrive in place ends no job, and does not use this. */
@@ -39,7 +39,7 @@ type Action = keyof typeof CAUSES;
 
 interface TakenCounts {
   readonly taken: number;
-  /** The letters that stay, because workers of the dead-letter queue have them. */
+  /** The letters that stay, because their status is `unknown`. */
   readonly left: number;
 }
 
@@ -115,7 +115,7 @@ export class LetterTaker {
     const { offset } = letter;
     const holder = await reader.findDeadLetterQueue();
     if (action === "redrive") await mark.ensure();
-    if ((await reader.statusOf({ streamId, offset })) !== "listed" || !ledger.has(streamId, offset)) return false;
+    if (!isListed(await reader.statusOf({ streamId, offset })) || !ledger.has(streamId, offset)) return false;
     if (holder?.allowsMoves !== true) state.marks.requireRoom(streamId);
     if (isInPlace(action, holder)) {
       ledger.remove(streamId, [offset]);
@@ -123,7 +123,7 @@ export class LetterTaker {
       ledger.noteTaken(1);
       if (holder !== null) await this.#withdrawRetried(holder, streamId, offset, WITHDRAW_ATTEMPTS_MAX);
     } else {
-      const page: Letters = { streamId, from: offset, next: offset, listed: [letter], leased: [], finished: [] };
+      const page: Letters = { streamId, from: offset, next: offset, listed: [letter], unknown: [], finished: [] };
       if (holder !== null) await this.#moveOrDrop(action, holder, page);
       if (this.#endLetters(action, page) > 0) ledger.noteTaken(1);
     }
@@ -161,7 +161,7 @@ export class LetterTaker {
         await this.#moveOrDrop(action, holder, page);
         taken += this.#endLetters(action, page);
       }
-      left += page.leased.length;
+      left += page.unknown.length;
     }
     // The caller lowers the count of letters. That must not share a record with new marks, or `lost-letters.ts` would conclude after a
     // restore that only a single letter was taken.
@@ -238,15 +238,23 @@ export class LetterTaker {
     }
   }
 
-  /** Stores the queue's state, and then takes those of the letters from the dead-letter queue that wait there. */
+  /** Stores the queue's state, and then takes the letters from the dead-letter queue. */
   async #withdraw(holder: DeadLetterQueue, streamId: number, offsets: readonly number[]): Promise<void> {
     await this.context.store();
     for (let at = 0; at < offsets.length; at += PAGE_RECORDS) {
-      const page = offsets.slice(at, at + PAGE_RECORDS);
-      const statuses = await this.deps.queues.statuses(holder.id, [streamId, page]);
-      const waiting = page.filter((_, index) => statuses?.result[index] === "waiting");
-      if (waiting.length > 0) await this.deps.queues.discard(holder.id, [streamId, waiting]);
+      await this.#withdrawPage(holder, streamId, offsets.slice(at, at + PAGE_RECORDS));
     }
+  }
+
+  async #withdrawPage(holder: DeadLetterQueue, streamId: number, offsets: number[]): Promise<void> {
+    const { queues } = this.deps;
+    const statuses = await queues.statuses(holder.id, [streamId, offsets]);
+    const withdrawn = offsets.filter((_, index) => {
+      const status = statuses?.result[index];
+      // A node of 0.6.0 would take a leased letter from its worker.
+      return status === "waiting" || (status === "leased" && this.context.state.canStoreVersion5);
+    });
+    if (withdrawn.length > 0) await queues.discard(holder.id, [streamId, withdrawn]);
   }
 
   /** Withdraws the page's listed letters from the dead-letter queue. A redrive first copies them to the source. */
@@ -260,16 +268,16 @@ export class LetterTaker {
       const batch = letters.slice(at, at + step);
       const copies = action === "redrive" ? batch.map((letter) => toRedriven(streamId, letter)) : [];
       if (copies.length > 0) await cluster.appendCopies(state.config.settings.source, this.#name, copies, null);
-      await this.deps.queues.discard(holder.id, [streamId, offsetsOf(batch)]);
+      await this.#withdrawPage(holder, streamId, offsetsOf(batch));
     }
   }
 
   /** Ends the jobs of the page's listed letters, and returns their number. */
-  #endLetters(action: Action, { streamId, from, next, listed, leased, finished }: Letters): number {
+  #endLetters(action: Action, { streamId, from, next, listed, unknown, finished }: Letters): number {
     const { state, ledger, nowMs } = this.context;
     // Another request may have taken a letter meanwhile.
     const letters = listed.filter(({ offset }) => !ledger.hasTaken(streamId, offset));
-    ledger.remove(streamId, [...finished, ...offsetsOf(letters)], { from, to: leased[0] ?? next });
+    ledger.remove(streamId, [...finished, ...offsetsOf(letters)], { from, to: unknown[0] ?? next });
     const jobs = letters.map((letter) => this.#jobOf(letter));
     endJobs(state, jobs, CAUSES[action], nowMs());
     return letters.length;

@@ -4,8 +4,9 @@
  */
 import type { StoredRecord } from "../../../engine/records/record.ts";
 import { MIB } from "../../../lib/units.ts";
+import { formatRef, type JobOrigin } from "../../../wire/jobs.ts";
 import { sizeOf } from "../../topics/segments/merge-runs.ts";
-import { messageIdOf, uniqueNameOf } from "../message-format.ts";
+import { firstOriginOf, messageIdOf, uniqueNameOf } from "../message-format.ts";
 import { digestOf } from "../state/message-ids.ts";
 import type { QueueContext } from "./context.ts";
 
@@ -18,7 +19,10 @@ const SEARCH_BYTES_MAX = 256 * MIB;
 interface Page {
   readonly from: number;
   readonly next: number;
-  /** Two hashes for each offset from `from` on: that of the record's id, and that of its unique name. 0 means that it has none. */
+  /**
+   * Two hashes for each offset from `from` on: that of the record's id, and that of its unique name. 0 means that it has none. The copy of
+   * a moved job has no unique name, so its second hash is that of its first reference.
+   */
   readonly hashes: Uint32Array;
   readonly lastTimestampMs: number;
 }
@@ -49,6 +53,11 @@ export class BacklogIndex {
     return [...offsets];
   }
 
+  /** Like `find`, for the copies that a redrive has made of the job that was first sent there. */
+  findCopies(streamId: number, tail: number, first: JobOrigin): Promise<number[]> {
+    return this.find(streamId, tail, [formatRef("", first)], Number.POSITIVE_INFINITY);
+  }
+
   /** Forgets the records that the queue has taken. */
   prune(): void {
     for (const [streamId, pages] of this.#pages) {
@@ -69,7 +78,7 @@ export class BacklogIndex {
       if (from >= end || (last?.lastTimestampMs ?? 0) > untilMs) return;
       const { records, next } = await cluster.readRange(streamId, from, Math.min(end, from + PAGE_RECORDS));
       const pages = this.#pages.get(streamId) ?? [];
-      pages.push(toPage(records, from, Math.min(next, from + PAGE_RECORDS)));
+      pages.push(toPage(this.context.queue, records, from, Math.min(next, from + PAGE_RECORDS)));
       this.#pages.set(streamId, pages);
       for (const record of records) sizeBytes += sizeOf(record);
       // Reads from the cache never wait for I/O, so the loop would block other requests.
@@ -78,14 +87,16 @@ export class BacklogIndex {
   }
 }
 
-function toPage(records: readonly StoredRecord[], from: number, next: number): Page {
+function toPage(queue: string, records: readonly StoredRecord[], from: number, next: number): Page {
   const hashes = new Uint32Array(2 * (next - from));
   let lastTimestampMs = 0;
   for (const record of records.filter(({ offset }) => offset < next)) {
     const id = messageIdOf(record);
     const name = uniqueNameOf(record);
+    const first = firstOriginOf(queue, record);
     if (id !== null) hashes[2 * (record.offset - from)] = hashOf(digestOf(id));
     if (name !== null) hashes[2 * (record.offset - from) + 1] = hashOf(digestOf(name));
+    else if (first !== null) hashes[2 * (record.offset - from) + 1] = hashOf(formatRef("", first));
     lastTimestampMs = record.timestampMs;
   }
   return { from, next, hashes, lastTimestampMs };

@@ -22,7 +22,7 @@ import type { Coordinator, CoordinatorDeps } from "../coordinator/coordinator.ts
 import { sourceOfQueue } from "../directory.ts";
 import { unsettledFollowedJobs } from "../jobs/followed-jobs.ts";
 import { listEnded, listJobs } from "../jobs/job-list.ts";
-import { retryTagOf, TAG_WITHOUT_EFFECT } from "../jobs/retry-tag.ts";
+import { retryTagOf, shownRetryTagOf } from "../jobs/retry-tag.ts";
 import { wantsOutput } from "../message-format.ts";
 import {
   type DecodedPage,
@@ -148,7 +148,7 @@ export class QueueJobs implements JobService {
 
   retryTagOf(job: Job): string | null {
     if (!hasFeature(this.deps.metadata.view, "retryTags")) return null;
-    return job.state === "ready" || job.state === "leased" ? TAG_WITHOUT_EFFECT : retryTagOf(job);
+    return shownRetryTagOf(job);
   }
 
   async retryIf(ref: string, tag: string): Promise<JobChange> {

@@ -106,6 +106,8 @@ export interface JobTraits {
   readonly wait?: JobWait | undefined;
   /** A signal has come during the latest lease, so a snooze of that lease does not wait. */
   readonly isWoken?: true | undefined;
+  /** The job is a dead letter that its first queue has taken back during this lease. It ends with the lease. Since version 5. */
+  readonly isWithdrawn?: true;
 }
 
 /** `count` consecutive records of a stream, from `offset` on. */

@@ -6,11 +6,12 @@
  * - The reference of a job that was dropped as a duplicate leads to the original job.
  * - A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. The job's first reference leads to that copy.
  */
-import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
+import type { JobOrigin } from "../../../wire/jobs.ts";
 import { firstOriginOfEntry } from "../endings/ending-job.ts";
 import type { Found, Jobs } from "../jobs/jobs.ts";
+import { findDeadCopy, findTakenCopy } from "../jobs/moved-copies.ts";
 import type { LetterReader } from "../letters/letter-reader.ts";
-import { firstOriginOf, fromDeadLetter, originOf } from "../message-format.ts";
+import { firstOriginOf, originOf } from "../message-format.ts";
 import { noteOrigin, type QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { Entry, Position } from "../state/entry.ts";
@@ -100,14 +101,12 @@ export class StepOwners {
   }
 
   #findTakenCopy(first: JobOrigin): StepOwner | null {
-    const isCopy = ({ traits }: Entry): boolean => traits?.firstOrigin !== undefined && isSameOrigin(traits.firstOrigin, first);
-    const entry = this.context.state.entries.all().find(isCopy);
+    const entry = findTakenCopy(this.context, first);
     return entry === undefined ? null : this.ofEntry(entry);
   }
 
   async #findDeadCopy(first: JobOrigin): Promise<StepOwner | null> {
-    const letter = (await this.deps.letters.index.findByFirstOrigin(first))?.record ?? null;
-    const origin = letter === null ? first : originOf(fromDeadLetter(letter));
-    return isSameOrigin(origin, first) ? null : this.#unlessFinished(await this.deps.jobs.findLatest(origin));
+    const origin = await findDeadCopy(this.deps.letters.index, first);
+    return origin === null ? null : this.#unlessFinished(await this.deps.jobs.findLatest(origin));
   }
 }

@@ -30,6 +30,7 @@ export async function checkLookup(api, queue, job) {
   // A queue that has never read the job knows nothing of it but its offset.
   const mayNotKnowOfLoss = job.end === "lost" && (job.deliveries.length === 0 || queue.mayHaveForgotten(job));
   if (!mayNotKnowOfLoss) expectEqual("whether a job shows as lost", subject, found.lost === true, job.end === "lost");
+  if (!queue.hasOldCopies) expectEqual("where a job has moved", subject, found.movedTo, queue.movedCopyOf(job)?.ref);
   checkWait(queue, job, found);
   const mayBeForgotten = outcome === null && queue.steps.ownerOf(job) === null;
   if (job.duplicateOf !== undefined && !mayBeForgotten)

@@ -54,6 +54,21 @@ const SEQUENCES = {
     { source: "stream", letters: "trims" },
     [...die("a"), { do: "receive", queue: "letters" }, { do: "check" }, ...on("a", "runNow"), { do: "check", queue: "letters" }],
   ],
+  "a job can be moved while a worker of the dead-letter queue has its letter, which then does not come back": [
+    { source: "own", letters: "policy" },
+    [
+      ...die("a"),
+      { ...RECEIVE, queue: "letters" },
+      ...on("a", "runNow"),
+      CRASH,
+      { do: "release", queue: "letters", job: "a" },
+      { do: "moveBack" },
+    ],
+  ],
+  "the first reference of a moved job retries and cancels its copy": [
+    { source: "own", letters: "policy" },
+    [...die("a"), { do: "moveBack" }, RECEIVE, ...on("a#2", "reject"), ...on("a", "runNow"), CRASH, { do: "check" }, ...on("a", "cancel")],
+  ],
   "the count of dead letters leaves out those that a dead-letter queue has settled": [
     { source: "stream", letters: "trims" },
     [...die("a"), ...die("b"), ...finishInLetterQueue("b")],

@@ -36,7 +36,7 @@ export class QueueModel {
   totals = { lost: 0, succeeded: 0, failed: 0 };
   /** For each id, the job that has it. */
   ids = new Map();
-  /** For the delivery of each job that was cancelled, purged or withdrawn while it ran, the `key` that it holds and the time `untilMs`. */
+  /** For the delivery of each job that was cancelled or purged while it ran, the `key` that it holds and the time `untilMs`. */
   keyHolds = new Map();
   steps = new StepModel(this);
 
@@ -226,6 +226,12 @@ export class QueueModel {
     }
   }
 
+  /** Returns the copy that a lookup, a cancel or a retry reaches by the first reference of a moved job, if there is one. */
+  movedCopyOf(job) {
+    if (this.stateOf(job) !== "done") return undefined;
+    return this.jobs.findLast((other) => this.steps.firstOf(other) === job && this.stateOf(other) !== "done");
+  }
+
   cancel(job) {
     const state = this.stateOf(job);
     if (state === "done") return;
@@ -294,7 +300,7 @@ export class QueueModel {
     if (job.letter === null) return true;
     if (job.letter.stream.name !== this.settings.deadLetters) return false;
     const copy = this.copyOf(job);
-    return copy === undefined || (!copy.isFinished && (copy.state === "waiting" || !this.movesLetters));
+    return copy === undefined || !copy.isFinished;
   }
 
   /** Until a redrive or a purge, a letter that the dead-letter queue has finished is only hidden. */
@@ -302,10 +308,11 @@ export class QueueModel {
     for (const job of this.jobs) if (job.state === "dead" && this.copyOf(job)?.isFinished) this.#end(job, "vanished");
   }
 
-  /** A worker of the dead-letter queue keeps the letter that it has. */
+  /** A worker of the dead-letter queue keeps the letter that it has, until its lease ends. */
   #takeFromDeadLetterQueue(job, letter = job.letter) {
     const copy = this.copyOf({ letter });
     if (copy?.state === "waiting") this.deadLetterQueue.#end(copy, "withdrawn");
+    else if (copy?.state === "leased") copy.isWithdrawn = true;
   }
 
   #redrive(job) {
@@ -328,7 +335,8 @@ export class QueueModel {
   #wait(job, delayMs) {
     job.state = "waiting";
     job.dueAtMs = this.world.nowMs + delayMs;
-    if (job.record.isRemoved) this.#end(job, "lost");
+    if (job.isWithdrawn) this.#end(job, "withdrawn");
+    else if (job.record.isRemoved) this.#end(job, "lost");
     else if (delayMs > 0 && this.#outlivesRecord(job)) this.#die(job);
   }
 
@@ -337,13 +345,14 @@ export class QueueModel {
   }
 
   #die(job) {
-    if (job.hasResult) this.#end(job, "succeeded");
+    if (job.isWithdrawn) this.#end(job, "withdrawn");
+    else if (job.hasResult) this.#end(job, "succeeded");
     else if (job.record.isRemoved) this.#end(job, "lost");
     else Object.assign(job, { state: "dead", isFinished: true, delivery: null, unique: null, letter: null });
   }
 
   #end(job, kind) {
-    const isInterrupted = job.state === "leased" && ["cancelled", "purged", "withdrawn"].includes(kind);
+    const isInterrupted = job.state === "leased" && ["cancelled", "purged"].includes(kind);
     if (isInterrupted && this.settings.ordered && job.key !== null) {
       this.keyHolds.set(job.delivery, { key: job.key, untilMs: Math.min(job.dueAtMs, this.world.nowMs + KEY_HOLD_MS_MAX) });
     }

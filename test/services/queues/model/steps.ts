@@ -118,19 +118,23 @@ export const STEPS = {
   },
 
   /** With `endsLeaseSoon`, a running job has only a little of its lease left. */
-  async cancel(session, { api, queue, job }, { endsLeaseSoon }) {
+  async cancel(session, { api, queue, job: named }, { endsLeaseSoon }) {
+    const job = queue.movedCopyOf(named) ?? named;
+    const { ref } = queue.hasOldCopies ? job : named;
     if (endsLeaseSoon && job.state === "leased" && job.delivery.receipt !== undefined) {
       await api.call("POST", "/settle", { extend: [{ receipt: job.delivery.receipt, leaseMs: LEASE_LEFT_MS }] });
       queue.settle(job, job.delivery, "extend", LEASE_LEFT_MS);
     }
-    const response = await session.send(() => api.call("DELETE", `/messages/${job.ref}`));
+    const response = await session.send(() => api.call("DELETE", `/messages/${ref}`));
     const state = job.hasResult ? "done" : queue.stateOf(job);
     if (response !== null) expectEqual("the response to a cancel", job.name, response.previousState, state);
     queue.cancel(job);
   },
 
-  async runNow(session, { api, queue, job }) {
-    const response = await session.send(() => api.call("POST", `/messages/${job.ref}/retry`));
+  async runNow(session, { api, queue, job: named }) {
+    const job = queue.movedCopyOf(named) ?? named;
+    const { ref } = queue.hasOldCopies ? job : named;
+    const response = await session.send(() => api.call("POST", `/messages/${ref}/retry`));
     if (response !== null) expectEqual("the response to a retry", job.name, response.previousState, queue.stateOf(job));
     queue.runNow(job);
   },

@@ -46,6 +46,7 @@ const JobDocument = t.Object(
     endedAt: t.Optional(Timestamp("When it got that outcome")),
     lost: t.Optional(t.Boolean({ description: "Retention, a trim or a delete removed it before it was settled. It has no `outcome`" })),
     duplicateOf: t.Optional(t.String({ description: "The reference of the earlier job, if this one is a duplicate" })),
+    movedTo: t.Optional(t.String({ description: "The reference under which the job goes on, if a redrive has moved it" })),
     ...t.Partial(t.Object(recordFields)).properties,
   },
   { $id: "Job", description: "A job that is done lacks the members of its record" },
@@ -177,7 +178,11 @@ const find = route({
     const { queue, ref } = call.params;
     const job = await jobsOf(call).find(ref);
     if (job.state === "done") {
-      const { state, ended, duplicateOf } = job;
+      const { state, ended, duplicateOf, movedTo } = job;
+      if (movedTo !== undefined) {
+        const { origin, retryTag } = movedTo;
+        return { ref, state, movedTo: formatRef(refPrefixOf(queue), origin), ...(retryTag !== null && { retryTag }) };
+      }
       if (ended !== null) return endedDocument(queue, ended);
       if (job.isLost === true) return { ref, state, lost: true };
       return { ref, state, ...(duplicateOf !== undefined && { duplicateOf: formatRef(refPrefixOf(queue), duplicateOf) }) };

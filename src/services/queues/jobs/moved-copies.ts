@@ -1,0 +1,56 @@
+/** A redrive out of a dead-letter queue *moves* a job, by appending a *copy* to the source. This finds the copies by the first reference. */
+import { isSameOrigin, type JobOrigin } from "../../../wire/jobs.ts";
+import { queuesOf } from "../directory.ts";
+import { originOfEntry } from "../endings/ending-job.ts";
+import type { LetterIndex } from "../letters/letter-index.ts";
+import { firstOriginOf, fromDeadLetter, originOf } from "../message-format.ts";
+import type { BacklogIndex } from "../messages/backlog-index.ts";
+import type { QueueContext } from "../messages/context.ts";
+import type { Entry } from "../state/entry.ts";
+import { readRecords } from "./job-list.ts";
+
+/**
+ * Yields the origins of a job's copies, which may have ended. It searches in the order in which a copy travels, so that it misses none that
+ * moves on meanwhile: the backlog, the entries, and the dead letters.
+ */
+export async function* copiesOf(
+  context: QueueContext,
+  backlog: BacklogIndex,
+  letters: LetterIndex,
+  first: JobOrigin,
+): AsyncGenerator<JobOrigin> {
+  const { state, view } = context;
+  const hasHadDeadLetters = state.totals.lastBatch !== 0;
+  // The history lists only jobs that have ended for good, which a moved one has not.
+  if (!hasHadDeadLetters || state.history.find(first) !== null) return;
+  // Reading the backlog is costly, so a queue without a dead-letter queue is spared that.
+  if (queuesOf(view, state.config.settings.deadLetters).length > 0) yield* unreadCopiesOf(context, backlog, first);
+  const entry = findTakenCopy(context, first);
+  const taken = entry === undefined ? null : originOfEntry(state, entry);
+  if (taken !== null) yield taken;
+  const dead = await findDeadCopy(letters, first);
+  if (dead !== null) yield dead;
+}
+
+export function findTakenCopy({ state }: QueueContext, first: JobOrigin): Entry | undefined {
+  return state.entries.all().find(({ traits }) => traits?.firstOrigin !== undefined && isSameOrigin(traits.firstOrigin, first));
+}
+
+/** Returns the origin of the copy that has died last, or null if none has. */
+export async function findDeadCopy(letters: LetterIndex, first: JobOrigin): Promise<JobOrigin | null> {
+  const letter = (await letters.findByFirstOrigin(first))?.record ?? null;
+  const origin = letter === null ? first : originOf(fromDeadLetter(letter));
+  return isSameOrigin(origin, first) ? null : origin;
+}
+
+async function* unreadCopiesOf(context: QueueContext, backlog: BacklogIndex, first: JobOrigin): AsyncGenerator<JobOrigin> {
+  const { state, cluster, queue } = context;
+  for (const [streamId, tail] of await cluster.requireTails(state.config.settings.source)) {
+    for (const offset of await backlog.findCopies(streamId, tail, first)) {
+      const record = (await readRecords(context, streamId, [offset])).get(offset) ?? null;
+      if (record === null) continue;
+      const named = firstOriginOf(queue, record);
+      if (named !== null && isSameOrigin(named, first)) yield originOf({ record, segmentId: state.segmentIdOf(streamId) });
+    }
+  }
+}
