@@ -58,9 +58,10 @@ describe.each([{ ordered: true }, { keyConcurrencyMax: 1 }])("with %j", (limit) 
   });
 });
 
-test("a purge frees the keys of a queue that was created through SQS", async () => {
+test.each(["running", "cancelled"])("in a queue that was created through SQS, a purge frees the key of a %s job", async (state) => {
   await using cluster = new PayloadCluster();
-  const { queue } = await withRunningJob(cluster, { ordered: true, labels: { "sqs:MessageRetentionPeriod": "345600" } });
+  const { queue, running } = await withRunningJob(cluster, { ordered: true, labels: { "sqs:MessageRetentionPeriod": "345600" } });
+  if (state === "cancelled") await queue.cancel(running.ref);
   await queue.call("POST", "/purge");
   const next = await queue.post(KEYED);
   expect(await queue.refsReceived()).toEqual([next]);

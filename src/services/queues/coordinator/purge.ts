@@ -2,6 +2,7 @@
 
 import { jobOfEntry, jobOfMessage, takenJobs } from "../endings/ending-job.ts";
 import { endJobs, endUnread, freeIds } from "../endings/endings.ts";
+import { isCreatedThroughSqs } from "../endings/sqs-queue.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import { fromDeadLetter, isDeadLetterOf } from "../message-format.ts";
 import type { QueueContext } from "../messages/context.ts";
@@ -48,6 +49,8 @@ export async function purgeMessages(context: QueueContext, intake: Intake, reque
     count += endUnread(state, { streamId, from: position, to: tail }, "purged", nowMs(), sentFromMs);
     state.moveCursor(streamId, tail);
   }
+  // In SQS a purge frees every message group, so the holds of earlier cancels end too.
+  if (isCreatedThroughSqs(state.config.settings)) for (const hold of [...state.entries.holds.all()]) state.entries.releaseKey(hold);
   notePurgePoints(context, [...tails]);
   intake.noteMove();
   return count + (await purgeAfterReports(context, reporting));
