@@ -83,3 +83,17 @@ def test_the_description_names_the_group_that_keeps_a_finished_job(node, queue):
     assert (reader.kind, reader.name, reader.stream, reader.messages, reader.unreachable) == ("group", queue.name, source, 1, False)
     assert reader.bytes > 0
     assert 0 <= reader.idle < WAIT_SECONDS_MAX
+
+
+def test_the_first_reference_retries_and_cancels_a_moved_job(node, queue):
+    path = f"/_sys/queues/{queue.name}"
+    node.request("PUT", f"{path}-failed", {})
+    node.request("PATCH", path, {"deadLetters": f"/{queue.name}-failed"})
+    job = queue.job(queue.send(1))
+    for _ in range(2):
+        [message] = node.request("POST", f"{path}/receive", {}).json()["messages"]
+        node.request("POST", f"{path}/settle", {"reject": [{"receipt": message["receipt"]}]})
+        assert job.retry()
+    copy = queue.job(job.describe().moved_to)
+    assert job.cancel()
+    assert copy.describe().outcome == "cancelled"
