@@ -37,6 +37,7 @@ export interface HostOptions<Coordinator> {
 export class CoordinatorHost<Coordinator extends Hosted> {
   /** By stream name. A load that succeeds stays here until its coordinator ends. */
   readonly #loads = new Map<string, Promise<Coordinator>>();
+  readonly #unfinishedLoads = new Map<string, Promise<Coordinator>>();
   readonly #running = new Map<number, Coordinator>();
   /** By stream id. */
   readonly running: ReadonlyMap<number, Coordinator> = this.#running;
@@ -71,6 +72,13 @@ export class CoordinatorHost<Coordinator extends Hosted> {
 
   /** Rejects as a request for the stream does, for example if another node owns it. */
   get(streamName: string): Promise<Coordinator> {
+    const earlier = this.#unfinishedLoads.get(streamName);
+    if (earlier === undefined) return this.#shareLoad(streamName);
+    // That load may have looked for the stream before it was created, while this request has come afterwards.
+    return earlier.catch((error: unknown) => (isPicoError(error, "not_found") ? this.#shareLoad(streamName) : Promise.reject(error)));
+  }
+
+  #shareLoad(streamName: string): Promise<Coordinator> {
     const known = this.#loads.get(streamName);
     if (known !== undefined) return known;
     const { limit } = this.options;
@@ -79,6 +87,9 @@ export class CoordinatorHost<Coordinator extends Hosted> {
     }
     const load = this.#load(streamName);
     this.#loads.set(streamName, load);
+    this.#unfinishedLoads.set(streamName, load);
+    const finish = (): boolean => this.#unfinishedLoads.delete(streamName);
+    load.then(finish, finish);
     load.catch(() => this.#loads.delete(streamName));
     return load;
   }

@@ -147,3 +147,20 @@ test("only coordinators that are in memory count against the limit", async () =>
   counter.end();
   expect(await increment(host)).toBe(1);
 });
+
+test("a request finds a stream that was created during the load of an earlier request", async () => {
+  const name = "counter b";
+  const slowLookup = Promise.withResolvers<void>();
+  const streams = { head: (each: string) => Promise.try(() => first.streams.head(each)).finally(() => slowLookup.promise) };
+  const host = new CoordinatorHost(
+    { metadata: first.metadata, streams, stopping: stopping.signal },
+    { load: (each) => Counter.load(first, each) },
+  );
+  const early = host.find(name);
+  await nodes.clock.advance(100);
+  await create(first, name);
+  const late = host.find(name);
+  slowLookup.resolve();
+  expect(await settled(early)).toBeNull();
+  expect(await settled(late)).toBeInstanceOf(Counter);
+});
