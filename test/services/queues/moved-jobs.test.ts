@@ -1,6 +1,8 @@
 /** A redrive from a dead-letter queue moves a job to a new record of the source, and so gives it a new reference. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { PicoClient } from "../../../src/client/index.ts";
+import { unavailable } from "../../../src/lib/errors.ts";
+import { Coordinator } from "../../../src/services/queues/coordinator/coordinator.ts";
 import { DEAD_LETTER_QUEUE_LABEL } from "../../../src/wire/queue-settings.ts";
 import { HOUR_MS, PayloadCluster } from "../payloads/payload-cluster.ts";
 import { JobRequests } from "./job-requests.ts";
@@ -102,3 +104,19 @@ test.each(["cancel", "cancel of its letter", "purge of its letter", "purge of it
     expect(await http.receive()).toMatchObject([{ body: '"again"' }]);
   },
 );
+
+test("repeating an interrupted redrive does not bring back a job that was cancelled meanwhile", async () => {
+  await using cluster = new PayloadCluster();
+  const { http, queue } = await createQueues(cluster);
+  await http.post({ id: "order-7", body: "mistaken" });
+  await http.rejectAll();
+  await http.dead();
+  using _failing = spyOn(Coordinator.prototype, "discard").mockImplementationOnce(() => Promise.reject(unavailable("it is moving")));
+  expect(await http.errorOf("POST", "/redrive")).toStartWith("503");
+  const [copy] = await queue.receive();
+  expect(await queue.job(copy.ref).cancel()).toBe(true);
+
+  await queue.redrive();
+  await http.post({ id: "order-7", body: "corrected" });
+  expect(await http.receive()).toMatchObject([{ body: "corrected" }]);
+});

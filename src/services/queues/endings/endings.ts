@@ -182,7 +182,7 @@ class Exit {
     const owesEvent = job.hasOutput === true && entry?.result !== "stored";
     this.#remember(job, job.origin, ending, owesEvent);
     if (ending.total === "lost" && job.position !== null) this.#noteLost(job.position.streamId, job.origin, 1);
-    if (ending.freesId) this.#freeIds(job, job.origin, entry);
+    if (ending.freesId) this.#freeIds(job, job.origin, entry, ending);
     if (job.hasOutput === null || !isComplete(job.origin)) this.#notifyIfFollowed(job.origin, ending);
     else if (owesEvent) this.#notify(job.origin, ending);
   }
@@ -264,13 +264,15 @@ class Exit {
   }
 
   /** A job that a redrive has moved has two ids: that of its own record, and the one that it was first sent with. */
-  #freeIds({ ids }: EndingJob, origin: PartialOrigin, entry: Entry | undefined): void {
+  #freeIds({ ids }: EndingJob, origin: PartialOrigin, entry: Entry | undefined, { outcome }: Ending): void {
     const taken = this.state.ids;
     if (taken.size === 0) return;
-    if (ids === null) taken.freeOfJob(origin);
-    else if (ids.digest !== null) taken.freeOne(ids.digest, origin);
     const firstOrigin = ids?.firstOrigin ?? entry?.traits?.firstOrigin;
     if (firstOrigin !== undefined) taken.freeOfJob(firstOrigin);
+    // If the redrive was interrupted, its repeat appends the job once more. Only the record's id then keeps a cancelled job from running.
+    if (firstOrigin !== undefined && outcome === "cancelled") return;
+    if (ids === null) taken.freeOfJob(origin);
+    else if (ids.digest !== null) taken.freeOne(ids.digest, origin);
   }
 
   /**
