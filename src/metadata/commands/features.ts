@@ -86,6 +86,7 @@ const FEATURES = {
   rehearsal: { version: 13, label: "a rehearsal of a restore" },
   formerColumns: { version: 13, label: "keeping the values of a column whose type or field changes" },
   readerSurveys: { version: 13, label: "asking another node how far its groups and subscriptions have read" },
+  formerGroupNames: { version: 13, label: "storing the streams that a group's earlier members subscribed to" },
   version13: { version: 13, label: "the features of command version 13" },
 } as const satisfies Record<string, { version: number; label: string }>;
 

@@ -112,11 +112,13 @@ export class ClassicGroups implements ClassicGroupService {
         return entry !== null && subscribed.has(sourceName(view, entry));
       };
       const kept = new Set(streamIds.filter(isSubscribed));
-      coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
-      // Otherwise the group would still count as a reader of these streams, and a queue would keep all their records for it.
+      // The group must forget these names too. Otherwise it would still count as their reader, and a queue would keep records for it.
       const entries = streamIds.flatMap((streamId) => liveEntry(view, streamId) ?? []);
+      const names = new Set(entries.map((entry) => sourceName(view, entry)));
+      coordinator.former.forget(names);
+      coordinator.changeOffsets({ offsets: [], deletedOffsets: streamIds.filter((streamId) => !kept.has(streamId)) });
       const side = coordinator.protocol === "classic" ? coordinator.classic : coordinator.membership;
-      side.forgetNames(new Set(entries.map((entry) => sourceName(view, entry))));
+      side.forgetNames(names);
       return kept;
     });
   }

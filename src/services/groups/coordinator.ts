@@ -24,6 +24,7 @@ import { findRewinds, type RestoreCheckDeps } from "../coordination/restore-chec
 import { changed, StateLog, type StateLogDeps } from "../coordination/state-log.ts";
 import { ClassicMembership, emptyClassicGroup } from "./classic/membership.ts";
 import type { Leaver } from "./classic/protocol.ts";
+import { FormerNames } from "./former-names.ts";
 import type {
   AssignedUnit,
   Assignment,
@@ -41,7 +42,7 @@ import { AWAY_EPOCH } from "./member-epochs.ts";
 import { explicitNames, heldBy, type Member, Membership } from "./membership.ts";
 import { GroupOffsets, resolveCommits } from "./offsets.ts";
 import { PendingOffsets } from "./pending-offsets.ts";
-import { activeProtocol, isMixed, NO_MEMBERS, reconcileSides, recordOfSides, replaySides } from "./protocol-change.ts";
+import { activeProtocol, isMixed, NO_MEMBERS, namesOfMembers, reconcileSides, recordOfSides, replaySides } from "./protocol-change.ts";
 import {
   GROUP_RECORD_VERSION,
   type GroupRecord,
@@ -81,6 +82,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     readonly offsets: GroupOffsets,
     readonly pending: PendingOffsets,
     readonly trimmed: TrimmedSegments,
+    readonly former: FormerNames,
   ) {
     super(deps.clock, log);
   }
@@ -89,6 +91,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const offsets = new GroupOffsets(deps.view);
     const trimmed = new TrimmedSegments(deps.view, offsets);
     const pending = new PendingOffsets();
+    const former = new FormerNames(deps.view);
     let stored = NO_MEMBERS;
     const apply = (record: GroupRecord) => {
       stored = replaySides(stored, record);
@@ -96,8 +99,10 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
       offsets.delete(record.deletedOffsets ?? []);
       trimmed.apply(record.topicTotals ?? []);
       pending.apply(record);
+      former.apply(record);
     };
     const log = await StateLog.open(deps, streamName, GROUP_RECORD_VERSION, apply, groupRecordVersion);
+    former.finishLoad(stored, log.lastWrittenAtMs);
     const positions = Array.from(offsets.byStreamId, ([streamId, { position }]) => [streamId, position] as const);
     const pendingPositions = pending.offsets().map(([streamId, position]) => [streamId, position] as const);
     const rewinds = new Map(await findRewinds(deps, log, [...positions, ...pendingPositions]));
@@ -122,12 +127,13 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
         ...withTotals(trimmed.isInUse ? trimmed.totalsAfter(moved, true) : []),
       };
       apply(record);
-      log.write(record);
+      former.follow(new Set(), deps.metadata.databaseNowMs());
+      log.write(former.addChangesTo(record));
       await log.whenDurable();
     }
     const nowMs = deps.clock.monotonicMs();
     const membership = new Membership(stored.membership, nowMs, (streamId) => zoneOfStream(deps, streamId));
-    return new Coordinator(deps, log, membership, new ClassicMembership(stored.classic, nowMs), offsets, pending, trimmed);
+    return new Coordinator(deps, log, membership, new ClassicMembership(stored.classic, nowMs), offsets, pending, trimmed, former);
   }
 
   start(): void {
@@ -341,7 +347,7 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     this.offsets.delete(deletedOffsets);
     this.pending.apply(record);
     this.trimmed.apply(totals);
-    this.write({ ...record, ...withTotals(totals) });
+    this.write(this.former.addChangesTo({ ...record, ...withTotals(totals) }));
     // Only the offset of a sealed segment decides which units there are.
     if (offsets.some(([streamId]) => view.streamById(streamId)?.segment?.seal)) this.refreshUnits();
   }
@@ -388,7 +394,10 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
     const change = reconcileSides(this, view, nowMs);
     const hasClassicEnded = this.classic.division.isWaiting && this.classic.size === 0 && this.classic.protocolType !== "";
     if (hasClassicEnded) this.classic = new ClassicMembership({ ...emptyClassicGroup(0), isWaiting: true }, nowMs);
-    if (change !== null) this.write(change);
+    if (change !== null) {
+      this.former.follow(namesOfMembers(this), this.deps.metadata.databaseNowMs());
+      this.write(this.former.addChangesTo(change));
+    }
     this.#noteMixture();
     this.#change.resolve();
     this.#change = Promise.withResolvers();
@@ -412,7 +421,8 @@ export class Coordinator extends BaseCoordinator<GroupRecord> {
 
   protected writeSnapshot(): void {
     const pending = this.pending.size === 0 ? {} : { pending: this.pending.all() };
-    this.log.writeSnapshot([{ ...recordOfSides(this), offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
+    const members = { ...recordOfSides(this), ...this.former.snapshot() };
+    this.log.writeSnapshot([{ ...members, offsets: this.offsets.prune(), ...pending, ...withTotals(this.trimmed.prune()) }]);
   }
 
   /** Also resolves after `timeoutMs`, when `signal` aborts, and when the coordinator ends. */

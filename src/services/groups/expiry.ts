@@ -116,7 +116,8 @@ export class GroupExpiry {
         if (pending.size > 0) return false;
         if (kind !== "kafka" || memberCount > 0 || stream.streamId !== entry.streamId || stream.tail !== nextOffset) return false;
         if (nowMs >= writtenAtMs + withOffsetsMs) return true;
-        if (isAwaited?.(entry.streamId, coordinator.streamNames(), nowMs - writtenAtMs) === true) return false;
+        const names = [...coordinator.streamNames(), ...coordinator.former.lastSubscribedAt(nowMs).keys()];
+        if (isAwaited?.(entry.streamId, names, nowMs - writtenAtMs) === true) return false;
         return offsets.stored.keys().every((id) => liveEntry(metadata.view, id) === null);
       };
       if (await groups.deleteIf(group, isAbandoned)) log.info("deleted an abandoned Kafka group", { group, idleMs: nowMs - writtenAtMs });

@@ -94,20 +94,24 @@ function readerOf(deps: GroupReadersDeps, coordinator: Coordinator): LocalReader
   const { view } = deps.metadata;
   const { log, memberCount } = coordinator;
   const topicNames = coordinator.trimmed.topicNames();
-  const streamNames = [...new Set([...coordinator.streamNames(), ...topicNames])];
+  const currentNames = new Set([...coordinator.streamNames(), ...topicNames]);
   const offsets = coordinator.offsets.byStreamId;
   const pendingIds = coordinator.pending.offsets().map(([streamId]) => streamId);
   const activeAtMs = lastUseOf(deps, coordinator);
-  // A group remembers its last subscription by name. A stream that has got that name since the group's last use is not one of its own.
+  // For a former name, the group's later work on other streams does not count. So a queue that has passed it over does not wait again.
+  const activeAtByName = coordinator.former.lastSubscribedAt(activeAtMs);
+  for (const name of currentNames) activeAtByName.set(name, activeAtMs);
+  const activeAtMsIn = (name: string): number => activeAtByName.get(name) ?? 0;
+  // A group remembers its subscriptions by name. A stream that has got such a name since the group last used it is not one of its own.
   const hasSeen = (name: string): boolean => {
     const createdAtMs = (view.topics.byName(name) ?? view.streamByName(name))?.createdAtMs ?? 0;
-    if (memberCount > 0 || createdAtMs <= activeAtMs) return true;
+    if ((memberCount > 0 && currentNames.has(name)) || createdAtMs <= activeAtMsIn(name)) return true;
     // The two times come from different clocks, so an offset overrules them.
     return streamsOf(view, name).some(({ streamId }) => offsets.has(streamId) || pendingIds.includes(streamId));
   };
   return {
-    activeAtMs,
-    select: (names) => streamNames.filter((name) => names.has(name) && hasSeen(name)),
+    activeAtMsIn,
+    select: (names) => [...activeAtByName.keys()].filter((name) => names.has(name) && hasSeen(name)),
     positionIn: (streamId) => offsets.get(streamId)?.position ?? 0,
     whenDurable: () => log.whenDurable(),
   };

@@ -37,6 +37,11 @@ export function isMixed({ membership, classic }: Sides): boolean {
   return membership.members.size > 0 && classic.size > 0;
 }
 
+/** The streams and topics that the current members of either side subscribe to. */
+export function namesOfMembers({ membership, classic }: Sides): Set<string> {
+  return classic.size === 0 ? membership.subscribedNames() : classic.subscribedNames().union(membership.subscribedNames());
+}
+
 /** That of the members that were there first. In an empty group, that of the last member. */
 export function activeProtocol({ membership, classic }: Sides): GroupProtocol {
   if (classic.protocolType !== "" && !classic.division.isWaiting) return "classic";

@@ -37,16 +37,20 @@
  * - `matches` in `membership` and `memberChanges`: sorted names by key. In `memberChanges` they replace those of the same keys.
  * - `matchesKey` in a member, whose `subscription` is then stored empty. It is the member's `kafka.names` and the matches with this key.
  *
- * A record with the members and all offsets, including the pending ones, is a snapshot. The records before it are trimmed.
+ * Version 7 adds this:
+ *
+ * - `formerNames`: a list of `[name, time]`, which replace those of the same names (`former-names.ts`). A null time removes the name.
+ *
+ * A record with the members, the former names and all offsets, even pending ones, is a snapshot. The records before it are trimmed.
  */
 import type { Assignor } from "./assign.ts";
 import type { ClassicGroup } from "./classic/protocol.ts";
 
 /**
  * The highest version. Version 3 needs the feature `groupTopicTotals`, version 4 `transactions`, version 5 `negativeOffsets` or
- * `consumerProtocol`, and version 6 `mixedGroups`.
+ * `consumerProtocol`, version 6 `mixedGroups`, and version 7 `formerGroupNames`.
  */
-export const GROUP_RECORD_VERSION = 6;
+export const GROUP_RECORD_VERSION = 7;
 
 /** kafkajs commits this to reset a group to the earliest records, and -1 for the latest. */
 export const EARLIEST_POSITION = -2;
@@ -116,12 +120,14 @@ export interface GroupRecord {
   readonly topicTotals?: readonly StoredTotal[];
   readonly pending?: readonly PendingCommit[];
   readonly endedProducerId?: string;
+  readonly formerNames?: readonly (readonly [name: string, leftAtMs: number | null])[];
 }
 
 /** The lowest version that has the record's fields, so that older nodes can still coordinate HTTP groups. */
 export function groupRecordVersion(record: GroupRecord): number {
   const { offsets = [], classic, classicLeft, deletedOffsets, topicTotals, pending, endedProducerId } = record;
   const { members = [], matches } = record.membership ?? record.memberChanges ?? {};
+  if (record.formerNames !== undefined) return 7;
   if (record.isMixed || matches !== undefined || members.some(({ matchesKey }) => matchesKey !== undefined)) return 6;
   if (offsets.some(([, position]) => position < 0) || record.membership?.isKafka || record.memberChanges) return 5;
   if ((pending ?? endedProducerId) !== undefined) return 4;

@@ -34,7 +34,7 @@ const CONCURRENT_LOADS_MAX = 16;
 const WARN_AFTER_MS = 60_000;
 
 /** Stands for a reader whose state is corrupt. It may need any record, and never makes progress. */
-const UNREADABLE: LocalReader = { activeAtMs: 0, select: (names) => [...names], positionIn: () => 0, whenDurable: async () => {} };
+const UNREADABLE: LocalReader = { activeAtMsIn: () => 0, select: (names) => [...names], positionIn: () => 0, whenDurable: async () => {} };
 
 export interface ClusterReadersDeps extends OwnerCallsDeps {
   readonly log: Logger;
@@ -151,7 +151,7 @@ export class ClusterReaders {
     const addToReply = (readerId: number, reader: LocalReader): void => {
       for (const stream of reader.select(wanted)) {
         const positions = streamsOf(view, stream).map(({ streamId }) => [streamId, reader.positionIn(streamId)] as const);
-        reply.found.push({ readerId, stream, activeAtMs: reader.activeAtMs, isUnreachable: false, positions });
+        reply.found.push({ readerId, stream, activeAtMs: reader.activeAtMsIn(stream), isUnreachable: false, positions });
         matching.push(reader);
       }
     };

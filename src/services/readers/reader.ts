@@ -10,8 +10,11 @@ export type ReaderName =
 
 /** A reader as the owner of its hidden stream knows it. */
 export interface LocalReader {
-  /** The cluster's time at which a group last had a member or a commit, or at which a worker last tried to claim a subscription. */
-  readonly activeAtMs: number;
+  /**
+   * Returns the cluster's time at which a group last had a member or a commit, or at which a worker last tried to claim a subscription.
+   * For a stream or topic that a group has left without a commit, it is the time at which it left.
+   */
+  activeAtMsIn(name: string): number;
   /** Returns those of the streams and topics that it reads, even if it has no position in them yet. */
   select(names: ReadonlySet<string>): string[];
   /** Returns the first offset that it has not committed or acknowledged, or 0 if it has no position in the stream. */

@@ -24,7 +24,7 @@ export function subscriptionReaders(host: CoordinatorHost<Runner>): ReaderKind {
 
 function readerOf({ links, log, lastClaimAtMs }: Runner): LocalReader {
   return {
-    activeAtMs: lastClaimAtMs,
+    activeAtMsIn: () => lastClaimAtMs,
     select: (names) => [...names].filter((name) => links.selection.includes(name)),
     positionIn: (streamId) => links.acknowledgedIn(streamId),
     whenDurable: () => log.whenDurable(),

@@ -31,13 +31,22 @@ test.each<[string, GroupRecord]>([
     '{"version":6,"classic":{"state":"Empty","generation":0,"protocolType":"","protocolName":null,"leaderId":null,"members":[],"isWaiting":true},"isMixed":true}',
     { classic: { ...emptyClassicGroup(0), isWaiting: true }, isMixed: true },
   ],
+  [
+    '{"version":7,"formerNames":[["/a",5],["/b",null]]}',
+    {
+      formerNames: [
+        ["/a", 5],
+        ["/b", null],
+      ],
+    },
+  ],
 ])("%s is a permanent form", (text, record) => {
   expect(Buffer.from(encodeStateRecord(groupRecordVersion(record), record)).toString()).toBe(text);
   expect(decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toEqual(record);
 });
 
 test.each([
-  ['{"version":7}', "incompatible"],
+  ['{"version":8}', "incompatible"],
   ['{"vers', "corrupt"],
 ])("%s is %s", (text, code) => {
   expect(() => decodeStateRecord(GROUP_RECORD_VERSION, Buffer.from(text), "test")).toThrow(expect.objectContaining({ code }));

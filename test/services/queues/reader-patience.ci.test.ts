@@ -219,3 +219,40 @@ test.each([
   await cluster.clock.advance(TRIM_MS);
   expect(trimPoints(queue)).toEqual([2]);
 });
+
+describe("a group that has left the source without a commit, and has a member on another stream,", () => {
+  async function moveOn(queue: QueueRequests, protocol = "http"): Promise<void> {
+    const { core } = queue.node;
+    await queue.describe();
+    await visit(core, protocol);
+    const member = { memberId: null, instanceId: null, clientId: "client", sessionTimeoutMs: 20 * DAY_MS, rebalanceTimeoutMs: 10_000 };
+    await settled(core.groups.join("audit", { ...member, subscription: ["/other"], isIncremental: true }, new AbortController().signal));
+  }
+
+  test.each(Object.keys(JOINS))("counts across restarts until its offsets are deleted (%s)", async (protocol) => {
+    await using cluster = new PayloadCluster();
+    let queue = await QueueRequests.create(cluster);
+    await moveOn(queue, protocol);
+    await finish(queue, 1);
+    queue = await queue.restart();
+    await finish(queue, 1);
+    expect(trimPoints(queue)).toEqual([0]);
+    const { core } = queue.node;
+    expect((await settled(core.groups.describe("audit"))).units).toEqual([]);
+    await settled(core.groups.classic.deleteOffsets("audit", [entryOf(core, "/jobs").streamId]));
+    queue = await queue.restart();
+    await finish(queue, 1);
+    expect(trimPoints(queue)).toEqual([3]);
+  });
+
+  test("is waited for only once", async () => {
+    await using cluster = new PayloadCluster();
+    const queue = await QueueRequests.create(cluster);
+    await moveOn(queue);
+    await finish(queue, 1);
+    expect(trimPoints(queue)).toEqual([0]);
+    await waitDays(cluster, 7);
+    await finish(queue, 1);
+    expect(trimPoints(queue)).toEqual([2]);
+  });
+});
