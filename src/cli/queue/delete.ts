@@ -1,6 +1,14 @@
 /** `pico queue purge` and `pico queue delete`. */
+
+import { isStreamError } from "../../client/core/stream-error.ts";
+import { Transport } from "../../client/http/transport.ts";
+import { picoError } from "../../client/pico/errors.ts";
+import { QueueRoutes } from "../../client/queue/core/routes.ts";
+import { toClientOptions } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
 import { defineCallFlag } from "../framework/flag-definition.ts";
+import { printNote } from "../framework/print-note.ts";
+import { formatReader } from "./describe.ts";
 import { QUEUE_OPERAND, withQueue } from "./open-queue.ts";
 
 export const QUEUE_PURGE_COMMAND: CommandDefinition = {
@@ -12,7 +20,17 @@ export const QUEUE_PURGE_COMMAND: CommandDefinition = {
   isClient: true,
   examples: [{ line: "pico queue purge emails --dead", description: "give up on the dead letters" }],
   run: (call) =>
-    withQueue(call, async ({ queue }) => call.self.errors.write(`purged=${await queue.purge({ dead: call.values.isOn("--dead") })}\n`)),
+    withQueue(call, async ({ settings, queue }) => {
+      const routes = new QueueRoutes(new Transport(toClientOptions(settings, null), picoError), queue.name);
+      const dead = call.values.isOn("--dead");
+      const { purged, readers } = await routes.purgeAndListReaders(dead).catch(async (error: unknown) => {
+        // A server of 0.6.0 refuses the unknown parameter before it purges anything.
+        if (!isStreamError(error, "bad_request")) throw error;
+        return { purged: await queue.purge({ dead }), readers: [] };
+      });
+      call.self.errors.write(`purged=${purged}\n`);
+      for (const reader of readers) printNote(call.self, `the purge discards records that ${formatReader(reader)} has not read`);
+    }),
 };
 
 export const QUEUE_DELETE_COMMAND: CommandDefinition = {

@@ -1,6 +1,6 @@
 /** `pico queue ls` and `pico queue describe`. */
 
-import type { QueueStatus } from "../../client/queue/core/routes.ts";
+import type { QueueStatus, ReaderName } from "../../client/queue/core/routes.ts";
 import { formatBytes, formatCount } from "../../lib/format-count.ts";
 import { readClientSettings } from "../connection/client-flags.ts";
 import type { CommandDefinition } from "../framework/command-definition.ts";
@@ -79,10 +79,13 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
     }),
 };
 
+export function formatReader({ kind, name, root }: ReaderName): string {
+  return name === null ? `a ${kind}` : `${kind} ${JSON.stringify(name)}${root ? ` under ${root}` : ""}`;
+}
+
 function describeSlowestReader(slowest: NonNullable<QueueStatus["slowestReader"]>): string {
-  const { kind, name, root, stream, messages, bytes, idleMs, unreachable } = slowest;
-  const reader = name === null ? `a ${kind}` : `${kind} ${JSON.stringify(name)}${root ? ` under ${root}` : ""}`;
-  const kept = `${stream} keeps ${formatCount(messages, "finished message")} (${formatBytes(bytes)}) for ${reader}`;
+  const { kind, stream, messages, bytes, idleMs, unreachable } = slowest;
+  const kept = `${stream} keeps ${formatCount(messages, "finished message")} (${formatBytes(bytes)}) for ${formatReader(slowest)}`;
   if (unreachable) return `${kept}, which cannot be asked how far it has read; start or upgrade its node`;
   const state = idleMs < 60_000 ? "is behind" : `has made no progress for ${formatDuration(idleMs - (idleMs % 60_000))}`;
   return `${kept}, which ${state}; let it catch up, or run pico ${kind} delete if it is no longer used`;

@@ -383,6 +383,8 @@ export interface QueueService {
   redrive(queue: string): Promise<number>;
   /** Discards all messages that were sent before the call, including leased and delayed ones, or all dead letters. Returns their number. */
   purge(queue: string, what: "messages" | "dead"): Promise<number>;
+  /** Returns the readers from which such a purge takes unread records. It must not fail a purge, so it returns none if it cannot tell. */
+  readersBehind(queue: string, what: "messages" | "dead"): Promise<ReaderName[]>;
   /**
    * Also deletes the source and its default stream of dead letters, if the queue created and trims the source, no other queue reads them,
    * and `keepsSource` is false. The stream of dead letters stays if anyone else has appended to it. The output of jobs goes with the source.

@@ -214,4 +214,14 @@ export const QueueList = t.Object(
 
 export const Redriven = t.Object({ redriven: Count("The dead letters that are messages again") }, { $id: "QueueRedriven" });
 
-export const Purged = t.Object({ purged: Count("The messages or dead letters that were discarded") }, { $id: "QueuePurged" });
+export const Purged = t.Object(
+  {
+    purged: Count("The messages or dead letters that were discarded"),
+    readers: t.Optional(
+      t.Array(t.Pick(QueueReader, ["kind", "name", "root"], { description: "A group or subscription" }), {
+        description: "On request, up to 100 readers that had not read all of the discarded records",
+      }),
+    ),
+  },
+  { $id: "QueuePurged" },
+);

@@ -400,3 +400,23 @@ test.each([
   const { errors } = await start(`describe unread --endpoint ${server.url.origin}`);
   expect(errors).toContain(`/unread keeps 3 finished messages (2.0 KiB) for ${note}`);
 });
+
+test("purge names a group that has not read a job that has just finished", async () => {
+  await start("create behind");
+  await start("send behind a");
+  for (const [group, position] of Object.entries({ audit: 0, current: 1 })) {
+    const body = JSON.stringify({ offsets: { "/behind": { position } } });
+    const response = await fetch(`${node.picoUrl}/_groups/${group}/offsets`, { method: "PUT", body });
+    expect(response.ok).toBe(true);
+  }
+  await start("work behind --until-empty", shell("true"));
+  expect((await start("purge behind --dead")).errors).toBe("purged=0\n");
+  expect((await start("purge behind")).errors).toMatch(/^purged=0\n.*discards records that group "audit" has not read\n$/);
+});
+
+test("purge works with a server that refuses to list the readers", async () => {
+  const refusal = { error: "bad_request", message: 'this route has no parameter "readers"' };
+  const respond = ({ url }: Request) => (url.includes("?") ? Response.json(refusal, { status: 400 }) : Response.json({ purged: 2 }));
+  await using old = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: respond });
+  expect(await start(`purge old --endpoint ${old.url.origin}`)).toMatchObject({ exitCode: 0, errors: "purged=2\n" });
+});

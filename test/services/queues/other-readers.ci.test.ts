@@ -259,3 +259,16 @@ describe("in a cluster", () => {
     expect(messages.mock.calls.length).toBeLessThanOrEqual(2);
   });
 });
+
+test.each(["finished", "ready"])("a purge logs once each reader that loses %s jobs", async (state) => {
+  await using cluster = new PayloadCluster();
+  const warnings = watchWarnings(cluster, "a purge");
+  const queue = await QueueRequests.create(cluster);
+  await commit(queue.node.core, 0);
+  await (state === "finished" ? finish(queue, 1) : queue.send("job"));
+  await commit(queue.node.core, 1, "/jobs", "caught up");
+  await queue.call("POST", "/purge", {});
+  await cluster.clock.advance(TRIM_MS);
+  await finish(queue, 1);
+  expect(warnings).toMatchObject([{ stream: "/jobs", group: "audit" }]);
+});

@@ -29,6 +29,8 @@ export const FAILOVER_RETRY = { attemptsMax: Number.POSITIVE_INFINITY, pauseMsMa
 /** `finished` means that the job has a result, and `stale` that the receipt's lease is over. */
 export type ReportStatus = "running" | "finished" | "stale";
 
+export type ReaderName = Pick<NonNullable<QueueStatus["slowestReader"]>, "kind" | "name" | "root">;
+
 type Signal = AbortSignal | undefined;
 
 /** A queue's settings and the number of its messages in each state, as `PicoQueue.describe` returns them. */
@@ -203,6 +205,15 @@ export class QueueRoutes {
   async purge(dead: boolean, signal: Signal): Promise<number> {
     const request = { ...this.#request("POST", "/purge", signal, { dead }), isRepeatable: false };
     return this.#call(request, (document) => readInteger(document, "purged"));
+  }
+
+  /** Like `purge`, and also returns the readers that lose unread records. An older server names none, or refuses the request. */
+  async purgeAndListReaders(dead: boolean): Promise<{ purged: number; readers: ReaderName[] }> {
+    const request = { ...this.#request("POST", "/purge?readers=true", undefined, { dead }), isRepeatable: false };
+    return this.#call(request, (document) => ({
+      purged: readInteger(document, "purged"),
+      readers: document.readers === undefined ? [] : (readObjects(document, "readers") as ReaderName[]),
+    }));
   }
 
   async delete(route: string, signal: Signal): Promise<void> {

@@ -3,7 +3,7 @@
 import type { NewRecord, RecordHeader } from "../../../engine/records/record.ts";
 import type { ProducerStamp } from "../../../engine/records/tail-state.ts";
 import type { BackgroundLoop } from "../../../lib/async/background-loop.ts";
-import { sleep } from "../../../lib/clock.ts";
+import { settlesWithin, sleep } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { hasFeature, requireFeature, supports } from "../../../metadata/commands/features.ts";
 import { enableFeature, tryEnableFeature } from "../../../metadata/log/enable-feature.ts";
@@ -25,6 +25,7 @@ import type { OwnerCall } from "../../cluster/owner-calls.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { encodeStateRecord } from "../../coordination/state-log.ts";
 import { requireClient } from "../../ownership/client-gone.ts";
+import type { ReaderName } from "../../readers/reader.ts";
 import type { ExpiryConsent } from "../../streams/service/deadlines.ts";
 import { STATE_STREAM } from "../../streams/stream-service.ts";
 import type { StoredPart } from "../../topics/topic-service.ts";
@@ -49,6 +50,7 @@ import {
 import { changedSettings, checkSameSettings, newSettings } from "../settings.ts";
 import type { QueueRecord } from "../state/record.ts";
 import { QUEUE_RECORD, versionOfRecord } from "../state/record-format.ts";
+import { findReadersBehind } from "../trimming/readers-behind.ts";
 import { type ClusterQueuesDeps, hostQueues } from "./cluster-queues.ts";
 import { QueueJobs } from "./job-service.ts";
 import { deleteOutputs, endOutputs } from "./output-cleanup.ts";
@@ -57,6 +59,8 @@ import { QueueProtection } from "./queue-protection.ts";
 
 /** The time that live readers get for the last event of an output stream, before it is deleted. */
 const LAST_EVENT_MS = 1000;
+/** Longer than the pause between two surveys of the readers. */
+const READERS_WAIT_MS = 5000;
 
 export class Queues implements QueueService {
   constructor(
@@ -286,6 +290,19 @@ export class Queues implements QueueService {
       this.#protection.checkStream(settings.deadLetters, "be purged");
     }
     return this.#call(queue, "purge", this.calls.purge, [what]);
+  }
+
+  async readersBehind(queue: string, what: "messages" | "dead"): Promise<ReaderName[]> {
+    try {
+      const { source, deadLetters, trim } = (await this.#call(queue, "purge", this.calls.info, [])).settings;
+      if (!trim || (what === "dead" && deadLetters !== defaultDeadLetters(source))) return [];
+      const finding = findReadersBehind(this.deps, what === "dead" ? deadLetters : source);
+      return (await settlesWithin(this.deps.clock, finding, READERS_WAIT_MS)) ? await finding : [];
+    } catch (error) {
+      if (!isPicoError(error)) throw error;
+      this.deps.log.debug("failed to find the readers that a purge affects", { queue, error });
+      return [];
+    }
   }
 
   async delete(queue: string, keepsSource = false): Promise<void> {

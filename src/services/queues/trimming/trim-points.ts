@@ -12,6 +12,7 @@ import type { Metadata } from "../../../metadata/log/metadata.ts";
 import { requireCurrentView } from "../../../metadata/log/refresh-view.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
+import type { ReaderProgress } from "../../readers/reader.ts";
 import { queuesOf } from "../directory.ts";
 import { findLetterFloors } from "../letters/dead-letter-queue.ts";
 import type { Floors, OtherQueues, QueueContext } from "../messages/context.ts";
@@ -30,6 +31,8 @@ export interface TrimPoints {
   readonly offsets: ReadonlyMap<number, number>;
   /** The holds of the readers that are behind or passed over. */
   readonly holds: readonly Hold[];
+  /** The readers that lose unread records in this trim because of a purge. */
+  readonly purgedReaders: readonly ReaderProgress[];
   /** The readers that could not be asked. Together they count as one reader at position 0, which has its own holds. */
   readonly unreachableIds: ReadonlySet<number>;
 }
@@ -65,17 +68,19 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
     const ofQueues = queueFloors.map((floors) => floors.get(streamId) ?? 0);
     const ofSenders = letterFloors.filter(([id]) => id === streamId).map(([, offset]) => offset);
     const to = Math.min(...ofQueues, ...ofSenders);
-    return { streamId, from: Math.min(to, Math.max(startOffset, purgePoints.get(streamId) ?? 0)), to };
+    return { streamId, startOffset, from: Math.min(to, Math.max(startOffset, purgePoints.get(streamId) ?? 0)), to };
   });
 
   const offsets = new Map(ranges.map(({ streamId, to }) => [streamId, to]));
   const previousHolds = new Map(previous.map((hold) => [`${readerKeyOf(hold)} ${hold.streamId}`, hold]));
   // A reader cannot be asked while its node fails over. Its holds are carried over, so that the queue's wait for it does not start again.
   const holds = previous.filter(({ readerId, isUnreachable }) => !isUnreachable && unreachableIds.has(readerId));
+  const purgedReaders = new Set<ReaderProgress>();
   for (const reader of readers) {
     const positions = new Map(reader.positions);
-    for (const { streamId, from, to } of ranges) {
+    for (const { streamId, startOffset, from, to } of ranges) {
       const position = positions.get(streamId) ?? 0;
+      if (Math.max(position, startOffset) < from) purgedReaders.add(reader);
       const hold = nextHold({ reader, streamId, position, from, to }, previousHolds.get(`${readerKeyOf(reader)} ${streamId}`), time);
       if (hold === null) continue;
       holds.push(hold);
@@ -83,5 +88,5 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
       offsets.set(streamId, Math.min(neededFrom, offsets.get(streamId) ?? to));
     }
   }
-  return { offsets, holds, unreachableIds };
+  return { offsets, holds, purgedReaders: [...purgedReaders], unreachableIds };
 }

@@ -84,12 +84,13 @@ export class Trimmer {
         current = current.concat(previous.filter(({ isPassedOver }) => isPassedOver));
         continue;
       }
-      const { offsets, holds, unreachableIds } = await findTrimPoints(context, deps, { name, ownFloors, previous, time });
+      const { offsets, holds, purgedReaders, unreachableIds } = await findTrimPoints(context, deps, { name, ownFloors, previous, time });
       this.#unreachableIds = unreachableIds;
       const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
       await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
       const justPassedOver = holds.filter(({ isPassedOver, sinceMs }) => isPassedOver && sinceMs === nowMs);
       this.#warn(PASSED_OVER, justPassedOver);
+      this.#warn("a purge of a queue discarded records that a reader had not read", purgedReaders);
       current = current.concat(holds);
     }
     this.#holds = current;
@@ -124,7 +125,7 @@ export class Trimmer {
   }
 
   /** Logs one line for all partitions of a reader. */
-  #warn(message: string, holds: readonly Hold[]): void {
+  #warn(message: string, holds: readonly Pick<Hold, "readerId" | "stream" | "isUnreachable">[]): void {
     const { log, readers } = this.deps;
     const byReader = new Map(holds.map((hold) => [`${hold.readerId} ${hold.stream}`, hold]));
     for (const { readerId, stream, isUnreachable } of byReader.values()) {

@@ -25,7 +25,7 @@ async function expectNoChange() {
 }
 
 test.each([
-  ["POST", "/_sys/queues/jobs/purge?dead=true", "", "takes dead in a JSON body"],
+  ["POST", "/_sys/queues/jobs/purge?dead=true", "", "takes readers in the query and dead in a JSON body"],
   ["POST", "/_sys/queues/jobs/purge", { id: "a" }, "id"],
   ["POST", "/_sys/queues/jobs/redrive?limit=1", "", "limit"],
   ["POST", "/_sys/queues/jobs/redrive", { limit: 1 }, "limit"],

@@ -40,7 +40,7 @@ import type { Call } from "../framework/call.ts";
 import { failure, invalid, RETRY_AFTER } from "../framework/operation-spec.ts";
 import { listDocument, listQuery, parseNameSegment, readListPage } from "../framework/parameters.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
-import { slowestReaderDocument } from "./slowest-reader.ts";
+import { readerNameDocument, slowestReaderDocument } from "./slowest-reader.ts";
 
 const ROOT = /^\/_sys\/queues(?:\/|$)/;
 const DEAD_LETTERS_DEFAULT = 100;
@@ -429,6 +429,9 @@ const purge = route({
   isDestructive: true,
   summary: "Purge a queue",
   description: "Discards all messages that were sent before the request, including leased and delayed ones.",
+  query: {
+    readers: { description: "`true` also lists the readers that lose unread records, which may take 5 seconds.", schema: TrueOrFalse },
+  },
   body: { description: "What to discard.", schema: Purge, example: { dead: false } },
   responses: {
     ...WITH_BODY,
@@ -442,8 +445,16 @@ const purge = route({
   handle: async (call) => {
     const { dead } = await call.body();
     const name = call.params.queue;
-    const discard = () => queuesOf(call).purge(name, dead ? "dead" : "messages");
-    return { purged: await call.audit([{ act: dead ? "purge_dead_letters" : "purge_queue", name }], discard, (count) => count) };
+    const what = dead ? "dead" : "messages";
+    const discard = () => queuesOf(call).purge(name, what);
+    // The purge must not wait for the readers, or it would also discard the messages that are sent meanwhile.
+    const [behind, purged] = await Promise.all([
+      call.query().readers === "true" ? queuesOf(call).readersBehind(name, what) : null,
+      call.audit([{ act: dead ? "purge_dead_letters" : "purge_queue", name }], discard, (count) => count),
+    ]);
+    if (behind === null) return { purged };
+    const readers = await Promise.all(behind.map((reader) => readerNameDocument(call.context.groups, call.exchange.grant, reader)));
+    return { purged, readers };
   },
 });
 

@@ -3,6 +3,7 @@ import { type Grant, mayViewConsumers } from "../../../../services/auth/grant.ts
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import type { GroupService } from "../../../../services/groups/group-service.ts";
 import type { SlowestReader } from "../../../../services/queues/queue-service.ts";
+import type { ReaderName } from "../../../../services/readers/reader.ts";
 import type { Document } from "../../../../wire/schemas/parts.ts";
 import type { QueueReader } from "../../../../wire/schemas/queues.ts";
 
@@ -11,15 +12,22 @@ export async function slowestReaderDocument(
   grant: Grant | null,
   reader: SlowestReader,
 ): Promise<Document<typeof QueueReader>> {
-  const access = new GroupAccess(grant);
-  const { kind, stream, messages, bytes, idleMs, unreachable } = reader;
-  const unnamed = { kind, name: null, stream: access.shown(stream), messages, bytes, idleMs, ...(unreachable && { unreachable }) };
-  if (grant !== null && !(await mayList(groups, grant, reader))) return unnamed;
-  if (reader.kind === "group") return { ...unnamed, name: access.listedName(reader.name) };
-  return { ...unnamed, name: reader.name, root: reader.root };
+  const { stream, messages, bytes, idleMs, unreachable } = reader;
+  const name = await readerNameDocument(groups, grant, reader);
+  return { ...name, stream: new GroupAccess(grant).shown(stream), messages, bytes, idleMs, ...(unreachable && { unreachable }) };
 }
 
-async function mayList(groups: GroupService, grant: Grant, reader: SlowestReader): Promise<boolean> {
+export async function readerNameDocument(
+  groups: GroupService,
+  grant: Grant | null,
+  reader: ReaderName,
+): Promise<Pick<Document<typeof QueueReader>, "kind" | "name" | "root">> {
+  const { kind, name } = reader;
+  if (grant !== null && !(await mayList(groups, grant, reader))) return { kind, name: null };
+  return kind === "group" ? { kind, name: new GroupAccess(grant).listedName(name) } : { kind, name, root: reader.root };
+}
+
+async function mayList(groups: GroupService, grant: Grant, reader: ReaderName): Promise<boolean> {
   if (!mayViewConsumers(grant)) return false;
   if (reader.kind === "subscription") return grant.coversPrefix(`${reader.root}/`);
   const page = await groups.list(new GroupAccess(grant).listFilter(reader.name), null, 1);
