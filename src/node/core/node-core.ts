@@ -294,8 +294,8 @@ export class NodeCore {
     const groups = new Groups({ ...shared, zoneOf: this.liveness.zoneOf });
     this.groups = groups;
     const participants = { partitions: streams.transactions, offsets: groups.transactional };
-    // Kafka's clients use a cluster in any routing mode. A marker that cannot leave its node would block readers for good, and a group that
-    // cannot be asked would keep every queue from trimming.
+    // Kafka's clients use a cluster in any routing mode. A marker that cannot leave its node would block readers permanently, and a group
+    // that cannot be asked would keep every queue from trimming.
     const peerRouter = settings.routing === "local" ? new ViewRouter({ ...routing, mode: "redirect" }) : router;
     this.transactions = new Transactions({
       ...shared,
