@@ -18,7 +18,8 @@ from ._errors import JobError, LeaseLost, PermanentError, PicoError, RetryLater,
 from ._job_handle import JobHandle, JobStatus, Step, Wait
 from ._new_jobs import NewJob
 from ._payload import Payload
-from ._queue import Queue, QueueReader, QueueStatus
+from ._queue.queue import Queue
+from ._queue.status import QueueReader, QueueStatus
 from ._reader import Reader
 from ._records import Record
 from ._stream import Stream

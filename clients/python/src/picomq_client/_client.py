@@ -11,7 +11,7 @@ from types import TracebackType
 from ._appends import Appender
 from ._durations import DAY, Seconds, checked_seconds
 from ._http.transport import Transport
-from ._queue import Queue
+from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
 

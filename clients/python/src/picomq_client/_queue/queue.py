@@ -1,0 +1,23 @@
+"""A work queue: its settings, its sends and its workers."""
+
+from __future__ import annotations
+
+from .._job_handle import JobHandle
+from .managing import ManagingMethods
+from .sending import SendingMethods
+from .working import WorkingMethods
+
+
+class Queue(ManagingMethods, SendingMethods, WorkingMethods):
+    """A handle to one queue, which `Client.queue` returns.
+
+    Its methods raise `PicoError`: with the code `not_found` if the queue does not exist, and with `transport` or `unavailable` if an outage
+    outlasts the client's retries.
+    """
+
+    def __repr__(self) -> str:
+        return f"<Queue {self.name!r}>"
+
+    def job(self, ref: str) -> JobHandle:
+        """Returns the handle of one job, without a request."""
+        return JobHandle(self._transport, self.name, ref)

@@ -1,0 +1,72 @@
+"""The methods that send jobs to a queue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from .._concurrency.loops import awaitable
+from .._durations import Seconds
+from .._new_jobs import NewJob, encode_job
+from .._new_records import Headers, checked_items
+from .base import QueueBase
+
+
+class SendingMethods(QueueBase):
+    def send(
+        self,
+        value: object,
+        *,
+        key: str | bytes | None = None,
+        id: str | None = None,
+        unique: str | None = None,
+        delay: Seconds | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+        output: bool = False,
+    ) -> str:
+        """Sends one job, and returns its reference once it is durable. A retry after a lost response creates no duplicate.
+
+        A server up to 0.6.0 may be unable to find the reference after such a retry. The one that is returned then ends in `-0-0-1` or
+        `-0-0-0`, and the calls of its handle explain that.
+
+        Args:
+            value: Bytes are sent as they are, and any other value as JSON.
+            key: In an ordered queue, the jobs of one key run in order.
+            id: Drops the job if one with this id was sent within the queue's `deduplication`. Use it if your own code may send twice.
+            unique: Drops the job if an earlier one with this name still waits for its first delivery.
+            delay: Holds the job back for up to 30 days. It counts on this machine's clock.
+            headers: Texts or bytes for the handler, such as a trace's id. Those that begin with `pico-` hold the options of a job, and
+                are left out, so a handler can pass its own headers on.
+            attempts_max: Replaces the queue's limit for this job.
+            output: Stores what the handler reports and returns, for `JobHandle.result`.
+
+        Raises:
+            PicoError: Its `outcome_unknown` says whether the job may be stored.
+        """
+        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
+        return self._sender.send(self.name, [encode_job(value, options)])[0]
+
+    def send_many(
+        self,
+        values: Iterable[object],
+        *,
+        key: str | bytes | None = None,
+        delay: Seconds | None = None,
+        headers: Headers | None = None,
+        attempts_max: int | None = None,
+        output: bool = False,
+    ) -> list[str]:
+        """Sends a job for each value, up to 1,000 in a request, and returns their references in order.
+
+        The options apply to every job. To give a job options of its own, such as an `id`, pass a `NewJob` in place of its value. If any
+        value is invalid, none is sent.
+
+        Raises:
+            PicoError: Its `refs` has the references of the first jobs, which are stored. Its `outcome_unknown` says whether some of the
+                others may be stored too.
+        """
+        options = NewJob(None, key=key, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
+        return self._sender.send(self.name, [encode_job(value, options) for value in checked_items("send_many", values)])
+
+    send_async = awaitable(send)
+    send_many_async = awaitable(send_many)
