@@ -11,18 +11,21 @@ from support.node import ROOT
 from support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples/python-worker"
+GUIDES_WITH_OWN_TESTS = {"python-django.md", "python-testing.md"}
+GUIDES = [f"docs/guides/{path.name}" for path in sorted(ROOT.glob("docs/guides/python*.md")) if path.name not in GUIDES_WITH_OWN_TESTS]
 
 
-@pytest.mark.parametrize("page", ["docs/guides/python.md", "docs/guides/python-races.md", "README.md", "clients/python/README.md"])
-def test_the_blocks_of_a_page_print_what_it_shows(node, page, capsys):
+@pytest.mark.parametrize("page", [*GUIDES, "README.md", "clients/python/README.md"])
+def test_the_blocks_of_a_page_print_what_it_shows(own_node, page, capsys):
     blocks = re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
     assert blocks
-    # The README has created this queue by then.
-    node.request("PUT", "/_sys/queues/emails")
+    if page.endswith("README.md"):
+        # The README has created this queue by then.
+        own_node.request("PUT", "/_sys/queues/emails")
     names = {"__name__": "page"}
     for block in blocks:
         # A worker that the page leaves running has to end here.
-        code = block.replace("http://127.0.0.1:4437", node.url).replace(", concurrency=8)", ", concurrency=8, until_empty=True)")
+        code = block.replace("http://127.0.0.1:4437", own_node.url).replace(", concurrency=8)", ", concurrency=8, until_empty=True)")
         exec(code, names)
         assert capsys.readouterr().out.splitlines() == re.findall(r"^#> (.*)", block, re.MULTILINE)
 
