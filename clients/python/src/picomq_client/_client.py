@@ -11,6 +11,7 @@ from types import TracebackType
 from ._appends import Appender
 from ._durations import DAY, Seconds, checked_seconds
 from ._http.transport import Transport
+from ._new_jobs import Inject, checked_inject
 from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
@@ -32,6 +33,9 @@ class Client:
         ssl_context: Gives full control of TLS, for example for a client certificate.
         proxy: The URL of a forward proxy, or an empty text for none. The default follows `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`,
             except for loopback addresses.
+        inject: Adds headers to each job that is sent, as `opentelemetry.propagate.inject` does. It is called with an empty dict, and sees
+            the sender's context variables. What it sets replaces the job's headers of those names. If it raises, so does the call, and
+            nothing is sent. It is not called for schedules or appends.
     """
 
     def __init__(
@@ -44,6 +48,7 @@ class Client:
         ca_file: str | os.PathLike[str] | None = None,
         ssl_context: ssl.SSLContext | None = None,
         proxy: str | None = None,
+        inject: Inject | None = None,
     ) -> None:
         if ca_file is not None and not os.path.isfile(ca_file):
             raise FileNotFoundError(f"ca_file {os.fspath(ca_file)!r} does not exist; pass the path of a file with certificates in PEM")
@@ -56,6 +61,7 @@ class Client:
             ca_file=None if ca_file is None else os.fspath(ca_file),
             proxy=proxy,
         )
+        self._inject = checked_inject(inject)
         self._appender = Appender(self._transport)
         self._sender = Sender(self._transport, self._appender)
 
@@ -64,7 +70,7 @@ class Client:
 
     def queue(self, name: str) -> Queue:
         """Returns the handle of a queue, without a request."""
-        return Queue(self._transport, self._sender, name)
+        return Queue(self._transport, self._sender, name, self._inject)
 
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""

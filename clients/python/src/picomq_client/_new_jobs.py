@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import inspect
 import time
+from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, replace
 from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
 from ._json import encode_json
 from ._new_records import Binary, Headers, encode_record, header_list
+
+#: Adds the headers of the current trace to a dict.
+Inject = Callable[[dict[str, str]], object]
 
 NAME_BYTES_MAX = 1024
 ATTEMPTS_MAX = 1_000_000
@@ -29,12 +34,37 @@ class NewJob:
     output: bool | None = None
 
 
-def encode_job(value: object, options: NewJob) -> bytes:
+def checked_inject(inject: Inject | None) -> Inject | None:
+    if inject is not None and (not callable(inject) or inspect.iscoroutinefunction(inject)):
+        raise TypeError(f"inject is {inject!r}; pass a plain function that adds headers to a dict, such as opentelemetry.propagate.inject")
+    return inject
+
+
+def encode_job(value: object, options: NewJob, inject: Inject | None = None) -> bytes:
+    job = with_options(value, options)
+    body = bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
+    return encode_record(body, job.key, job_headers(job, inject))
+
+
+def with_options(value: object, options: NewJob) -> NewJob:
     """If the value is a `NewJob`, its own options come before `options`."""
     own: dict[str, Any] = vars(value) if isinstance(value, NewJob) else {"value": value}
-    job = replace(options, **{name: given for name, given in own.items() if given is not None})
-    body = bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
-    return encode_record(body, job.key, [*_own_headers(job.headers), *_option_headers(job)])
+    return replace(options, **{name: given for name, given in own.items() if given is not None})
+
+
+def job_headers(job: NewJob, inject: Inject | None) -> list[tuple[str, str | bytes | None]]:
+    """Returns all headers of a new job: those given, those of the trace, and those for its options."""
+    injected = _injected_headers(inject)
+    given = [(name, value) for name, value in _own_headers(job.headers) if name not in injected]
+    return [*given, *injected.items(), *_option_headers(job)]
+
+
+def _injected_headers(inject: Inject | None) -> dict[str, str]:
+    headers: dict[str, str] = {}
+    if inject is not None:
+        inject(headers)
+    # A hook may assign None while no trace is active.
+    return {name: value for name, value in headers.items() if value is not None}
 
 
 def _own_headers(headers: Headers | None) -> list[tuple[str, str | bytes | None]]:

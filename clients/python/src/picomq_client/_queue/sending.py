@@ -44,7 +44,7 @@ class SendingMethods(QueueBase):
             PicoError: Its `outcome_unknown` says whether the job may be stored.
         """
         options = NewJob(None, key=key, id=id, unique=unique, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
-        return self._sender.send(self.name, [encode_job(value, options)])[0]
+        return self._sender.send(self.name, [encode_job(value, options, self._inject)])[0]
 
     def send_many(
         self,
@@ -66,7 +66,7 @@ class SendingMethods(QueueBase):
                 others may be stored too.
         """
         options = NewJob(None, key=key, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
-        return self._sender.send(self.name, [encode_job(value, options) for value in checked_items("send_many", values)])
+        return self._sender.send(self.name, [encode_job(value, options, self._inject) for value in checked_items("send_many", values)])
 
     send_async = awaitable(send)
     send_many_async = awaitable(send_many)
