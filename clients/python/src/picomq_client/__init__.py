@@ -14,7 +14,7 @@ cancelled.
 """
 
 from ._client import Client
-from ._errors import JobError, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
+from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
 from ._job_handle import JobHandle, JobStatus, Step, Wait
 from ._new_jobs import NewJob
 from ._payload import Payload
@@ -33,6 +33,7 @@ __all__ = [
     "JobError",
     "JobHandle",
     "JobStatus",
+    "JobWarning",
     "LeaseLost",
     "NewJob",
     "Payload",

@@ -65,6 +65,10 @@ class JobError(Exception):
         self.outcome = outcome
 
 
+class JobWarning(Exception):
+    """Passed to a worker's `on_error` for what is not a failed attempt, such as a cancelled job or a result that cannot be stored."""
+
+
 class PermanentError(Exception):
     """Raise it in a handler to make the job a dead letter now, because no retry can succeed."""
 

@@ -23,11 +23,32 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Outcome(Generic[T]):
+class Ending(Generic[T]):
     """What a call has returned or raised. Unlike a future, it can carry any exception, including `SystemExit` and `CancelledError`."""
 
     value: T
     error: BaseException | None = None
+
+    @staticmethod
+    def of(function: Callable[[], T]) -> Ending[T]:
+        ending: Ending[T] = Ending()
+        try:
+            ending.value = function()
+        except BaseException as error:
+            ending.error = error
+        return ending
+
+    @staticmethod
+    async def of_awaited(function: Callable[[], object]) -> Ending[object]:
+        """Like `of`, but awaits what the function returns if that is awaitable."""
+        ending: Ending[object] = Ending()
+        try:
+            ending.value = function()
+            while inspect.isawaitable(ending.value):
+                ending.value = await ending.value
+        except BaseException as error:
+            ending.error = error
+        return ending
 
     def unwrap(self) -> T:
         if self.error is not None:
@@ -40,7 +61,7 @@ async def in_thread(function: Callable[[], T]) -> T:
     loop = asyncio.get_running_loop()
     scope = Scope(loop)
     context = contextvars.copy_context()
-    outcome: _Outcome[T] = _Outcome()
+    outcome: Ending[T] = Ending()
     has_ended = asyncio.Event()
 
     def run() -> None:
@@ -75,39 +96,61 @@ def awaitable(method: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
 
 def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> object:
     """Calls `function` on a loop that runs in another thread, awaits what it returns if that is awaitable, and returns the value."""
-    outcome: _Outcome[object] = _Outcome()
-    # This stands if the task is cancelled before its first statement.
-    outcome.error = asyncio.CancelledError()
-    ends: queue.SimpleQueue[object] = queue.SimpleQueue()
-    tasks: list[asyncio.Task[None]] = []
+    return LoopCall(loop).run(function)
 
-    async def run() -> None:
+
+class LoopCall:
+    """A task for which a thread waits. The task can hand blocking work back to that thread."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._task: asyncio.Task[None] | None = None
+        self._ending: Ending[object] = Ending()
+        # This stands if the task is cancelled before its first statement.
+        self._ending.error = asyncio.CancelledError()
+        #: The work for the waiting thread, and then None when the task has ended.
+        self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+
+    def run(self, function: Callable[[], object]) -> object:
+        """See `call_on_loop`."""
+        self._loop.call_soon_threadsafe(self._start_task, function)
+        scope = current_scope() or Scope()
         try:
-            value = function()
-            while inspect.isawaitable(value):
-                value = await value
-            outcome.value = value
-            outcome.error = None
-        except BaseException as error:
-            outcome.error = error
+            with scope.on_cancel(self._cancel):
+                self._serve()
+        except Aborted:
+            self._cancel()
+            self._serve()
+        return self._ending.unwrap()
 
-    def start_task() -> None:
-        tasks.append(loop.create_task(run()))
-        tasks[0].add_done_callback(ends.put)
+    async def on_waiting_thread(self, function: Callable[[], T]) -> T:
+        """Calls `function` with the task's context variables. The task gets those that it sets."""
+        context = contextvars.copy_context()
+        endings: asyncio.Queue[Ending[T]] = asyncio.Queue()
 
-    loop.call_soon_threadsafe(start_task)
-    scope = current_scope() or Scope()
+        def call() -> None:
+            ending = Ending.of(lambda: context.run(function))
+            schedule_unless_closed(self._loop, lambda: endings.put_nowait(ending))
 
-    def cancel_task() -> None:
-        schedule_unless_closed(loop, lambda: tasks[0].cancel())
+        self._work.put(call)
+        ending = await endings.get()
+        for variable, value in context.items():
+            variable.set(value)
+        return ending.unwrap()
 
-    try:
-        with scope.on_cancel(cancel_task):
-            ends.get()
-    except Aborted:
-        cancel_task()
-        ends.get()
-    return outcome.unwrap()
+    def _start_task(self, function: Callable[[], object]) -> None:
+        async def run() -> None:
+            self._ending = await Ending.of_awaited(function)
+
+        self._task = self._loop.create_task(run())
+        self._task.add_done_callback(lambda _: self._work.put(None))
+
+    def _cancel(self) -> None:
+        schedule_unless_closed(self._loop, lambda: self._task is not None and self._task.cancel())
+
+    def _serve(self) -> None:
+        while (work := self._work.get()) is not None:
+            work()
 
 
 def call_back(function: Callable[[], object], if_async: Callable[[], Exception]) -> object:

@@ -10,7 +10,7 @@ from .._concurrency.loops import in_thread
 from .._durations import Seconds
 from .._log import log
 from .._worker.job import Job
-from .._worker.options import WorkOptions
+from .._worker.options import ErrorListener, Hook, WorkOptions
 from .._worker.signals import stopping_on_signals
 from .._worker.worker import Worker
 from .base import QueueBase
@@ -25,13 +25,15 @@ class WorkingMethods(QueueBase):
         until_empty: bool = False,
         lease: Seconds | None = None,
         sleep_after: Seconds | None = None,
+        around: Hook | None = None,
+        on_error: ErrorListener | None = None,
         stop: threading.Event | None = None,
         handle_signals: bool = True,
     ) -> None:
         """Calls `handler` for each job, until it is stopped. It keeps the leases of running jobs, and retries through any outage.
 
         A job succeeds if its handler returns, and is retried after a backoff if that raises. `PermanentError`, `RetryLater` and `Snooze`
-        choose another outcome. Failures are logged to the logger `picomq_client`.
+        choose another outcome.
 
         A stop lets the running handlers finish, reports their outcomes, and then returns.
 
@@ -42,6 +44,11 @@ class WorkingMethods(QueueBase):
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.
             sleep_after: A job that has only sleeps and waits left goes to sleep after this long without a call from its handler, and
                 keeps its slot meanwhile. The default is 0.25, or 0 if only the thread of a handler without asyncio has used the job.
+            around: Takes the job, and returns a context manager, plain or async, inside which the handler runs. If that cannot be entered,
+                the attempt fails. It sees the handler's exception, but cannot change the outcome: a later error of its own is a warning.
+            on_error: A function or an `async def` that takes an error and a job. It gets the error of each failed attempt, `LeaseLost`
+                for a lease that has run out, `JobWarning` for what is not a failure, and a `PicoError` with None when an outage begins.
+                If it raises, the worker stops, and raises that. The default logs to the logger `picomq_client`.
             stop: Stops the worker when it is set.
             handle_signals: Stops at SIGTERM or Ctrl-C, and leaves a second one to end the process. That needs a call from the main
                 thread, and does not replace a signal handler of the program's own.
@@ -51,7 +58,10 @@ class WorkingMethods(QueueBase):
                 stop retries a job's result for 10 s, and its outcome for another 10 s.
         """
         worker = Worker(
-            self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop), loop=None
+            self._transport,
+            self.name,
+            WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop, around, on_error),
+            loop=None,
         )
         with stopping_on_signals(worker.request_stop, handle_signals):
             worker.run()
@@ -64,6 +74,8 @@ class WorkingMethods(QueueBase):
         until_empty: bool = False,
         lease: Seconds | None = None,
         sleep_after: Seconds | None = None,
+        around: Hook | None = None,
+        on_error: ErrorListener | None = None,
         stop: threading.Event | asyncio.Event | None = None,
         handle_signals: bool = True,
     ) -> None:
@@ -72,7 +84,12 @@ class WorkingMethods(QueueBase):
         Cancelling it stops the worker: the running handlers finish first. If it is cancelled again, it no longer waits for them.
         """
         loop = asyncio.get_running_loop()
-        worker = Worker(self._transport, self.name, WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop), loop)
+        worker = Worker(
+            self._transport,
+            self.name,
+            WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop, around, on_error),
+            loop,
+        )
         has_ended = asyncio.Event()
 
         def run() -> None:

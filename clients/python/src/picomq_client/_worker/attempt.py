@@ -11,21 +11,21 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import inspect
 import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._concurrency.loops import call_on_loop
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
-from .._log import log
 from .cancellation import Cancellation
+from .invocation import Invocation, UnusableHook
 from .job import Job
 from .leases import Lease, Leases
-from .outcomes import Outcome, describe_failure
+from .options import WorkOptions
+from .outcomes import Outcome, describe_failure, only_error_of, summarize
 from .output import Output
+from .reporter import Reporter
 from .routes import Routes
 from .signals import is_request_to_exit
 from .steps.delivery import Delivery, DeliveryDeps
@@ -43,8 +43,8 @@ OUTPUT_HEADER = {"name": "pico-output", "value": "true"}
 class AttemptDeps:
     routes: Routes
     leases: Leases
-    handler: Callable[[Job], object]
-    sleep_after: float | None
+    reporter: Reporter
+    options: WorkOptions
     #: Returns the event loop for coroutines.
     get_loop: Callable[[], asyncio.AbstractEventLoop]
     #: Stops the worker, which then raises this.
@@ -59,6 +59,7 @@ class Attempt:
         self._message = message
         self._created_at = time.monotonic()
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
+        self._invocation = Invocation(deps.options.handler, deps.options.around, deps.get_loop)
         self._steps_lock = threading.Lock()
         self._steps: Delivery | None = None
         self._is_result_stored = False
@@ -68,18 +69,25 @@ class Attempt:
             self.output.start()
 
     def run(self) -> Outcome:
+        routes = self._deps.routes
+        open_steps = functools.partial(self._open_steps, threading.current_thread())
+        job = Job(routes.transport, routes.queue, self._message, self._cancellation, self.output, open_steps)
+        self.lease.job = job
         try:
-            return self._succeed()
+            return self._succeed(job)
+        except UnusableHook as error:
+            self._deps.on_exit(error)
+            return Outcome("release", self.lease)
         except BaseException as error:
-            return self._fail(_only_error_of(error))
+            return self._fail(job, only_error_of(error))
         finally:
             if self.output is not None:
                 self.output.close()
 
-    def _succeed(self) -> Outcome:
+    def _succeed(self, job: Job) -> Outcome:
         if self._has_stored_result():
             return Outcome("ack", self.lease)
-        result = self._run_handler()
+        result = self._run_handler(job)
         if self._cancellation.was_seen:
             raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
         if self.output is not None and not self._is_result_stored:
@@ -109,9 +117,9 @@ class Attempt:
             raise LeaseLost("the job was cancelled, or its lease had run out, before its handler started")
         return status == "finished"
 
-    def _run_handler(self) -> object:
+    def _run_handler(self, job: Job) -> object:
         try:
-            result = self._call_handler()
+            result = self._invocation.run(job, self._note_hook_error)
             self._store_result_before_losers_end(result)
             return result
         except BaseException as error:
@@ -124,14 +132,12 @@ class Attempt:
             if halt is not None:
                 raise halt
 
-    def _call_handler(self) -> object:
-        open_steps = functools.partial(self._open_steps, threading.current_thread())
-        job = Job(self._deps.routes.transport, self._message, self._cancellation, self.output, open_steps)
-        returned = self._deps.handler(job)
-        result = call_on_loop(self._deps.get_loop(), lambda: returned) if inspect.isawaitable(returned) else returned
-        if inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise TypeError("the handler has returned a generator, which nothing runs; iterate over it in the handler")
-        return result
+    def _note_hook_error(self, error: BaseException) -> None:
+        if is_request_to_exit(error):
+            self._deps.on_exit(error)
+        else:
+            text = f"around has failed after the handler of job {self.lease.ref}, which does not affect the job: {summarize(error)}"
+            self.lease.warn(text, cause=error)
 
     def _store_result_before_losers_end(self, result: object) -> None:
         """A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the key, waits for that step."""
@@ -145,16 +151,16 @@ class Attempt:
         with self._steps_lock:
             if self._steps is None:
                 self._steps = Delivery(
-                    DeliveryDeps(deps.routes, deps.leases, self.lease, self._cancellation, handler_thread, deps.sleep_after)
+                    DeliveryDeps(deps.routes, deps.leases, self.lease, self._cancellation, handler_thread, deps.options.sleep_after)
                 )
             return self._steps
 
-    def _fail(self, error: BaseException) -> Outcome:
+    def _fail(self, job: Job, error: BaseException) -> Outcome:
         if is_request_to_exit(error):
             self._deps.on_exit(error)
-        # The loss of a lease is logged where it is noticed.
+        # The loss of a lease is reported where it is noticed.
         if not isinstance(error, Snooze | LeaseLost):
-            self._log_failure(error)
+            self._deps.reporter.report_failure(error, job)
         if self.output is not None:
             self._deps.leases.end_handler(self.lease)
             # The readers of the output see each attempt that has failed.
@@ -166,17 +172,3 @@ class Attempt:
         if isinstance(error, PermanentError):
             return Outcome("reject", self.lease, describe_failure(error))
         return Outcome("retry", self.lease, describe_failure(error), error.delay if isinstance(error, RetryLater) else None)
-
-    def _log_failure(self, error: BaseException) -> None:
-        subject = (self._deps.routes.queue, self._message["attempt"], self.lease.ref)
-        if isinstance(error, RetryLater):
-            log.warning("queue %s: attempt %d of job %s failed, and asks for a retry in %g s: %s", *subject, error.delay, error)
-        else:
-            log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
-
-
-def _only_error_of(error: BaseException) -> BaseException:
-    """A task group wraps what its tasks raise. If that is a single exception, it chooses the outcome as it would without the group."""
-    inner = getattr(error, "exceptions", None)
-    is_group_of_one = isinstance(inner, tuple) and len(inner) == 1 and isinstance(inner[0], BaseException)
-    return _only_error_of(inner[0]) if is_group_of_one and inner is not None else error

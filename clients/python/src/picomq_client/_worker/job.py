@@ -25,6 +25,7 @@ class Job(Record):
     """One delivery of a job. It is a `Record`, so `json()`, `text`, `body`, `key`, `headers` and `payload` have what was sent.
 
     Attributes:
+        queue: The name of its queue.
         ref: Identifies the job in `Queue.job`, until a redrive moves it out of a dead-letter queue.
         attempt: 1 for the first attempt.
         cancelled: Becomes true when the job is cancelled, its lease is lost, or its steps cannot go on in this delivery, as when it goes
@@ -34,12 +35,14 @@ class Job(Record):
     def __init__(
         self,
         transport: Transport,
+        queue: str,
         message: Document,
         cancellation: Cancellation,
         output: Output | None,
         open_steps: Callable[[], Delivery],
     ) -> None:
         super().__init__(transport, message)
+        self.queue = queue
         self.ref: str = message["ref"]
         self.attempt: int = message["attempt"]
         self.cancelled = cancellation

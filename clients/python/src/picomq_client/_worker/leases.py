@@ -6,14 +6,19 @@ late in every attempt.
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from collections import OrderedDict
 from collections.abc import Collection, Iterable
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
+from .._errors import JobWarning, LeaseLost
 from .._json import Document
-from .._log import log
+from .reporter import Reporter
+
+if TYPE_CHECKING:
+    from .job import Job
 
 #: A lease is extended once this share of it has passed, which leaves the rest to outlast a failover.
 EXTEND_SHARE = 1 / 4
@@ -21,9 +26,13 @@ SUCCESSES_MAX = 20_000
 
 
 class Lease:
-    """One delivery of a job. Only `Leases` changes it."""
+    """One delivery of a job. Only `Leases` changes its state."""
 
-    def __init__(self, message: Document) -> None:
+    def __init__(self, queue: str, message: Document, reporter: Reporter) -> None:
+        self._reporter = reporter
+        self.queue = queue
+        #: What `on_error` gets, from the start of the attempt until the queue has its outcome.
+        self.job: Job | None = None
         self.ref: str = message["ref"]
         self.receipt: str = message["receipt"]
         self.milliseconds: int = message["leaseMs"]
@@ -42,9 +51,16 @@ class Lease:
     def has_passed(self, share: float) -> bool:
         return time.monotonic() >= self.started_at + share * self.milliseconds / 1000
 
+    def warn(self, text: str, cause: BaseException | None = None, level: int = logging.WARNING) -> None:
+        """Reports a `JobWarning`, whose text should name the job. The caller may hold any lock."""
+        warning = JobWarning(text)
+        warning.__cause__ = cause
+        self._reporter.report_problem(warning, self.queue, self.job, level)
+
 
 class Leases:
-    def __init__(self, queue: str) -> None:
+    def __init__(self, queue: str, reporter: Reporter) -> None:
+        self._reporter = reporter
         self._queue = queue
         self._lock = threading.Lock()
         self._held: set[Lease] = set()
@@ -55,7 +71,7 @@ class Leases:
         return len(self._held)
 
     def add(self, message: Document) -> Lease:
-        lease = Lease(message)
+        lease = Lease(self._queue, message, self._reporter)
         with self._lock:
             self._held.add(lease)
         return lease
@@ -63,7 +79,10 @@ class Leases:
     def remove(self, leases: Iterable[Lease]) -> None:
         """Call it once the request with their outcomes has succeeded, or has been given up."""
         with self._lock:
-            self._held.difference_update(leases)
+            for lease in leases:
+                self._held.discard(lease)
+                # The job refers to its lease. Without that cycle, its body is freed immediately.
+                lease.job = None
 
     def has_succeeded(self, lease: Lease) -> bool:
         """Whether an earlier attempt has succeeded in this worker. A redrive starts again at attempt 1, and so runs the job again."""
@@ -140,8 +159,8 @@ class Leases:
         if lease.phase == "running":
             lease.stop_handler.set()
         if lease.loss == "removed":
-            log.info("queue %s: job %s has lost its lease early, probably because it was cancelled or purged", self._queue, lease.ref)
+            lease.warn(f"job {lease.ref} has lost its lease early, probably because it was cancelled or purged", level=logging.INFO)
             return
         remedy = "if the server was up, a call may have held the GIL that long; raise the lease"
-        message = "queue %s: the lease of job %s has run out after %g s, so the job may run again; %s"
-        log.warning(message, self._queue, lease.ref, lease.milliseconds / 1000, remedy)
+        text = f"the lease of job {lease.ref} has run out after {lease.milliseconds / 1000:g} s, so the job may run again; {remedy}"
+        self._reporter.report_problem(LeaseLost(text), lease.queue, lease.job)

@@ -60,7 +60,7 @@ def describe_failure(error: BaseException) -> str:
     chain = [error]
     while len(chain) <= CAUSES_MAX and chain[-1].__cause__ is not None:
         chain.append(chain[-1].__cause__)
-    summary = ": ".join(_summarize(link) for link in chain)
+    summary = ": ".join(summarize(link) for link in chain)
     frames = [
         f"  at {frame.f_code.co_name} ({frame.f_code.co_filename}:{line})"
         for frame, line in traceback.walk_tb(error.__traceback__)
@@ -70,7 +70,7 @@ def describe_failure(error: BaseException) -> str:
     return text[:ERROR_CHARACTERS_MAX].encode("utf-8", "replace").decode()
 
 
-def _summarize(error: BaseException) -> str:
+def summarize(error: BaseException) -> str:
     try:
         message = str(error)
     except Exception:
@@ -79,3 +79,10 @@ def _summarize(error: BaseException) -> str:
     if message and type(error) in (PermanentError, RetryLater):
         return message
     return f"{type(error).__name__}: {message}" if message else type(error).__name__
+
+
+def only_error_of(error: BaseException) -> BaseException:
+    """A task group wraps what its tasks raise. If that is a single exception, it chooses the outcome as it would without the group."""
+    inner = getattr(error, "exceptions", None)
+    is_group_of_one = isinstance(inner, tuple) and len(inner) == 1 and isinstance(inner[0], BaseException)
+    return only_error_of(inner[0]) if is_group_of_one and inner is not None else error

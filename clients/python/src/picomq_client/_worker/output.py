@@ -1,7 +1,7 @@
 """Writes the output of one delivery of a job: its start, its reports and its result.
 
 - One request is in flight at a time, and what arrives meanwhile shares the next. So events keep their order.
-- A request is retried through any outage. If the server rejects it, that is logged, and the job goes on.
+- A request is retried through any outage. If the server rejects it, that is reported, and the job goes on.
 - A worker that is stopping ends its retries after a while. A result is then *abandoned*, and its job must not be acknowledged.
 - The first request also reports the start, so a short job needs only one.
 """
@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 
 from .._concurrency.threads import start_in_thread
 from .._json import encode_json, json_object
-from .._log import log
 from .leases import Lease, Leases
 from .routes import Routes, is_rejection
 
@@ -153,8 +152,8 @@ class Output:
             )
         except Exception as error:
             if batch.result is not None and not is_rejection(error):
-                text = "queue %s: job %s is not acknowledged, and may run again, because its result cannot be stored: %s"
-                log.warning(text, self._routes.queue, self._lease.ref, error)
+                problem = f"its result cannot be stored: {error}"
+                self._lease.warn(f"job {self._lease.ref} is not acknowledged, and may run again, because {problem}")
                 return "abandoned"
             if not self._is_closed:
                 self._warn("the output" if batch.result is None else "the result", str(error))
@@ -165,8 +164,8 @@ class Output:
         return status
 
     def _warn(self, subject: str, problem: str) -> None:
-        """The same problem is logged once, however many reports it fails."""
+        """The same problem is reported once, however many reports it fails."""
         text = f"{subject} of job {self._lease.ref} cannot be stored, which does not fail the job: {problem}"
         if text != self._last_problem:
             self._last_problem = text
-            log.warning("queue %s: %s", self._routes.queue, text)
+            self._lease.warn(text)

@@ -11,6 +11,7 @@ from .._http.messages import JSON_HEADERS, Request
 from .._http.transport import Transport
 from .._json import Document, encode_json
 from .._paths import queue_path
+from .outages import Outages
 
 T = TypeVar("T")
 
@@ -19,6 +20,8 @@ RESPONSE_SECONDS_MAX = 10
 SLOW_UPLOAD_BYTES_PER_SECOND = 20_000
 #: A worker that is stopping retries its last requests this long. The leases then expire, and the jobs are delivered again.
 STOP_RETRY_SECONDS = 10
+#: A failure to store output or steps is reported only after this long.
+STORING_QUIET_SECONDS = 2
 #: No retry changes these.
 REJECTION_CODES = (
     "bad_request",
@@ -40,21 +43,24 @@ def is_rejection(error: BaseException) -> bool:
 class Routes:
     """Each request makes one attempt, unless it is passed to `repeat`."""
 
-    def __init__(self, transport: Transport, queue: str) -> None:
+    def __init__(self, transport: Transport, queue: str, on_outage: Callable[[PicoError], None]) -> None:
         self.transport = transport
         self.queue = queue
         #: The monotonic time at which the worker began to stop, or None.
         self.stopped_at: float | None = None
         self._path = queue_path(queue)
         self._has_connected = False
+        self._outages = Outages(on_outage, quiet_seconds=0)
+        # Creating the streams of output and steps needs the database, so those can fail while receives succeed.
+        self._storing_outages = Outages(on_outage, STORING_QUIET_SECONDS)
 
     def repeat(self, attempt: Callable[[], T], is_wanted: Callable[[], bool] = lambda: True) -> T:
         """Retries through any outage, for as long as the request is wanted. During a stop, it raises the last error after a while."""
-        return self._repeat(attempt, lambda error: self._is_outage(error) and is_wanted())
+        return self._repeat(attempt, lambda error: self._is_outage(error) and is_wanted(), self._outages)
 
     def repeat_unless_rejected(self, attempt: Callable[[], T], is_wanted: Callable[[PicoError], bool]) -> T:
         """Like `repeat`, for a request that stores a handler's work. It also outlasts a token that is not accepted for a while."""
-        return self._repeat(attempt, lambda error: not is_rejection(error) and is_wanted(error))
+        return self._repeat(attempt, lambda error: not is_rejection(error) and is_wanted(error), self._storing_outages)
 
     def _is_outage(self, error: PicoError) -> bool:
         if error.is_temporary or error.code == "internal":
@@ -62,12 +68,17 @@ class Routes:
         # Before the first response, any other error means a wrong address. Later it comes from a gateway or a certificate, and may pass.
         return self._has_connected and not is_rejection(error) and error.code != "unauthenticated"
 
-    def _repeat(self, attempt: Callable[[], T], may_pass: Callable[[PicoError], bool]) -> T:
+    def _repeat(self, attempt: Callable[[], T], may_pass: Callable[[PicoError], bool], outages: Outages) -> T:
         def should_retry(error: PicoError, elapsed: float, _: float) -> bool:
             is_out_of_time = self.stopped_at is not None and min(elapsed, time.monotonic() - self.stopped_at) > STOP_RETRY_SECONDS
-            return may_pass(error) and not is_out_of_time
+            if not may_pass(error) or is_out_of_time:
+                return False
+            outages.note_failure(error, elapsed)
+            return True
 
-        return self.transport.repeat(attempt, should_retry)
+        result = self.transport.repeat(attempt, should_retry)
+        outages.note_success()
+        return result
 
     def repeat_until_stop(self, attempt: Callable[[], T]) -> T | None:
         """Like `repeat`, for a request that a stop makes pointless. Returns None if it fails during one."""

@@ -32,6 +32,7 @@ from .keeper import Keeper
 from .leases import Leases
 from .options import WorkOptions
 from .outcomes import Outcome, take_batch, to_settlement
+from .reporter import Reporter
 from .routes import Routes
 from .slots import Slots
 
@@ -60,13 +61,14 @@ class Worker:
     def __init__(self, transport: Transport, queue: str, options: WorkOptions, loop: asyncio.AbstractEventLoop | None) -> None:
         """Coroutines run on `loop`, or on a loop of the worker's own if that is None."""
         self._options = options
-        self._routes = Routes(transport, queue)
-        self._leases = Leases(queue)
-        self._keeper = Keeper(self._routes, self._leases, self._fail)
-        self._slots = Slots(options.concurrency)
         self._own_loop = BackgroundLoop()
         get_loop = self._own_loop.get if loop is None else lambda: loop
-        self._attempt_deps = AttemptDeps(self._routes, self._leases, options.handler, options.sleep_after, get_loop, self._fail)
+        self._reporter = Reporter(options.on_error, get_loop, self._fail)
+        self._routes = Routes(transport, queue, self._reporter.report_outage)
+        self._leases = Leases(queue, self._reporter)
+        self._keeper = Keeper(self._routes, self._leases, self._fail)
+        self._slots = Slots(options.concurrency)
+        self._attempt_deps = AttemptDeps(self._routes, self._leases, self._reporter, options, get_loop, self._fail)
         self._is_stop_requested = False
         self._has_ended = threading.Event()
 
@@ -162,7 +164,7 @@ class Worker:
         if self._poll is None and not self._outcomes and not self._is_interrupting and self._wanted_slots() > 0:
             self._poll = _Poll(self._take_slots())
             self._start_task(functools.partial(self._run_poll, self._poll))
-        if self._is_stopping() and self._poll is None and self._is_idle():
+        if self._is_stopping() and self._poll is None and self._is_idle() and self._reporter.is_idle():
             self._end()
 
     def _exchange(self) -> None:

@@ -78,7 +78,7 @@ class Delivery:
         self._turns = Turns(self._tick)
         self._quiet = Quiet()
         self._alarm = Alarm(self._tick)
-        self._warnings = Warnings(deps.routes.queue, deps.lease.ref)
+        self._warnings = Warnings(deps.lease)
         self._used_names: set[str] = set()
         #: What the functions of steps have raised, by their names.
         self._failures: dict[str, BaseException] = {}

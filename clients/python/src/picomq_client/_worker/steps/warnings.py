@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 
-from ..._log import log
+from ..leases import Lease
 from .calls import Call, current_caller
 
 NAMES_SHOWN_MAX = 5
@@ -16,9 +16,8 @@ CLEANUP_SECONDS = 0.5
 
 
 class Warnings:
-    def __init__(self, queue: str, ref: str) -> None:
-        self._queue = queue
-        self._ref = ref
+    def __init__(self, lease: Lease) -> None:
+        self._lease = lease
         #: The waits for which the job has gone to sleep, until the handler shows that it was still working.
         self._sleeping_for: list[Call] = []
         self._slept_at = 0.0
@@ -72,7 +71,7 @@ class Warnings:
         self._warn(f"went to sleep for {names} while its handler was still working; {remedy}")
 
     def _warn(self, text: str) -> None:
-        log.warning("queue %s: job %s %s", self._queue, self._ref, text)
+        self._lease.warn(f"job {self._lease.ref} {text}")
 
 
 def _list_of(names: list[str]) -> str:

@@ -1,0 +1,93 @@
+"""Passes a worker's errors and warnings to its `on_error`, or logs them if it has none."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import logging
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from .._concurrency.loops import call_on_loop
+from .._concurrency.threads import start_in_thread
+from .._errors import PicoError, RetryLater
+from .._log import log
+
+if TYPE_CHECKING:
+    from .job import Job
+    from .options import ErrorListener
+
+#: If `on_error` is this many reports behind, the others are logged.
+WAITING_MAX = 20_000
+
+
+class Reporter:
+    """`stop_worker` gets what `on_error` raises."""
+
+    def __init__(
+        self,
+        on_error: ErrorListener | None,
+        get_loop: Callable[[], asyncio.AbstractEventLoop],
+        stop_worker: Callable[[BaseException], None],
+    ) -> None:
+        self._on_error = on_error
+        self._get_loop = get_loop
+        self._stop_worker = stop_worker
+        self._context = contextvars.copy_context()
+        self._lock = threading.Lock()
+        #: The first one is being reported.
+        self._waiting: deque[tuple[BaseException, Job | None]] = deque()
+
+    def is_idle(self) -> bool:
+        return not self._waiting
+
+    def report_failure(self, error: BaseException, job: Job) -> None:
+        """The caller holds no lock. It waits for `on_error`, so that one that raises stops the worker before the job's next attempt."""
+        subject = (job.queue, job.attempt, job.ref)
+        if self._on_error is not None:
+            self._call(error, job)
+        elif isinstance(error, RetryLater):
+            log.warning("queue %s: attempt %d of job %s failed, and asks for a retry in %g s: %s", *subject, error.delay, error)
+        else:
+            log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
+
+    def report_problem(self, problem: BaseException, queue: str, job: Job | None, level: int = logging.WARNING) -> None:
+        """Reports a warning or a lost lease. The caller may hold any lock. `on_error` gets no None here, because that means an outage."""
+        if job is None or not self._call_soon(problem, job):
+            log.log(level, "queue %s: %s", queue, str(problem), exc_info=problem.__cause__)
+
+    def report_outage(self, error: PicoError) -> None:
+        """This logs nothing, because the client logs an outage once for all its calls."""
+        self._call_soon(error, None)
+
+    def _call_soon(self, error: BaseException, job: Job | None) -> bool:
+        """Returns whether `on_error` will get it. That happens on another thread, since it may be slow, or use the job."""
+        with self._lock:
+            if self._on_error is None or len(self._waiting) >= WAITING_MAX:
+                return False
+            if not self._waiting:
+                start_in_thread(self._call_for_waiting)
+            self._waiting.append((error, job))
+            return True
+
+    def _call_for_waiting(self) -> None:
+        while True:
+            with self._lock:
+                error, job = self._waiting[0]
+            self._context.copy().run(self._call, error, job)
+            with self._lock:
+                self._waiting.popleft()
+                if not self._waiting:
+                    return
+
+    def _call(self, error: BaseException, job: Job | None) -> None:
+        assert self._on_error is not None
+        try:
+            returned = self._on_error(error, job)
+            if inspect.isawaitable(returned):
+                call_on_loop(self._get_loop(), lambda: returned)
+        except BaseException as failure:
+            self._stop_worker(failure)
