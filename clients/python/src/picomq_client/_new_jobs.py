@@ -6,6 +6,7 @@ import inspect
 import time
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, replace
+from datetime import datetime
 from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
@@ -29,6 +30,7 @@ class NewJob:
     id: str | None = None
     unique: str | None = None
     delay: Seconds | None = None
+    deliver_at: datetime | None = None
     headers: Headers | None = None
     attempts_max: int | None = None
     output: bool | None = None
@@ -48,8 +50,13 @@ def encode_job(value: object, options: NewJob, inject: Inject | None = None) -> 
 
 def with_options(value: object, options: NewJob) -> NewJob:
     """If the value is a `NewJob`, its own options come before `options`."""
-    own: dict[str, Any] = vars(value) if isinstance(value, NewJob) else {"value": value}
-    return replace(options, **{name: given for name, given in own.items() if given is not None})
+    if not isinstance(value, NewJob):
+        return replace(options, value=value)
+    own: dict[str, Any] = {name: given for name, given in vars(value).items() if given is not None}
+    # These two are forms of one option, so either replaces both.
+    if "delay" in own or "deliver_at" in own:
+        options = replace(options, delay=None, deliver_at=None)
+    return replace(options, **own)
 
 
 def job_headers(job: NewJob, inject: Inject | None) -> list[tuple[str, str | bytes | None]]:
@@ -74,10 +81,12 @@ def _own_headers(headers: Headers | None) -> list[tuple[str, str | bytes | None]
 
 def _option_headers(job: NewJob) -> list[tuple[str, str]]:
     headers = []
+    if job.delay is not None and job.deliver_at is not None:
+        raise ValueError("delay cannot be combined with deliver_at; pass one of them")
     if job.delay is not None:
-        delay = checked_seconds("delay", job.delay, 0, DELAY_MAX)
-        # No delay must not become one if this machine's clock is ahead.
-        headers.append(("pico-deliver-at", "0" if delay == 0 else str(to_milliseconds(time.time() + delay))))
+        headers.append(("pico-deliver-at", str(_end_of_delay_ms(job.delay))))
+    if job.deliver_at is not None:
+        headers.append(("pico-deliver-at", str(_deliver_at_ms(job.deliver_at))))
     if job.id is not None:
         headers.append(("pico-message-id", _checked_name("id", job.id)))
     if job.unique is not None:
@@ -89,6 +98,29 @@ def _option_headers(job: NewJob) -> list[tuple[str, str]]:
     if job.output:
         headers.append(("pico-output", "true"))
     return headers
+
+
+def _end_of_delay_ms(delay: Seconds) -> int:
+    if isinstance(delay, datetime):
+        raise TypeError(f"delay is the time {delay}; pass it as deliver_at")
+    seconds = checked_seconds("delay", delay, 0, DELAY_MAX)
+    # No delay must not become one if this machine's clock is ahead.
+    return 0 if seconds == 0 else to_milliseconds(time.time() + seconds)
+
+
+def _deliver_at_ms(deliver_at: datetime) -> int:
+    if not isinstance(deliver_at, datetime):
+        raise TypeError(f"deliver_at is {deliver_at!r}; pass a datetime with a time zone, or pass a duration as delay")
+    if deliver_at.utcoffset() is None:
+        remedy = "add .replace(tzinfo=timezone.utc) if it is in UTC, or .astimezone() if it is in this machine's time"
+        raise ValueError(f"deliver_at is {deliver_at}, which has no time zone; {remedy}")
+    # Compare timestamps, because the difference of two datetimes in one zone ignores a change to or from summer time.
+    timestamp = deliver_at.timestamp()
+    if timestamp > time.time() + DELAY_MAX:
+        remedy = "pass an earlier time, and let the handler wait for the rest with job.sleep"
+        raise ValueError(f"deliver_at is {deliver_at}, which is more than 30 days (720 hours) from now; {remedy}")
+    # The header cannot hold a time before 1970.
+    return to_milliseconds(max(0, timestamp))
 
 
 def _checked_name(option: str, name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import datetime
 
 from .._concurrency.loops import awaitable
 from .._durations import Seconds
@@ -20,6 +21,7 @@ class SendingMethods(QueueBase):
         id: str | None = None,
         unique: str | None = None,
         delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
         output: bool = False,
@@ -35,6 +37,8 @@ class SendingMethods(QueueBase):
             id: Drops the job if one with this id was sent within the queue's `deduplication`. Use it if your own code may send twice.
             unique: Drops the job if an earlier one with this name still waits for its first delivery.
             delay: Holds the job back for up to 30 days. It counts on this machine's clock.
+            deliver_at: Holds the job back until this time, which needs a time zone and is at most 30 days away. A time in the past means
+                no delay. It cannot be combined with `delay`.
             headers: Texts or bytes for the handler, such as a trace's id. Those that begin with `pico-` hold the options of a job, and
                 are left out, so a handler can pass its own headers on.
             attempts_max: Replaces the queue's limit for this job.
@@ -43,7 +47,17 @@ class SendingMethods(QueueBase):
         Raises:
             PicoError: Its `outcome_unknown` says whether the job may be stored.
         """
-        options = NewJob(None, key=key, id=id, unique=unique, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
+        options = NewJob(
+            None,
+            key=key,
+            id=id,
+            unique=unique,
+            delay=delay,
+            deliver_at=deliver_at,
+            headers=headers,
+            attempts_max=attempts_max,
+            output=output,
+        )
         return self._sender.send(self.name, [encode_job(value, options, self._inject)])[0]
 
     def send_many(
@@ -52,6 +66,7 @@ class SendingMethods(QueueBase):
         *,
         key: str | bytes | None = None,
         delay: Seconds | None = None,
+        deliver_at: datetime | None = None,
         headers: Headers | None = None,
         attempts_max: int | None = None,
         output: bool = False,
@@ -65,7 +80,7 @@ class SendingMethods(QueueBase):
             PicoError: Its `refs` has the references of the first jobs, which are stored. Its `outcome_unknown` says whether some of the
                 others may be stored too.
         """
-        options = NewJob(None, key=key, delay=delay, headers=headers, attempts_max=attempts_max, output=output)
+        options = NewJob(None, key=key, delay=delay, deliver_at=deliver_at, headers=headers, attempts_max=attempts_max, output=output)
         return self._sender.send(self.name, [encode_job(value, options, self._inject) for value in checked_items("send_many", values)])
 
     send_async = awaitable(send)
