@@ -14,6 +14,8 @@ from support.waiting import wait_until
 
 #: These send no request. `read` returns an iterator that `async for` takes too.
 NEVER_WAITING = {"Client.queue", "Client.stream", "Client.close", "Queue.job", "Stream.read", "Cancellation.is_set", "Job.json"}
+#: These return a `Listing`, which `async for` takes too.
+LISTINGS = {"Client.list_queues", "Queue.dead_letters", "Queue.jobs", "Queue.schedules"}
 
 
 def test_every_method_that_waits_has_an_awaitable_twin():
@@ -25,7 +27,7 @@ def test_every_method_that_waits_has_an_awaitable_twin():
                 assert method.__doc__
                 if not inspect.iscoroutinefunction(methods.get(f"{name}_async")):
                     without_twin.add(f"{class_name}.{name}")
-    assert without_twin == NEVER_WAITING
+    assert without_twin == NEVER_WAITING | LISTINGS
 
 
 def test_async_handlers_share_one_loop_and_run_concurrently(queue):

@@ -16,9 +16,13 @@ cancelled.
 from ._client import Client
 from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError, RetryLater, Snooze
 from ._job_handle import JobHandle, JobStatus, Step, Wait
+from ._listing import Listing
 from ._new_jobs import NewJob
 from ._payload import Payload
+from ._queue.jobs import DeadLetter, ListedJob
 from ._queue.queue import Queue
+from ._queue.schedules import QueueSchedule, ScheduleRun
+from ._queue.settings import QueueSettings, QueueSettingsInput
 from ._queue.status import QueueReader, QueueStatus
 from ._reader import Reader
 from ._records import Record
@@ -29,22 +33,29 @@ from ._worker.job import Job
 __all__ = [
     "Cancellation",
     "Client",
+    "DeadLetter",
     "Job",
     "JobError",
     "JobHandle",
     "JobStatus",
     "JobWarning",
     "LeaseLost",
+    "ListedJob",
+    "Listing",
     "NewJob",
     "Payload",
     "PermanentError",
     "PicoError",
     "Queue",
     "QueueReader",
+    "QueueSchedule",
+    "QueueSettings",
+    "QueueSettingsInput",
     "QueueStatus",
     "Reader",
     "Record",
     "RetryLater",
+    "ScheduleRun",
     "Snooze",
     "Step",
     "Stream",

@@ -11,7 +11,9 @@ from types import TracebackType
 from ._appends import Appender
 from ._durations import DAY, Seconds, checked_seconds
 from ._http.transport import Transport
+from ._listing import Listing, checked_page_size
 from ._new_jobs import Inject, checked_inject
+from ._paths import QUEUES_PATH
 from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
@@ -71,6 +73,17 @@ class Client:
     def queue(self, name: str) -> Queue:
         """Returns the handle of a queue, without a request."""
         return Queue(self._transport, self._sender, name, self._inject)
+
+    def list_queues(self, *, prefix: str = "", page_size: int | None = None) -> Listing[str]:
+        """Lists the names of the queues, in byte order. Use the result with `for`, or with `async for`.
+
+        Args:
+            prefix: Lists only the names that begin with it.
+            page_size: The most names that one request fetches, up to 1,000.
+        """
+        if not isinstance(prefix, str):
+            raise TypeError(f"prefix is {prefix!r}; pass a str")
+        return Listing(self._transport, QUEUES_PATH, [{"prefix": prefix, "limit": checked_page_size(page_size)}], "items", str)
 
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""

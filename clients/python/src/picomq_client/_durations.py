@@ -38,6 +38,11 @@ def clamped_seconds(name: str, duration: Seconds, highest: float) -> float:
     return min(max(0.0, to_seconds(name, duration)), highest)
 
 
+def optional_seconds(milliseconds: int | None) -> float | None:
+    """Converts a member of a response that may be absent."""
+    return None if milliseconds is None else milliseconds / 1000
+
+
 def to_milliseconds(seconds: float) -> int:
     """Rounds up, so that nothing happens early. Rounding to microseconds first keeps 1.1 s from becoming 1,101 ms."""
     return math.ceil(round(seconds * 1000, 3))

@@ -6,11 +6,11 @@ import functools
 import math
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ._concurrency.loops import awaitable, call_back
-from ._durations import Seconds, to_milliseconds, to_seconds
+from ._durations import Seconds, optional_seconds, to_milliseconds, to_seconds
 from ._errors import JobError, PicoError
 from ._http.messages import JSON_HEADERS, Request
 from ._http.transport import Transport
@@ -55,6 +55,10 @@ class JobStatus:
     lost: bool = False
     #: The job's new reference, if a redrive has moved it and it has not ended there. `cancel` and `retry` work with either reference.
     moved_to: str | None = None
+    #: When its delay or its lease ends, in seconds since 1970.
+    due_at: float | None = field(default=None, compare=False)
+    #: When it got its outcome, in seconds since 1970.
+    ended_at: float | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -164,19 +168,7 @@ class JobHandle:
 
     def describe(self) -> JobStatus:
         """Returns where the job is now."""
-        job = self._call(Request("GET", self._path), "state")
-        waits = job.get("waits", [job["wait"]] if "wait" in job else [])
-        return JobStatus(
-            state=job["state"],
-            outcome=job.get("outcome"),
-            attempts=job.get("attempts", 0),
-            error=job.get("error"),
-            waiting_for=job.get("wait", {}).get("name"),
-            duplicate_of=job.get("duplicateOf"),
-            waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
-            lost=job.get("lost", False),
-            moved_to=job.get("movedTo"),
-        )
+        return read_job_status(self._call(Request("GET", self._path), "state"))
 
     def steps(self) -> list[Step]:
         """Returns the job's steps, waits and signals, oldest first. A job that has ended has none, but a dead letter keeps them."""
@@ -213,6 +205,23 @@ class JobHandle:
             if error.is_temporary:
                 raise TimeoutError(f"the result of job {self.ref} could not be read in time: {error}") from error
             raise
+
+
+def read_job_status(job: Document) -> JobStatus:
+    waits = job.get("waits", [job["wait"]] if "wait" in job else [])
+    return JobStatus(
+        state=job["state"],
+        outcome=job.get("outcome"),
+        attempts=job.get("attempts", 0),
+        error=job.get("error"),
+        waiting_for=job.get("wait", {}).get("name"),
+        duplicate_of=job.get("duplicateOf"),
+        waits=tuple(Wait(wait["type"], wait["name"], wait["untilMs"] / 1000) for wait in waits),
+        lost=job.get("lost", False),
+        moved_to=job.get("movedTo"),
+        due_at=optional_seconds(job.get("dueAt")),
+        ended_at=optional_seconds(job.get("endedAt")),
+    )
 
 
 def _has_moved_on(before: Document, now: Document) -> bool:

@@ -7,6 +7,7 @@ import urllib.parse
 
 #: A path under one of these is a route of the server, and not a stream.
 RESERVED_SEGMENTS = ("_sys", "_schemas", "_streams", "_groups")
+QUEUES_PATH = "/_sys/queues"
 REF = re.compile(r"[0-9a-z]{1,7}-[0-9]{1,15}-[0-9]{1,15}-[0-9]{1,15}")
 
 
@@ -29,11 +30,11 @@ def stream_path(name: str) -> str:
 
 
 def queue_path(name: str) -> str:
-    if not isinstance(name, str):
-        raise TypeError(f"the name of a queue is {name!r}; pass a str such as 'emails'")
-    if name in ("", ".", ".."):
-        raise ValueError(f"invalid queue name {name!r}; pass a name such as 'emails'")
-    return f"/_sys/queues/{urllib.parse.quote(name, safe='')}"
+    return f"{QUEUES_PATH}/{_segment('queue', name, example='emails')}"
+
+
+def schedule_path(queue: str, name: str) -> str:
+    return f"{queue_path(queue)}/schedules/{_segment('schedule', name, example='nightly')}"
 
 
 def job_path(queue: str, ref: str) -> str:
@@ -46,3 +47,12 @@ def query(parameters: dict[str, object]) -> str:
     """Returns `?a=1&b=2`, without the parameters that are None."""
     given = {name: value for name, value in parameters.items() if value is not None}
     return f"?{urllib.parse.urlencode(given, quote_via=urllib.parse.quote)}" if given else ""
+
+
+def _segment(noun: str, name: str, example: str) -> str:
+    """A URL would resolve the name `..` to its parent, so the delete of such a schedule would delete the queue."""
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a {noun} is {name!r}; pass a str such as {example!r}")
+    if name in ("", ".", ".."):
+        raise ValueError(f"invalid {noun} name {name!r}; pass a name such as {example!r}")
+    return urllib.parse.quote(name, safe="")

@@ -25,15 +25,12 @@ class Record:
     """
 
     def __init__(self, transport: Transport, document: Document) -> None:
-        body = _text_or_bytes(document, "body")
         self.seq: int = document["seq"]
         self.segment: int | None = document.get("segment")
         self.timestamp: float = document["timestamp"] / 1000
-        self.body: bytes | None = body.encode() if isinstance(body, str) else body
-        self.key: str | bytes | None = _text_or_bytes(document, "key")
-        self.headers: dict[str, str | bytes | None] = {
-            header["name"]: _text_or_bytes(header, "value") for header in document.get("headers", ())
-        }
+        self.body: bytes | None = read_body(document)
+        self.key: str | bytes | None = text_or_bytes(document, "key")
+        self.headers: dict[str, str | bytes | None] = read_headers(document)
         self.payload: Payload | None = Payload(transport, document["payload"]) if "payload" in document else None
 
     def __repr__(self) -> str:
@@ -49,6 +46,15 @@ class Record:
         return json.loads(self.body or b"")
 
 
-def _text_or_bytes(document: Document, name: str) -> str | bytes | None:
+def read_body(document: Document) -> bytes | None:
+    body = text_or_bytes(document, "body")
+    return body.encode() if isinstance(body, str) else body
+
+
+def read_headers(document: Document) -> dict[str, str | bytes | None]:
+    return {header["name"]: text_or_bytes(header, "value") for header in document.get("headers", ())}
+
+
+def text_or_bytes(document: Document, name: str) -> str | bytes | None:
     encoded = document.get(f"{name}_b64")
     return document.get(name) if encoded is None else base64.b64decode(encoded)

@@ -46,6 +46,10 @@ class Sender:
             raise
         return refs
 
+    def forget_source(self, queue: str) -> None:
+        """Makes the next send look the source up, because a new queue of this name may have another, or other partitions."""
+        self._sources.pop(queue, None)
+
     def _send_batch(self, queue: str, batch: Sequence[bytes]) -> list[str]:
         remembered = self._sources.get(queue)
         try:

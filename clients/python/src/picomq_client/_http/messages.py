@@ -15,7 +15,7 @@ JSON_HEADERS = {"content-type": "application/json"}
 
 @dataclass(frozen=True)
 class Request:
-    """A request that is safe to repeat. The client sends no others."""
+    """A request. One that is not safe to repeat must go through `Transport.attempt`, because `Transport.call` retries."""
 
     method: str
     #: The path and query, relative to the client's URL.

@@ -1,43 +1,31 @@
-"""The methods that create and describe a queue."""
+"""The methods that create a queue, change its settings and describe it."""
 
 from __future__ import annotations
 
-import math
-from typing import Literal
+import sys
+from typing import TYPE_CHECKING
 
 from .._concurrency.loops import awaitable
-from .._durations import Seconds, checked_seconds, to_milliseconds
-from .._http.messages import JSON_HEADERS, Request
-from .._json import encode_json
-from .._paths import stream_name
+from .._errors import PicoError
+from .._http.messages import JSON_HEADERS, Request, Response
+from .._json import Document, encode_json
 from .base import QueueBase
-from .status import QueueReader, QueueStatus
+from .settings import QueueSettingsInput, encode_settings, in_python_terms
+from .status import QueueStatus, read_status
+
+if sys.version_info >= (3, 11):
+    from typing import Unpack
+elif TYPE_CHECKING:
+    # Type checkers know this module even if it is not installed.
+    from typing_extensions import Unpack
 
 
 class ManagingMethods(QueueBase):
-    def create(
-        self,
-        *,
-        attempts_max: int | float | None = None,
-        backoff: Seconds | None = None,
-        backoff_max: Seconds | None = None,
-        lease: Seconds | None = None,
-        delay: Seconds | None = None,
-        deduplication: Seconds | None = None,
-        ordered: bool | None = None,
-        concurrency_max: int | None = None,
-        key_concurrency_max: int | None = None,
-        rate_max: int | None = None,
-        rate_period: Seconds | None = None,
-        history_max: int | None = None,
-        source: str | None = None,
-        start: Literal["oldest", "now"] | None = None,
-        trim: bool | None = None,
-        dead_letters: str | None = None,
-    ) -> bool:
+    def create(self, **settings: Unpack[QueueSettingsInput]) -> bool:
         """Creates the queue, and returns whether it is new. Every process can call it at its start.
 
-        If the queue exists, the settings that are given must match, or it raises `PicoError` with the code `conflict`.
+        If the queue exists, the settings that are given must match, or it raises `PicoError` with the code `conflict`. A setting
+        that is None counts as not given.
 
         Args:
             attempts_max: A job becomes a dead letter after this many failed attempts, 5 by default. `math.inf` is no limit.
@@ -56,52 +44,49 @@ class ManagingMethods(QueueBase):
             start: With `now`, the records that the source already has are skipped.
             trim: Removes finished jobs from the source. It is the default if the queue creates its source.
             dead_letters: The stream or topic of the dead letters, `{source}/dead` by default.
+            paused: Delivers no jobs. They can still be sent, and the running ones finish.
+            protected: Rejects `purge` and `delete`. It is a setting of the source, so it covers all queues of that source.
+            labels: Texts that are stored with the queue, and have no effect on it.
         """
-        settings: dict[str, object] = {
-            "attemptsMax": attempts_max,
-            "backoffMs": _optional_milliseconds("backoff", backoff),
-            "backoffMaxMs": _optional_milliseconds("backoff_max", backoff_max),
-            "leaseMs": _optional_milliseconds("lease", lease),
-            "delayMs": _optional_milliseconds("delay", delay),
-            "deduplicationMs": _optional_milliseconds("deduplication", deduplication),
-            "ordered": ordered,
-            "concurrencyMax": concurrency_max,
-            "keyConcurrencyMax": key_concurrency_max,
-            "rateMax": rate_max,
-            "ratePeriodMs": _optional_milliseconds("rate_period", rate_period),
-            "historyMax": history_max,
-            "source": None if source is None else stream_name(source),
-            "start": start,
-            "trim": trim,
-            "deadLetters": None if dead_letters is None else stream_name(dead_letters),
-        }
-        given = {name: value for name, value in settings.items() if value is not None}
-        if attempts_max == math.inf:
-            given["attemptsMax"] = None
-        response = self._transport.call(Request("PUT", self._path, encode_json(given), JSON_HEADERS), lambda response: response)
+        return self._create(self._path, encode_settings(settings, none_removes=False))
+
+    def ensure(self, **settings: Unpack[QueueSettingsInput]) -> bool:
+        """Creates the queue, or changes the given settings as `update_settings` does. Returns whether the queue is new.
+
+        It takes the settings of `create`, and keeps those that are not given. So a deploy does not resume a queue that was paused.
+        """
+        return self._create(f"{self._path}?update=true", encode_settings(settings, none_removes=True))
+
+    def update_settings(self, **settings: Unpack[QueueSettingsInput]) -> QueueStatus:
+        """Changes the given settings, which `create` explains, and keeps the others. Returns what `describe` does.
+
+        None removes the limit `attempts_max`, `concurrency_max`, `key_concurrency_max` or `rate_max`, and restores the default of
+        `dead_letters`. Any other setting that is None stays as it is. `labels` changes only the labels that it names, and None removes one.
+
+        Raises:
+            PicoError: With the code `conflict` for a change of `source`, `start` or `ordered`, which are fixed.
+        """
+        return read_status(self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True)))
+
+    def describe(self) -> QueueStatus:
+        """Returns the number of jobs in each state, and the settings."""
+        return self._transport.call(Request("GET", self._path), read_status)
+
+    create_async = awaitable(create)
+    ensure_async = awaitable(ensure)
+    update_settings_async = awaitable(update_settings)
+    describe_async = awaitable(describe)
+
+    def _create(self, path: str, settings: Document) -> bool:
+        self._sender.forget_source(self.name)
+        response = self._send_settings("PUT", path, settings)
         response.document("source")
         return response.status == 201
 
-    def describe(self) -> QueueStatus:
-        """Counts the queue's jobs."""
-        states = ("ready", "leased", "delayed", "dead")
-        status = self._transport.call(Request("GET", self._path), lambda response: response.document(*states))
-        kept_ms = status.get("deduplicationKeptMs")
-        slowest = None
-        if reader := status.get("slowestReader"):
-            fields = {name: reader[name] for name in ("kind", "name", "stream", "messages", "bytes")}
-            slowest = QueueReader(**fields, idle=reader["idleMs"] / 1000, unreachable=reader.get("unreachable", False))
-        return QueueStatus(
-            **{state: status[state] for state in states},
-            deduplication_kept=None if kept_ms is None else kept_ms / 1000,
-            forgotten_ids=status.get("forgottenIds", 0),
-            slowest_reader=slowest,
-        )
-
-    create_async = awaitable(create)
-    describe_async = awaitable(describe)
-
-
-def _optional_milliseconds(name: str, duration: Seconds | None) -> int | None:
-    # The server knows each setting's own range. This bound only keeps out an infinity, which JSON lacks.
-    return None if duration is None else to_milliseconds(checked_seconds(name, duration, 0, 2**32))
+    def _send_settings(self, method: str, path: str, settings: Document) -> Response:
+        try:
+            return self._transport.call(Request(method, path, encode_json(settings), JSON_HEADERS), lambda response: response)
+        except PicoError as error:
+            if error.code in ("bad_request", "conflict"):
+                error.args = (in_python_terms(error.args[0]),)
+            raise

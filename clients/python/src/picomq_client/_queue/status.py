@@ -5,6 +5,11 @@ from __future__ import annotations
 import dataclasses
 from dataclasses import dataclass
 
+from .._durations import optional_seconds
+from .._http.messages import Response
+from .._json import Document
+from .settings import QueueSettings, read_settings
+
 
 @dataclass(frozen=True)
 class QueueReader:
@@ -28,7 +33,7 @@ class QueueReader:
 
 @dataclass(frozen=True)
 class QueueStatus:
-    """The number of a queue's jobs in each state. Two statuses are equal if those four numbers are."""
+    """The number of a queue's jobs in each state, and its settings. Two statuses are equal if their first four numbers are."""
 
     #: Jobs that wait for a worker, or for an earlier job of their key.
     ready: int
@@ -44,3 +49,40 @@ class QueueStatus:
     forgotten_ids: int = dataclasses.field(default=0, compare=False)
     #: The reader that is furthest behind, if any keeps finished jobs stored.
     slowest_reader: QueueReader | None = dataclasses.field(default=None, compare=False)
+    #: Those of the ready jobs that wait for their key.
+    blocked: int = dataclasses.field(default=0, compare=False)
+    #: The seconds since the oldest unfinished job first became due, or 0 if there is none.
+    oldest_age: float = dataclasses.field(default=0, compare=False)
+    #: The jobs that have succeeded so far.
+    succeeded: int = dataclasses.field(default=0, compare=False)
+    #: The attempts that have failed so far.
+    failed: int = dataclasses.field(default=0, compare=False)
+    #: The jobs that retention, a trim or a delete has removed before they had finished.
+    lost: int = dataclasses.field(default=0, compare=False)
+    #: Why the queue cannot take new jobs or store dead letters, or None if it can.
+    stalled: str | None = dataclasses.field(default=None, compare=False)
+    settings: QueueSettings = dataclasses.field(default_factory=QueueSettings, compare=False, repr=False)
+
+
+def read_status(response: Response) -> QueueStatus:
+    states = ("ready", "leased", "delayed", "dead")
+    status = response.document(*states)
+    reader = status.get("slowestReader")
+    return QueueStatus(
+        **{state: status[state] for state in states},
+        deduplication_kept=optional_seconds(status.get("deduplicationKeptMs")),
+        forgotten_ids=status.get("forgottenIds", 0),
+        slowest_reader=None if reader is None else _read_reader(reader),
+        blocked=status.get("blocked", 0),
+        oldest_age=status.get("oldestAgeMs", 0) / 1000,
+        succeeded=status.get("succeeded", 0),
+        failed=status.get("failed", 0),
+        lost=status.get("lost", 0),
+        stalled=status.get("stalled"),
+        settings=read_settings(status),
+    )
+
+
+def _read_reader(reader: Document) -> QueueReader:
+    fields = {name: reader[name] for name in ("kind", "name", "stream", "messages", "bytes")}
+    return QueueReader(**fields, idle=reader["idleMs"] / 1000, unreachable=reader.get("unreachable", False))

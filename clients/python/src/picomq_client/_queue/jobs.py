@@ -1,0 +1,91 @@
+"""The methods that list a queue's jobs and dead letters, and redrive the dead ones."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import dataclass, field
+from typing import Literal
+
+from .._concurrency.loops import awaitable
+from .._http.messages import JSON_HEADERS, Request
+from .._http.transport import Transport
+from .._job_handle import JobStatus, read_job_status
+from .._json import Document
+from .._listing import Listing, checked_page_size
+from .._records import Record
+from .base import QueueBase
+
+UNFINISHED_STATES = ("ready", "leased", "delayed", "dead")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ListedJob(JobStatus):
+    """The status of a job, with its reference and what was sent. Its `waits` has only the wait that `waiting_for` names."""
+
+    #: Identifies the job in `Queue.job`.
+    ref: str
+    #: Has `json()`, `text`, `body`, `key`, `headers` and `payload`. It is None if the job is done.
+    message: Record | None = field(compare=False)
+
+
+class DeadLetter(Record):
+    """A job that has failed for good. It is a `Record`, so `json()`, `text`, `body`, `key`, `headers` and `payload` have what was sent.
+
+    Attributes:
+        ref: Identifies the job in `Queue.job`, whose `retry` redrives it and whose `cancel` discards it.
+        attempts: The attempts that were made.
+        error: The error of the last attempt.
+        dead_at: When it became a dead letter, in seconds since 1970.
+    """
+
+    def __init__(self, transport: Transport, document: Document) -> None:
+        super().__init__(transport, document)
+        self.ref: str = document["ref"]
+        self.attempts: int = document["attempts"]
+        self.error: str = document["error"]
+        self.dead_at: float = document["deadAt"] / 1000
+
+    def __repr__(self) -> str:
+        return f"<DeadLetter {self.ref}: {self.error[:60]!r}>"
+
+
+class JobMethods(QueueBase):
+    def jobs(
+        self, *, state: Literal["ready", "leased", "delayed", "dead", "done"] | None = None, page_size: int | None = None
+    ) -> Listing[ListedJob]:
+        """Lists jobs without leasing them. Use the result with `for`, or with `async for`.
+
+        Args:
+            state: By default, it lists each state but `done` in turn. `done` lists the ends that the queue remembers, latest first.
+            page_size: The most jobs that one request fetches, 100 by default and at most 1,000.
+        """
+        if state not in (None, *UNFINISHED_STATES, "done"):
+            raise ValueError(f"state is {state!r}; pass {', '.join(map(repr, UNFINISHED_STATES))} or 'done'")
+        limit = checked_page_size(page_size)
+        states = UNFINISHED_STATES if state is None else (state,)
+        read = functools.partial(_read_listed_job, self._transport)
+        return Listing(self._transport, f"{self._path}/messages", [{"state": each, "limit": limit} for each in states], "messages", read)
+
+    def dead_letters(self, *, page_size: int | None = None) -> Listing[DeadLetter]:
+        """Lists the dead letters, oldest first. Use the result with `for`, or with `async for`.
+
+        Args:
+            page_size: The most letters that one request fetches, 100 by default and at most 1,000.
+        """
+        read = functools.partial(DeadLetter, self._transport)
+        return Listing(self._transport, f"{self._path}/dead", [{"limit": checked_page_size(page_size)}], "messages", read)
+
+    def redrive(self) -> int:
+        """Makes all dead letters jobs again, with fresh attempts, and returns their number.
+
+        The request is repeated if its response is lost or late. The number then leaves out what the earlier requests have redriven.
+        """
+        request = Request("POST", f"{self._path}/redrive", b"{}", JSON_HEADERS)
+        return int(self._transport.call(request, lambda response: response.document("redriven"))["redriven"])
+
+    redrive_async = awaitable(redrive)
+
+
+def _read_listed_job(transport: Transport, job: Document) -> ListedJob:
+    message = None if job["state"] == "done" else Record(transport, job)
+    return ListedJob(**vars(read_job_status(job)), ref=job["ref"], message=message)

@@ -1,0 +1,135 @@
+"""The settings of a queue, and their translation to and from the server's names and units.
+
+`QueueSettings` declares them, and all conversions follow from its fields. `QueueSettingsInput` repeats the names for type checkers,
+which cannot derive one type from another. `tests/test_settings.py` compares both with the server's list.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from typing import Any, Literal, TypedDict
+
+from .._durations import Seconds, checked_seconds, to_milliseconds
+from .._json import Document
+from .._paths import stream_name
+
+DURATION = {"kind": "duration"}
+LIMIT = {"kind": "limit", "is_removable": True}
+STREAM = {"kind": "stream"}
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueSettings:
+    """The settings of a queue, which `Queue.create` explains. Times are seconds, and a limit is None if there is none."""
+
+    attempts_max: int | None = field(default=5, metadata=LIMIT)
+    backoff: float = field(default=1, metadata=DURATION)
+    backoff_max: float = field(default=300, metadata=DURATION)
+    lease: float = field(default=30, metadata=DURATION)
+    delay: float = field(default=0, metadata=DURATION)
+    deduplication: float = field(default=300, metadata=DURATION)
+    ordered: bool = False
+    concurrency_max: int | None = field(default=None, metadata=LIMIT)
+    key_concurrency_max: int | None = field(default=None, metadata=LIMIT)
+    rate_max: int | None = field(default=None, metadata=LIMIT)
+    rate_period: float = field(default=1, metadata=DURATION)
+    history_max: int = 1000
+    source: str = field(default="", metadata=STREAM)
+    start: Literal["oldest", "now"] = "oldest"
+    trim: bool = True
+    dead_letters: str = field(default="", metadata={**STREAM, "is_removable": True})
+    paused: bool = False
+    protected: bool = False
+    labels: dict[str, str] = field(default_factory=dict, hash=False)
+
+
+class QueueSettingsInput(TypedDict, total=False):
+    """The keyword arguments of `Queue.create`, `Queue.ensure` and `Queue.update_settings`."""
+
+    attempts_max: int | float | None
+    backoff: Seconds | None
+    backoff_max: Seconds | None
+    lease: Seconds | None
+    delay: Seconds | None
+    deduplication: Seconds | None
+    ordered: bool | None
+    concurrency_max: int | None
+    key_concurrency_max: int | None
+    rate_max: int | None
+    rate_period: Seconds | None
+    history_max: int | None
+    source: str | None
+    start: Literal["oldest", "now"] | None
+    trim: bool | None
+    dead_letters: str | None
+    paused: bool | None
+    protected: bool | None
+    labels: Mapping[str, str | None] | None
+
+
+@dataclass(frozen=True)
+class _Setting:
+    name: str
+    kind: Literal["duration", "limit", "stream", "plain"] = "plain"
+    #: Whether the server takes null for it.
+    is_removable: bool = False
+
+    @property
+    def server_name(self) -> str:
+        first, *others = self.name.split("_")
+        return first + "".join(word.title() for word in others) + ("Ms" if self.kind == "duration" else "")
+
+    def encode(self, value: Any) -> object:
+        if value is None or (self.kind == "limit" and value == math.inf):
+            return None
+        if self.kind == "duration":
+            # The server knows each setting's own range. This bound only keeps out an infinity, which JSON lacks.
+            return to_milliseconds(checked_seconds(self.name, value, 0, 2**32))
+        return stream_name(value) if self.kind == "stream" else value
+
+    def decode(self, value: Any) -> Any:
+        return value / 1000 if self.kind == "duration" else value
+
+
+SETTINGS = {each.name: _Setting(each.name, **each.metadata) for each in fields(QueueSettings)}
+BY_SERVER_NAME = {setting.server_name: setting for setting in SETTINGS.values()}
+#: A word of a message. Quoted text and paths are the user's own, so each counts as one word, which is no setting's name.
+WORD = re.compile(r'"(?:[^"\\]|\\.)*"|/\S+|\w+')
+
+
+def encode_settings(given: Mapping[str, object], *, none_removes: bool) -> Document:
+    """Returns the body of a request. It leaves out a setting that is None, unless that is to remove it."""
+    document = {}
+    for name, value in given.items():
+        setting = SETTINGS.get(name)
+        if setting is None:
+            raise TypeError(f"a queue has no setting {name!r}; pass any of {', '.join(SETTINGS)}")
+        if value is not None or (none_removes and setting.is_removable):
+            document[setting.server_name] = setting.encode(value)
+    return document
+
+
+def read_settings(status: Document) -> QueueSettings:
+    """A setting that the server is too old to have gets its default."""
+    return QueueSettings(**{setting.name: setting.decode(status[name]) for name, setting in BY_SERVER_NAME.items() if name in status})
+
+
+def in_python_terms(message: str) -> str:
+    """Rewrites the server's rejection of a setting with this package's names, and with seconds for the numbers that follow a duration."""
+    subject: _Setting | None = None
+
+    def translate(match: re.Match[str]) -> str:
+        nonlocal subject
+        word = match[0]
+        if word in BY_SERVER_NAME:
+            subject = BY_SERVER_NAME[word]
+            return subject.name
+        if subject is not None and subject.kind == "duration" and word.isdecimal():
+            return f"{int(word) / 1000:.15g} s"
+        return {"null": "None", "true": "True", "false": "False"}.get(word, word)
+
+    message = message.replace("allow a change (?update=true, ensure or --update)", "call ensure to change it")
+    return WORD.sub(translate, message.replace("Ms must be a whole number", "Ms must be"))
