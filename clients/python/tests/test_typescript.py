@@ -1,18 +1,14 @@
 """Jobs and steps pass between this client and the TypeScript one."""
 
-import json
-import subprocess
-
 import pytest
 
-from support.node import ROOT, bun
+from support.typescript import run_typescript
 from support.waiting import wait_until
 
 
 @pytest.fixture
 def typescript(node, queue):
-    command = [bun(), ROOT / "test/e2e/python/typescript-peer.ts"]
-    return lambda role: json.loads(subprocess.check_output([*command, role, node.url, queue.name]))
+    return lambda role: run_typescript(role, node, queue)
 
 
 def test_python_runs_a_job_that_typescript_has_sent(queue, typescript, start_worker):

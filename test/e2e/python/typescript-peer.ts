@@ -1,9 +1,10 @@
 /**
- * The TypeScript side of `clients/python/tests/test_typescript.py`. It prints what it has seen as JSON.
+ * The TypeScript side of the tests in `clients/python/tests`. It prints what it has seen as JSON.
  *
- *   bun test/e2e/python/typescript-peer.ts send|work|finish-steps|start-steps URL QUEUE
+ *   bun test/e2e/python/typescript-peer.ts ROLE URL QUEUE
  */
 import { PermanentError, PicoClient } from "../../../src/client/index.ts";
+import { QUEUE_SETTINGS } from "../../../src/wire/queue-settings.ts";
 
 const [role = "", url = "", name = ""] = process.argv.slice(2);
 const queue = new PicoClient({ url }).queue(name);
@@ -28,6 +29,17 @@ const roles: Record<string, () => Promise<unknown>> = {
       { untilEmpty: true },
     );
     return bodies;
+  },
+
+  async schedule() {
+    await queue.schedule("berlin", Uint8Array.of(0xff), { cron: "0 9 29 2 *", timeZone: "Europe/Berlin" });
+    await queue.schedule("interval é/1", { n: 1 }, { everyMs: 86_400_100, key: "k", unique: "u", attemptsMax: 2 });
+    await queue.schedule("utc", null, { cron: "0 9 29 2 *" });
+    return null;
+  },
+
+  async "declared-settings"() {
+    return QUEUE_SETTINGS;
   },
 
   async "finish-steps"() {

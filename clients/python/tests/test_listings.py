@@ -1,0 +1,102 @@
+"""Listing queues, jobs and dead letters, and redriving."""
+
+import asyncio
+import json
+
+import pytest
+
+from picomq_client import Client, PicoError
+from support.dead_letters import send_dead_letters
+from support.proxy import DROP, HANG, LOSE_RESPONSE, first, respond
+from support.waiting import wait_until
+
+
+def test_jobs_lists_each_state_with_references_bodies_and_errors(node, queue):
+    done = queue.send("done")
+    queue.work(lambda job: None, until_empty=True)
+    [dead] = send_dead_letters(queue, ["dead"])
+    leased = queue.send("leased")
+    node.receive(queue)
+    delayed = queue.send("delayed", delay=3600)
+    ready = queue.send_many(["first", "second"])
+
+    assert [(job.ref, job.state, job.message.json(), job.error and job.error.splitlines()[0]) for job in queue.jobs(page_size=1)] == [
+        (ready[0], "ready", "first", None),
+        (ready[1], "ready", "second", None),
+        (leased, "leased", "leased", None),
+        (delayed, "delayed", "delayed", None),
+        (dead, "dead", "dead", "cannot run dead"),
+    ]
+    [waiting] = queue.jobs(state="delayed")
+    assert waiting.due_at == int(waiting.message.headers["pico-deliver-at"]) / 1000
+    [ended] = queue.jobs(state="done")
+    assert (ended.ref, ended.outcome, ended.message) == (done, "succeeded", None)
+    assert ended.ended_at <= waiting.message.timestamp
+
+
+def test_dead_letters_can_be_read_and_then_retried_singly_or_together(queue):
+    refs = send_dead_letters(queue, range(3))
+    letters = list(queue.dead_letters(page_size=2))
+    assert [(each.ref, each.json(), each.error.splitlines()[0], each.attempts) for each in letters] == [
+        (ref, number, f"cannot run {number}", 1) for number, ref in enumerate(refs)
+    ]
+    assert letters[0].dead_at == pytest.approx(letters[0].timestamp, abs=3600)
+    assert queue.job(letters[0].ref).retry()
+    assert queue.redrive() == 2
+    assert (list(queue.dead_letters()), queue.describe().ready) == ([], 3)
+
+
+@pytest.mark.parametrize("fault", [LOSE_RESPONSE, respond(504)])
+def test_a_redrive_whose_response_is_lost_or_late_is_repeated_without_doubling_a_job(queue, start_proxy, fault):
+    send_dead_letters(queue, range(3))
+    Client(start_proxy(first(1, fault)).url).queue(queue.name).redrive()
+    assert sorted((job.state, job.message.json()) for job in queue.jobs()) == [("ready", number) for number in range(3)]
+
+
+def test_list_queues_pages_through_the_names_with_a_prefix(pico, queue):
+    names = [f"{queue.name} &é+{number}" for number in range(3)]
+    for name in names:
+        pico.queue(name).create()
+    assert list(pico.list_queues(prefix=f"{queue.name} &", page_size=2)) == names
+    assert {queue.name, *names} <= set(pico.list_queues())
+
+
+def test_a_listing_fetches_pages_on_demand_and_goes_on_after_an_error(queue, start_proxy):
+    refs = queue.send_many(range(5))
+    proxy = start_proxy()
+    jobs = Client(proxy.url, retry_for=0).queue(queue.name).jobs(page_size=2)
+    assert proxy.requests == []
+    assert ([next(jobs).ref, next(jobs).ref], len(proxy.requests)) == (refs[:2], 1)
+    proxy.rule = first(1, DROP)
+    with pytest.raises(PicoError):
+        next(jobs)
+    assert [job.ref for job in jobs] == refs[2:]
+
+
+def test_a_listing_goes_on_after_an_empty_page_that_has_a_cursor(node, queue, start_proxy):
+    refs = queue.send_many(range(2))
+    cursor = node.request("GET", f"/_sys/queues/{queue.name}/messages?limit=1").json()["next"]
+    proxy = start_proxy(first(1, respond(200, json.dumps({"messages": [], "next": cursor}))))
+    assert [job.ref for job in Client(proxy.url).queue(queue.name).jobs()] == refs[1:]
+
+
+def test_async_for_leaves_the_loop_free_and_loses_nothing_to_a_cancel(queue, start_proxy):
+    refs = queue.send_many(range(3))
+    proxy = start_proxy(first(1, HANG))
+    jobs = Client(proxy.url, timeout=600).queue(queue.name).jobs(page_size=2)
+
+    async def main():
+        fetching = asyncio.ensure_future(anext(jobs))
+        await asyncio.to_thread(wait_until, lambda: proxy.requests)
+        assert fetching.cancel()
+        return [job.ref async for job in jobs]
+
+    assert asyncio.run(main()) == refs
+
+
+def test_invalid_arguments_are_rejected_at_the_call(pico, queue):
+    with pytest.raises(ValueError, match="state is 'failed'; pass 'ready', "):
+        queue.jobs(state="failed")
+    for method in [queue.jobs, queue.dead_letters, pico.list_queues]:
+        with pytest.raises(ValueError, match="page_size is 0; pass an int from 1 to 1000"):
+            method(page_size=0)
