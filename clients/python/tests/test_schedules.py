@@ -4,7 +4,6 @@ import asyncio
 from datetime import datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
-import pydantic
 import pytest
 
 from picomq_client import Client, NewJob, PicoError
@@ -72,10 +71,6 @@ def test_schedules_are_listed_beyond_one_page(queue):
     assert asyncio.run(main()) == names
 
 
-class Login(pydantic.BaseModel):
-    password: pydantic.SecretStr
-
-
 @pytest.mark.parametrize(
     ("options", "error", "message"),
     [
@@ -90,7 +85,7 @@ class Login(pydantic.BaseModel):
         ({"cron": "@daily", "time_zone": timezone(timedelta(0), "GMT")}, ValueError, "has no IANA name"),
         ({"every": 60, "key": 7}, TypeError, "the key is 7"),
         ({"every": 60, "value": NewJob(1, id="a")}, TypeError, "is a NewJob"),
-        ({"every": 60, "value": Login(password="secret")}, (TypeError, ValueError), "password"),
+        ({"every": 60, "value": float("nan")}, ValueError, "NaN"),
     ],
 )
 def test_an_invalid_schedule_is_rejected_and_leaves_the_previous_one(queue, options, error, message):

@@ -44,8 +44,7 @@ def checked_inject(inject: Inject | None) -> Inject | None:
 
 def encode_job(value: object, options: NewJob, inject: Inject | None = None) -> bytes:
     job = with_options(value, options)
-    body = bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
-    return encode_record(body, job.key, job_headers(job, inject))
+    return encode_record(job_body(job), job.key, job_headers(job, inject))
 
 
 def with_options(value: object, options: NewJob) -> NewJob:
@@ -57,6 +56,10 @@ def with_options(value: object, options: NewJob) -> NewJob:
     if "delay" in own or "deliver_at" in own:
         options = replace(options, delay=None, deliver_at=None)
     return replace(options, **own)
+
+
+def job_body(job: NewJob) -> bytes:
+    return bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
 
 
 def job_headers(job: NewJob, inject: Inject | None) -> list[tuple[str, str | bytes | None]]:

@@ -9,8 +9,8 @@ from datetime import timedelta, timezone, tzinfo
 from typing import Any, Literal
 
 from .._durations import DAY, Seconds, checked_seconds, optional_seconds, to_milliseconds
-from .._json import Document, encode_json
-from .._new_jobs import NewJob, job_headers
+from .._json import Document
+from .._new_jobs import NewJob, job_body, job_headers
 from .._new_records import Binary
 from .._records import read_body, read_headers, text_or_bytes
 
@@ -84,10 +84,9 @@ def timing_members(cron: str | None, every: Seconds | None, time_zone: str | tzi
 def job_members(job: NewJob) -> Document:
     if isinstance(job.value, NewJob):
         raise TypeError("the value of a schedule is a NewJob; pass its value, and its options as keyword arguments")
-    body = bytes(job.value) if isinstance(job.value, Binary) else encode_json(job.value)
     # The ticks do not belong to the trace in which the schedule happens to be declared.
     headers = [{"name": name, "value_b64": _to_base64(f"the header {name}", value)} for name, value in job_headers(job, inject=None)]
-    return {"body_b64": _to_base64("the body", body), "key_b64": _to_base64("the key", job.key), "headers": headers}
+    return {"body_b64": _to_base64("the body", job_body(job)), "key_b64": _to_base64("the key", job.key), "headers": headers}
 
 
 def _zone_name(zone: str | tzinfo) -> str:
