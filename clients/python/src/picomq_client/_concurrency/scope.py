@@ -8,6 +8,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from .per_process import PerProcess
+
 
 class Aborted(BaseException):
     """Ends a call whose scope was cancelled. It never reaches the user."""
@@ -50,22 +52,25 @@ class Scope:
                 self._on_cancel = None
 
 
-_thread_state = threading.local()
+#: `threading.local` is looked up on first use, because all greenlets would share one from before gevent's patching. A context variable
+#: would pass to the tasks and handlers that a call starts, which its cancel must not abort.
+_thread_state = PerProcess(lambda: threading.local())
 
 
 def current_scope() -> Scope | None:
-    return getattr(_thread_state, "scope", None)
+    return getattr(_thread_state.get(), "scope", None)
 
 
 @contextlib.contextmanager
 def entered(scope: Scope | None) -> Iterator[None]:
     """Makes `scope` that of this thread for the block. With None, nothing can cancel the block."""
     outer = current_scope()
-    _thread_state.scope = scope
+    state = _thread_state.get()
+    state.scope = scope
     try:
         yield
     finally:
-        _thread_state.scope = outer
+        state.scope = outer
 
 
 def pause(seconds: float) -> None:
