@@ -1,14 +1,10 @@
 """Tokens, TLS, redirects, proxies, and the errors of requests."""
 
 import asyncio
-import contextlib
-import select
-import socket
-import socketserver
+import signal
 import subprocess
 import threading
 import time
-import urllib.parse
 from types import SimpleNamespace
 
 import pytest
@@ -17,7 +13,8 @@ from picomq_client import Client, PicoError
 from picomq_client._http.messages import Request, Response
 from picomq_client._http.transport import _redirect_target
 from support.node import PICO, Node, free_port
-from support.proxy import PASS, first, respond
+from support.proxy import LOSE_RESPONSE, PASS, first, respond
+from support.servers import ForwardProxy, serving
 from support.waiting import wait_until
 
 
@@ -45,33 +42,10 @@ def secure(tmp_path_factory):
     node.stop()
 
 
-class ForwardProxy(socketserver.StreamRequestHandler):
-    """Tunnels CONNECT and relays plain requests, always to this machine."""
-
-    def handle(self):
-        method, target, version = self.rfile.readline().decode().split()
-        head = b"".join(iter(self.rfile.readline, b"\r\n"))
-        self.server.heads.append(f"{method} {target}\n{head.decode().lower()}")
-        url = urllib.parse.urlsplit(f"//{target}" if method == "CONNECT" else target)
-        with socket.create_connection(("127.0.0.1", url.port)) as upstream, contextlib.suppress(OSError):
-            if method == "CONNECT":
-                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
-            else:
-                upstream.sendall(f"{method} {url.path} {version}\r\n".encode() + head + b"\r\n")
-            peers = {upstream: self.connection, self.connection: upstream}
-            while data := (source := select.select(peers, [], [])[0][0]).recv(65_536):
-                peers[source].sendall(data)
-
-
 @pytest.fixture
 def forward_proxy():
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), ForwardProxy) as server:
-        server.daemon_threads = True
-        server.heads = []
-        server.address = f"127.0.0.1:{server.server_address[1]}"
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+    with serving(ForwardProxy) as server:
         yield server
-        server.shutdown()
 
 
 def test_each_role_works_over_tls_with_the_least_token(secure, name):
@@ -174,6 +148,36 @@ def test_a_redirect_never_sends_the_token_in_clear_text():
     response = Response(Request("GET", "/a"), "https://127.0.0.1/a", 307, {"location": "http://127.0.0.1/a"}, b"")
     with pytest.raises(PicoError, match="in clear text"):
         _redirect_target(response, has_token=True)
+
+
+def test_a_redirect_to_an_invalid_port_is_rejected(start_proxy):
+    proxy = start_proxy(lambda request: respond(307, location="http://127.0.0.1:port/chat"))
+    with pytest.raises(PicoError, match="does not lead to the URL of a server"):
+        Client(proxy.url, retry_for=0).stream("chat").create()
+
+
+def test_a_request_from_a_signal_handler_does_not_change_the_outcome_of_the_interrupted_one(start_proxy, name):
+    has_failed = threading.Event()
+
+    def fail_to_connect(*_):
+        signal.signal(signal.SIGUSR1, lambda *_: None)
+        with pytest.raises(PicoError, match="nothing was stored"):
+            Client(f"http://127.0.0.1:{free_port()}", retry_for=0).stream(name).create()
+        has_failed.set()
+
+    def interrupt(request):
+        # A signal that arrives just before the thread blocks does not wake it.
+        while not has_failed.wait(0.05):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        return LOSE_RESPONSE
+
+    previous = signal.signal(signal.SIGUSR1, fail_to_connect)
+    try:
+        with pytest.raises(PicoError) as caught:
+            Client(start_proxy(interrupt).url, retry_for=0).stream(name).create()
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert caught.value.outcome_unknown
 
 
 def test_a_retry_is_no_sooner_than_retry_after(start_proxy, queue):

@@ -6,19 +6,20 @@ This adds two things that urllib3 lacks: a request can be cancelled while it wai
 from __future__ import annotations
 
 import contextlib
-import ipaddress
+import contextvars
+import functools
 import socket
-import ssl
-import threading
 import urllib.parse
-import urllib.request
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from .._concurrency.scope import current_scope
+from .proxy_environment import proxy_for
+from .tls import TlsContexts, TlsOptions
 
 #: Each host's pool keeps this many connections. More can be in use, and are closed afterwards.
 IDLE_CONNECTIONS_MAX = 1024
@@ -39,12 +40,15 @@ class ConnectionFailure(Exception):
         self.is_from_proxy = isinstance(cause, urllib3.exceptions.ProxyError)
 
 
-class _ThreadState(threading.local):
-    #: Whether any of this thread's current request may have left the machine.
-    has_sent = False
+@dataclass
+class _Attempt:
+    #: Whether any of the request may have left the machine.
+    has_sent: bool = False
 
 
-_thread_state = _ThreadState()
+#: urllib3 passes nothing from a request to its connection. A thread-local value would be shared by gevent's greenlets, and with a request
+#: that a signal handler makes in the middle of another.
+_current_attempt: contextvars.ContextVar[_Attempt] = contextvars.ContextVar("picomq_attempt")
 
 
 class _CancellableConnection(HTTPConnection):
@@ -52,7 +56,7 @@ class _CancellableConnection(HTTPConnection):
         if self.sock is None:
             self.connect()
         with self._cancellable():
-            _thread_state.has_sent = True
+            _current_attempt.get().has_sent = True
             super().request(*args, **kwargs)
 
     def getresponse(self) -> Any:
@@ -78,7 +82,16 @@ class _CancellableConnection(HTTPConnection):
 
 
 class _CancellableTlsConnection(_CancellableConnection, HTTPSConnection):
-    pass
+    def __init__(self, *args: Any, contexts: TlsContexts, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._contexts = contexts
+
+    def connect(self) -> None:
+        # A pool outlives a change of the certificates, so each handshake asks for the current ones.
+        self.ssl_context = self._contexts.for_server()
+        if self.proxy_config is not None and self._tunnel_scheme == "https":
+            self.proxy_config = self.proxy_config._replace(ssl_context=self._contexts.for_tunnel())
+        super().connect()
 
 
 class _Pool(urllib3.HTTPConnectionPool):
@@ -90,29 +103,33 @@ class _TlsPool(urllib3.HTTPSConnectionPool):
 
 
 class Connections:
-    def __init__(self, ssl_context: ssl.SSLContext | None, ca_file: str | None, proxy: str | None) -> None:
+    def __init__(self, tls: TlsOptions, proxy: str | None) -> None:
         self._options: dict[str, Any] = {
             "num_pools": HOSTS_MAX,
             "maxsize": IDLE_CONNECTIONS_MAX,
-            "ssl_context": ssl_context,
-            "ca_certs": ca_file,
+            # urllib3 takes the mode of verification from it.
+            "ssl_context": tls.ssl_context,
         }
+        self._pool_classes: dict[str, Any] = {"http": _Pool, "https": functools.partial(_TlsPool, contexts=TlsContexts(tls))}
         self._proxy = proxy
         self._managers_by_origin: dict[tuple[str, str], urllib3.PoolManager] = {}
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float) -> urllib3.BaseHTTPResponse:
         """Makes one attempt, and reads the whole response. It follows no redirect, because urllib3 would drop the token."""
-        _thread_state.has_sent = False
         # urllib3 applies the timeout for connecting to the upload too.
         is_large = body is not None and len(body) > SMALL_BODY_BYTES_MAX
         timeouts = urllib3.Timeout(connect=timeout if is_large else min(timeout, CONNECT_SECONDS_MAX), read=timeout)
+        attempt = _Attempt()
+        reset_token = _current_attempt.set(attempt)
         try:
             return self._manager_for(url).urlopen(method, url, headers=headers, body=body, timeout=timeouts, redirect=False, retries=False)
         except (urllib3.exceptions.HTTPError, OSError) as error:
             scope = current_scope()
             if scope is not None:
                 scope.raise_if_cancelled()
-            raise ConnectionFailure(error, _thread_state.has_sent) from None
+            raise ConnectionFailure(error, attempt.has_sent) from None
+        finally:
+            _current_attempt.reset(reset_token)
 
     def close(self) -> None:
         """Closes the idle connections. Those in use are closed when their requests end."""
@@ -123,7 +140,7 @@ class Connections:
         origin = (parts.scheme, parts.netloc)
         manager = self._managers_by_origin.get(origin)
         if manager is None:
-            manager = self._create_manager(_proxy_from_environment(parts) if self._proxy is None else self._proxy)
+            manager = self._create_manager(proxy_for(parts) if self._proxy is None else self._proxy)
             manager = self._managers_by_origin.setdefault(origin, manager)
         return manager
 
@@ -136,26 +153,8 @@ class Connections:
             credentials = None if proxy_url.auth is None else urllib.parse.unquote(proxy_url.auth)
             proxy_headers = urllib3.make_headers(proxy_basic_auth=credentials)
             manager = urllib3.ProxyManager(proxy_url._replace(auth=None).url, proxy_headers=proxy_headers, **self._options)
-        manager.pool_classes_by_scheme = {"http": _Pool, "https": _TlsPool}
+        manager.pool_classes_by_scheme = self._pool_classes
         return manager
-
-
-def _proxy_from_environment(url: urllib.parse.SplitResult) -> str:
-    """Follows `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`. Returns an empty text for no proxy.
-
-    The system's own settings are left out, because reading them crashes a forked process on macOS.
-    """
-    proxies = urllib.request.getproxies_environment()
-    if url.scheme not in proxies or _is_loopback(url.hostname or "") or urllib.request.proxy_bypass(url.netloc):
-        return ""
-    return proxies[url.scheme]
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _root_cause(error: BaseException) -> BaseException:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import re
 import ssl
@@ -15,6 +16,8 @@ from .connections import ConnectionFailure, Connections
 from .error_responses import error_of
 from .messages import Request, Response
 from .retries import Retries, RetryRule, retrying_for
+from .tls import TlsOptions
+from .tls_remedies import tls_remedy
 
 T = TypeVar("T")
 
@@ -41,7 +44,8 @@ class Transport:
         self.timeout = timeout
         self.retry_for = retry_for
         self._token = token if token is None or callable(token) else _checked_token(token)
-        self._connections = PerProcess(functools.partial(Connections, ssl_context, ca_file, proxy))
+        self._tls = TlsOptions(ssl_context, ca_file)
+        self._connections = PerProcess(functools.partial(Connections, self._tls, proxy))
         self._retries = Retries()
 
     def close(self) -> None:
@@ -98,24 +102,24 @@ class Transport:
         try:
             response = self._connections.get().send(request.method, url, headers, request.body, timeout)
         except ConnectionFailure as failure:
-            raise _error_of_failure(request, url, failure) from None
+            raise _error_of_failure(request, url, failure, self._tls) from None
         response_headers = {name.lower(): value for name, value in response.headers.items()}
         return Response(request, _without_query(url), response.status, response_headers, response.data)
 
 
-def _error_of_failure(request: Request, url: str, failure: ConnectionFailure) -> PicoError:
-    remedy = ""
-    if isinstance(failure.root, ssl.SSLCertVerificationError):
-        remedy = "; if the certificate is from your own authority, pass its file as ca_file"
-    elif isinstance(failure.root, ssl.SSLError) and failure.root.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
-        remedy = "; the server does not seem to use TLS, so try http://"
+def _error_of_failure(request: Request, url: str, failure: ConnectionFailure, tls: TlsOptions) -> PicoError:
+    if failure.is_from_proxy and url.startswith("https:"):
+        # The user's context plays no part in a tunnel's own handshake.
+        tls = dataclasses.replace(tls, ssl_context=None)
+    remedy = tls_remedy(failure.root, tls, is_from_proxy=failure.is_from_proxy)
+    problem = str(failure) if remedy is None else f"{failure}; {remedy}"
     place = " at the proxy" if failure.is_from_proxy else ""
     return PicoError(
-        f"{request.method} {_without_query(url)} failed{place}: {failure}{remedy}",
+        f"{request.method} {_without_query(url)} failed{place}: {problem}",
         code="transport",
         is_write=request.is_write,
         outcome_unknown=request.is_write and failure.was_sent,
-        is_temporary=remedy == "" or failure.was_sent,
+        is_temporary=remedy is None or failure.was_sent,
     )
 
 
@@ -128,7 +132,7 @@ def _redirect_target(response: Response, has_token: bool) -> str:
     if location is None:
         raise refusal("the redirect has no Location header")
     target = urllib.parse.urlsplit(urllib.parse.urljoin(response.url, location))
-    if target.scheme not in ("http", "https") or not target.hostname or target.username is not None:
+    if not _names_server(target) or target.username is not None:
         raise refusal("the redirect does not lead to the URL of a server")
     if not has_token:
         return target.geturl()
@@ -144,6 +148,13 @@ def _without_query(url: str) -> str:
     return url.partition("?")[0]
 
 
+def _names_server(url: urllib.parse.SplitResult) -> bool:
+    try:
+        return url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0
+    except ValueError:
+        return False
+
+
 def _checked_url(url: str) -> str:
     expected = "pass a URL such as http://127.0.0.1:4437"
     if not isinstance(url, str):
@@ -151,11 +162,7 @@ def _checked_url(url: str) -> str:
     parts = urllib.parse.urlsplit(url.strip())
     if "@" in url:
         raise ValueError("the server's URL has a user name or a password; leave them out, and pass a token")
-    try:
-        is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0 and not parts.query and not parts.fragment
-    except ValueError:
-        is_valid = False
-    if not is_valid:
+    if not _names_server(parts) or parts.query or parts.fragment:
         raise ValueError(f"invalid server URL {_without_query(url)!r}: {expected}")
     return parts.geturl().rstrip("/")
 
