@@ -81,6 +81,7 @@ const processes: Stage = [
   ),
   secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
+  secondTierTests("a chat with three versions of the AI SDK", ["test/e2e/ai-sdk"], 15, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "120", "--batch", "60"], 240, 10),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),

@@ -103,7 +103,9 @@ export type { OutboxJob, OutboxJobOptions, OutboxSourceOptions } from "./queue/s
 export type { QueueSchedule, ScheduleOptions, ScheduleRun } from "./queue/sending/schedules.ts";
 export type { SendOptions } from "./queue/sending/send-options.ts";
 export type { QueueHandler, WorkOptions } from "./queue/working/work-options.ts";
-export { PicoRelay, type RelayOptions, type RelayStartOptions } from "./relay/relay.ts";
+export type { RelayMessage } from "./relay/message-chunks.ts";
+export type { RelayOptions, RelayResumeOptions, RelayStartOptions } from "./relay/options.ts";
+export { PicoRelay } from "./relay/relay.ts";
 export type { RelayProduce, RelaySource } from "./relay/run.ts";
 export type { TopicAck, TopicAppendPart, TopicAppendResult } from "./topic/append.ts";
 export type { TopicCreateOptions, TopicCreateResult, TopicDescribeOptions, TopicState } from "./topic/handle.ts";

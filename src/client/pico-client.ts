@@ -34,7 +34,8 @@ import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
 import { PriorityRoutes } from "./queue/working/priority-routes.ts";
 import { toWorkSettings, type WorkOptions } from "./queue/working/work-options.ts";
 import { QueueWorker } from "./queue/working/worker.ts";
-import { PicoRelay, type RelayOptions } from "./relay/relay.ts";
+import type { RelayOptions } from "./relay/options.ts";
+import { PicoRelay } from "./relay/relay.ts";
 import { relayTransport } from "./relay/transport.ts";
 
 /** The options of `new PicoClient`. Only `url` is required. They apply to every handle that the client returns. */

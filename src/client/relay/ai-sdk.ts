@@ -1,11 +1,31 @@
-/** All that a relay knows about the chunks of Vercel's AI SDK. To the rest of it, values are any JSON. */
+/** What a relay knows about the chunks and versions of Vercel's AI SDK. To the rest of it, values are any JSON. */
 import { isObject, type JsonObject } from "../../lib/encoding/json-value.ts";
+import { describeValue, invalidInput } from "../core/input.ts";
 
-/**
- * Ends an answer that was stopped or replaced. After a plain end, a page with `sendAutomaticallyWhen` would send its request again, and so
- * run the tool that the user has just stopped.
- */
-export const INTERRUPTED_CHUNK = JSON.stringify({ type: "finish", finishReason: "interrupted" });
+/** The chunks that a page's version of the SDK accepts. It shows any other chunk as a validation error. */
+export interface SdkFeatures {
+  /** Ends an answer that was stopped or replaced. */
+  readonly stopChunk: string;
+  readonly hasApprovalResponses: boolean;
+}
+
+/** After any other ending, a page with `sendAutomaticallyWhen` may send its request again, and so run the tool that the user has just stopped. */
+const INTERRUPTED_CHUNK = JSON.stringify({ type: "finish", finishReason: "interrupted" });
+const ABORT_CHUNK = JSON.stringify({ type: "abort" });
+/** As `package.json` may have it: `6`, `6.x`, `^6.0.347` or `7.0.0-beta.1`. */
+const VERSION = /^[\^~v]?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:\.x)*(?:-.+)?$/;
+
+/** A part that the version leaves out counts as 0. Throws `bad_request`. */
+export function featuresOfVersion(version: unknown = "7.0.149"): SdkFeatures {
+  const match = typeof version === "string" ? VERSION.exec(version) : null;
+  const [major = 0, minor = 0, patch = 0] = match?.slice(1).map((part) => Number(part ?? 0)) ?? [];
+  if (major < 5) {
+    const given = typeof version === "string" ? JSON.stringify(version) : describeValue(version);
+    throw invalidInput(`option aiSdkVersion is ${given}; pass the version of the package "ai", 5 or later, as a text such as "6.0.347"`);
+  }
+  const hasInterrupted = major > 7 || (major === 7 && (minor > 0 || patch >= 149));
+  return { stopChunk: hasInterrupted ? INTERRUPTED_CHUNK : ABORT_CHUNK, hasApprovalResponses: major >= 7 };
+}
 
 export function errorChunk(errorText: string): string {
   return JSON.stringify({ type: "error", errorText });
@@ -16,10 +36,17 @@ export function isErrorChunk(text: string): boolean {
   return text.includes('"errorText"') && chunkOf(text)?.type === "error";
 }
 
-/** A message has an id only if the backend passes `generateMessageId`. Without one, a page cannot match a replay with the saved answer. */
-export function startsMessageWithoutId(text: string): boolean {
-  const chunk = chunkOf(text);
-  return chunk?.type === "start" && !chunk.messageId;
+export function isDenialChunk(text: string): boolean {
+  return text.includes('"tool-output-denied"') && chunkOf(text)?.type === "tool-output-denied";
+}
+
+/**
+ * Returns the id of the message that the chunk starts, or null for any other chunk. The id is empty unless the backend passes
+ * `generateMessageId`, and a page then cannot match a replay with the saved answer.
+ */
+export function startedMessageId(text: string): string | null {
+  const chunk = text.includes('"start"') ? chunkOf(text) : null;
+  return chunk?.type === "start" ? String(chunk.messageId ?? "") : null;
 }
 
 function chunkOf(text: string): JsonObject | null {

@@ -1,9 +1,11 @@
 /**
  * The records of a relay's stream. A record without a key is a value. The others are marks:
  *
- * - `start` begins a run, and `continue` begins one that adds to the previous run. Their body is the run's id.
+ * - `start` begins a run, and `continue` begins one that adds to the previous run. Their body is the run's id. The header `after`
+ *   has the id of the chat's last message when the run began, as JSON.
  * - `alive` says that a run with nothing to say still goes on.
- * - `end` ends a run. Its body is the `Ending`.
+ * - `end` ends a run. Its body is the `Ending`. A stopped run adds a second one, `confirmed`, once its source has ended. That has no
+ *   key of its own, because a client of 0.6.0 takes an unknown key for a record of the application, and refuses the stream.
  */
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
@@ -14,13 +16,17 @@ export type Ending = "done" | "failed" | "stopped" | "lost";
 export interface RelayRecord {
   readonly key: "start" | "continue" | "alive" | "end" | null;
   readonly body: Uint8Array;
+  readonly headers?: readonly { readonly name: string; readonly value: string }[];
 }
 
 /** `other` is a record with a key that no relay writes. */
 export type RecordKind = "value" | NonNullable<RelayRecord["key"]> | "other";
 
 const ENDINGS: readonly Ending[] = ["done", "failed", "stopped", "lost"];
+const AFTER_HEADER = "after";
+const CONFIRMATION_BODY = JSON.stringify("confirmed");
 
+export const CONFIRMATION_RECORD: RelayRecord = { key: "end", body: utf8Encoder.encode(CONFIRMATION_BODY) };
 export const ALIVE_RECORD: RelayRecord = { key: "alive", body: utf8Encoder.encode("null") };
 
 export function beginningBody(runId: string): string {
@@ -29,6 +35,14 @@ export function beginningBody(runId: string): string {
 
 export function beginningRecord(runId: string, continues: boolean): RelayRecord {
   return { key: continues ? "continue" : "start", body: utf8Encoder.encode(beginningBody(runId)) };
+}
+
+export function beginningAfterMessage(runId: string, messageId: string): RelayRecord {
+  return { ...beginningRecord(runId, false), headers: [{ name: AFTER_HEADER, value: JSON.stringify(messageId) }] };
+}
+
+export function beginsAfterMessage({ headers }: PicoRecord, messageId: string): boolean {
+  return headers.some(({ name, value }) => name === AFTER_HEADER && value !== null && decodeUtf8(value) === JSON.stringify(messageId));
 }
 
 export function endRecord(ending: Ending): RelayRecord {
@@ -57,8 +71,13 @@ export function isBeginning(kind: RecordKind): boolean {
   return kind === "start" || kind === "continue";
 }
 
-export function beginsRun(record: PicoRecord, runId: string): boolean {
-  return isBeginning(kindOf(record)) && record.text() === beginningBody(runId);
+export function isConfirmation(record: PicoRecord): boolean {
+  return kindOf(record) === "end" && record.text() === CONFIRMATION_BODY;
+}
+
+/** Returns true for a record after which no source is running, or none that is worth waiting for. */
+export function isFinalEnd(record: PicoRecord): boolean {
+  return kindOf(record) === "end" && endingOf(record) !== "stopped";
 }
 
 /** An ending that this client does not know counts as a failure, so that it never looks like a complete run. */

@@ -2,28 +2,48 @@
 import type { ClientClock } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS } from "../core/limits.ts";
 import type { RelayRecord } from "./format.ts";
+import { ALIVE_MS } from "./timing.ts";
 
 export class OutgoingRecords {
   #records: RelayRecord[] = [];
   #sizeBytes = 0;
   #isClosed = false;
+  /** True if the batch is full, or is the last. */
+  #isUrgent = false;
   #onRecord: (() => void) | null = null;
+  #onUrgent: (() => void) | null = null;
   #onSpace: (() => void) | null = null;
 
-  constructor(private readonly clock: ClientClock) {}
+  constructor(
+    private readonly clock: ClientClock,
+    private readonly lingerMs: number,
+  ) {}
 
   /** Resolves once the record is in the next batch, or is not needed any more. A batch always has room for one record. */
   async add(record: RelayRecord): Promise<void> {
-    if (!this.#hasRoomFor(record)) await new Promise<void>((resolve) => (this.#onSpace = resolve));
+    if (!this.#isClosed && !this.#hasRoomFor(record)) {
+      this.#endLinger();
+      await new Promise<void>((resolve) => (this.#onSpace = resolve));
+    }
     if (this.#isClosed) return;
     this.#records.push(record);
     this.#sizeBytes += record.body.length;
     this.#onRecord?.();
   }
 
-  /** Returns the next batch as soon as it has a record, or an empty one after `waitMs`. */
-  async take(waitMs: number): Promise<readonly RelayRecord[]> {
-    if (this.#records.length === 0) await this.#nextRecord(waitMs);
+  /** Adds the last record, even to a full batch, and drops all later ones. */
+  finish(record: RelayRecord): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#records.push(record);
+    this.#endLinger();
+    this.#onRecord?.();
+  }
+
+  /** Returns the next batch as soon as it has lingered and has a record, or an empty one when the run must show that it is alive. */
+  async take(): Promise<readonly RelayRecord[]> {
+    if (this.lingerMs > 0 && !this.#isUrgent) await this.#wait(this.lingerMs, (end) => (this.#onUrgent = end));
+    if (this.#records.length === 0) await this.#wait(ALIVE_MS - this.lingerMs, (end) => (this.#onRecord = end));
     return this.#empty();
   }
 
@@ -31,6 +51,11 @@ export class OutgoingRecords {
   close(): void {
     this.#isClosed = true;
     this.#empty();
+  }
+
+  #endLinger(): void {
+    this.#isUrgent = true;
+    this.#onUrgent?.();
   }
 
   #hasRoomFor({ body }: RelayRecord): boolean {
@@ -42,20 +67,22 @@ export class OutgoingRecords {
     const records = this.#records;
     this.#records = [];
     this.#sizeBytes = 0;
+    this.#isUrgent = false;
     this.#onSpace?.();
     this.#onSpace = null;
     return records;
   }
 
-  #nextRecord(waitMs: number): Promise<void> {
+  /** `register` gets a function that ends the wait early, and null afterwards. */
+  #wait(waitMs: number, register: (end: (() => void) | null) => void): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {
         timer.cancel();
-        this.#onRecord = null;
+        register(null);
         resolve();
       };
       const timer = this.clock.schedule(waitMs, end);
-      this.#onRecord = end;
+      register(end);
     });
   }
 }

@@ -1,38 +1,40 @@
 /** Relays one run of JSON values at a time, such as a model's answer, through a stream to any number of HTTP responses. */
 import { type ClientSeams, printWarning } from "../core/environment.ts";
-import { describeValue, invalidInput, isError } from "../core/input.ts";
-import { checkOptionNames, checkSignal, onlySignal } from "../core/option-names.ts";
+import { isError } from "../core/input.ts";
+import { checkSignal, onlySignal } from "../core/option-names.ts";
 import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { startsMessageWithoutId } from "./ai-sdk.ts";
-import { beginningBody, beginningRecord, beginsRun, endRecord, kindOf } from "./format.ts";
+import { isDenialChunk, isErrorChunk } from "./ai-sdk.ts";
+import {
+  beginningAfterMessage,
+  beginningBody,
+  beginningRecord,
+  beginsAfterMessage,
+  isFinalEnd,
+  kindOf,
+  type RelayRecord,
+  valueRecord,
+} from "./format.ts";
+import { chunksOfMessage, type RelayMessage } from "./message-chunks.ts";
+import {
+  checkResume,
+  checkStart,
+  type RelayOptions,
+  type RelayResumeOptions,
+  type RelaySettings,
+  type RelayStartOptions,
+  toRelaySettings,
+} from "./options.ts";
 import { type RelayProduce, Run } from "./run.ts";
-import { RunReader } from "./run-reader.ts";
-import { respondWithRun } from "./run-response.ts";
+import { type ReaderDeps, RunReader } from "./run-reader.ts";
+import { respondWithMissingAnswer, respondWithRun } from "./run-response.ts";
+import { type StopDeps, stopAndWait } from "./stopping.ts";
 import { type RunPlace, readLastRecord, surveyStream } from "./survey.ts";
+import { REPLAY_MS } from "./timing.ts";
 
 const CONTENT_TYPE = "application/json";
-const TTL_SECONDS_DEFAULT = 86_400;
-/** A finished run is replayed for this long. A page may load its history just before the answer is saved, and resume just after. */
-export const REPLAY_MS = 10_000;
-
-/** The options of `PicoClient.relay`. */
-export interface RelayOptions {
-  /** The stream is deleted this many seconds after its last use. A stream that exists keeps its own. @default 86400 */
-  readonly ttlSeconds?: number;
-}
-
-/** `signal` aborts only the call, and not the run that it has started. */
-export interface RelayStartOptions extends CallOptions {
-  /** The run adds to the previous one, as after the approval of a tool. `resume` then replays both. @default false */
-  readonly continues?: boolean;
-  /** Gets the promise of the run, which never rejects. A serverless platform needs it to keep the run alive after a disconnect. */
-  readonly waitUntil?: (run: Promise<void>) => unknown;
-  /** Gets the errors of the source, and those of the server after `start` has returned. @default prints them */
-  readonly onError?: (error: unknown) => void;
-}
 
 /**
  * A handle to the runs of one stream, returned by `PicoClient.relay`. It has no state, so any process can resume or stop a run.
@@ -55,7 +57,8 @@ export class PicoRelay {
 
   readonly #stream: PicoStream;
   readonly #seams: ClientSeams;
-  readonly #ttlSeconds: number;
+  readonly #settings: RelaySettings;
+  readonly #stopDeps: StopDeps;
 
   /**
    * Use `PicoClient.relay` instead of calling this constructor.
@@ -63,15 +66,10 @@ export class PicoRelay {
    * @internal
    */
   constructor(stream: PicoStream, seams: ClientSeams, options: RelayOptions) {
-    checkOptionNames("relay", options, ["ttlSeconds"]);
-    const { ttlSeconds = TTL_SECONDS_DEFAULT } = options;
-    if (!Number.isSafeInteger(ttlSeconds) || ttlSeconds < 1)
-      throw invalidInput(
-        `option ttlSeconds is ${typeof ttlSeconds === "number" ? ttlSeconds : describeValue(ttlSeconds)}; pass a whole number of seconds from 1 up, such as 86400`,
-      );
+    this.#settings = toRelaySettings(options);
     this.#stream = stream;
     this.#seams = seams;
-    this.#ttlSeconds = ttlSeconds;
+    this.#stopDeps = { stream, clock: seams.clock, randomId: () => this.#randomId() };
   }
 
   /** The name of the stream, with a leading slash. */
@@ -80,82 +78,122 @@ export class PicoRelay {
   }
 
   /**
-   * Ends any earlier run, calls `produce`, and stores the values that it yields. Returns a response that follows them. A disconnect does
-   * not end the run. If the call rejects, `produce` was not called.
+   * Stops any earlier run as `stop` does, calls `produce`, and stores the values that it yields. Returns a response that follows them. A
+   * disconnect does not end the run. If the call rejects, `produce` was not called.
    *
    * Errors: `conflict` if the name is that of a stream with the application's own records.
    */
   async start(produce: RelayProduce, options: RelayStartOptions = {}): Promise<Response> {
     checkStart(produce, options);
-    const continues = options.continues === true;
+    const { continues = false, lingerMs = 0, timeoutMs = null } = options;
     const onError = this.#reporter(options.onError);
     const runId = this.#randomId();
-    const ownFrom = await this.#begin(runId, continues, callOptionsOf(checkSignal(options)));
+    const beginning = this.#beginningOf(runId, continues);
+    const first = await this.#begin(runId, beginning, callOptionsOf(checkSignal(options)));
+    const ownFrom = first + beginning.length;
 
-    const running = new Run({ stream: this.#stream, clock: this.#seams.clock, onError }, runId, ownFrom).relay(produce);
+    const isChat = typeof continues === "object";
+    const running = new Run({ ...this.#stopDeps, onError }, { id: runId, tail: ownFrom, lingerMs, timeoutMs, isChat }).relay(produce);
+    // A page continues an answer within milliseconds of its end, when another tab may still be reading it.
+    const keepsEarlierRuns = continues === true || isAnswer(continues);
     // Readers skip earlier runs by themselves, so the answer need not wait for the trim.
-    const trimming = continues || ownFrom === 1 ? null : this.#stream.trim(ownFrom - 1).catch(onError);
+    const trimming = keepsEarlierRuns || first === 0 ? null : this.#stream.trim(first).catch(onError);
     try {
       options.waitUntil?.(Promise.all([running, trimming]).then(() => undefined));
     } catch (error) {
       onError(error);
     }
-    return this.#respond({ first: ownFrom - 1, firstBody: beginningBody(runId), ownFrom }, onError);
+    // The page that has sent the request has the message that the run continues.
+    return this.#respond({ first, firstBody: beginningBody(runId), ownFrom }, (_value, isEarlier) => !isEarlier, onError);
   }
 
   /**
    * Returns a response with the present run from its start, or with the status 204 if there is none. A run counts as present until 10 s
-   * after its end. In an outage the call rejects, so that an outage never looks like the end.
+   * after its end, or for longer with `unfinished`. In an outage the call rejects, so that an outage never looks like the end.
    */
-  async resume(options: CallOptions = {}): Promise<Response> {
-    const call = callOptionsOf(onlySignal("resume", options));
-    const place = await this.#findPresentRun(call);
-    return place === null ? new Response(null, { status: 204 }) : this.#respond(place, this.#reporter(undefined));
+  async resume(options: RelayResumeOptions = {}): Promise<Response> {
+    checkResume(options);
+    const unfinished = options.unfinished || null;
+    const place = await this.#findRunToReplay(unfinished, callOptionsOf(options.signal));
+    if (place === null) return unfinished === null ? new Response(null, { status: 204 }) : respondWithMissingAnswer();
+    return this.#respond(place, (value, isEarlier) => this.#isReplayed(value, isEarlier), this.#reporter(undefined));
   }
 
   /**
-   * Ends the present run, in whichever process it is. Its responses end immediately, and its signal aborts within about a second. Returns
-   * false if nothing runs.
+   * Ends the present run, in whichever process it is. Its responses end immediately, and its signal aborts within about a second. The call
+   * waits until the run's source has ended, but for 5 s at most. Returns false if nothing runs.
    */
   async stop(options: CallOptions = {}): Promise<boolean> {
     const call = callOptionsOf(onlySignal("stop", options));
     const last = await readLastRecord(this.#stream, call);
-    if (last === null || kindOf(last) === "end" || !(await surveyStream(this.#stream, call)).isRunning) return false;
-    // The append is not conditional, because a busy run would move the tail before each attempt.
-    await this.#stream.append(endRecord("stopped"), { producer: { id: this.#randomId(), epoch: 0, seq: 0 }, ...call });
-    return true;
-  }
-
-  async #findPresentRun(call: CallOptions): Promise<RunPlace | null> {
-    const last = await readLastRecord(this.#stream, call);
-    if (last === null || (kindOf(last) === "end" && this.#seams.clock.nowMs() - last.timestampMs > REPLAY_MS)) return null;
+    if (last === null || isFinalEnd(last)) return false;
     const survey = await surveyStream(this.#stream, call);
-    const isReplayed = !survey.hasOwnRecords && !startsMessageWithoutId(survey.firstValue ?? "");
-    return survey.isRunning || isReplayed ? survey.latest : null;
+    const wasRunning = survey.isRunning;
+    await stopAndWait(this.#stopDeps, survey, call);
+    return wasRunning;
   }
 
-  /** Appends the record that begins a run, and returns the position after it. */
-  async #begin(runId: string, continues: boolean, call: CallOptions): Promise<number> {
-    const tailBefore = await this.#ensureStream(call);
-    const { start } = await this.#stream.append(beginningRecord(runId, continues), { producer: { id: runId, epoch: 0, seq: 0 }, ...call });
-    if (start !== null) return start + 1;
-    // The first response was lost, and that of a retry does not say where the record is.
-    for await (const record of this.#stream.records({ from: tailBefore, live: "off", ...call })) {
-      if (beginsRun(record, runId)) return record.seq + 1;
+  async #findRunToReplay(unfinished: string | null, call: CallOptions): Promise<RunPlace | null> {
+    const last = await readLastRecord(this.#stream, call);
+    if (last === null) return null;
+    const isRecent = kindOf(last) !== "end" || this.#seams.clock.nowMs() - last.timestampMs <= REPLAY_MS;
+    if (!isRecent && unfinished === null) return null;
+    const { latest, beginning, messageId, isRunning, hasOwnRecords } = await surveyStream(this.#stream, call);
+    if (isRunning) return latest;
+    if (beginning === null || hasOwnRecords) return null;
+    if (unfinished === null) return messageId === "" ? null : latest;
+    return messageId === unfinished || beginsAfterMessage(beginning, unfinished) ? latest : null;
+  }
+
+  #isReplayed(value: string, isOfEarlierRun: boolean): boolean {
+    // A later run has gone on after that error.
+    if (isOfEarlierRun && isErrorChunk(value)) return false;
+    // For such a version, `chunksOfMessage` has put an error in the place of the denial.
+    return this.#settings.sdk.hasApprovalResponses || !isDenialChunk(value);
+  }
+
+  /** The records are appended together, so that no replay finds a run without the answer that it continues. */
+  #beginningOf(runId: string, continues: RelayMessage | boolean): RelayRecord[] {
+    if (typeof continues === "boolean") return [beginningRecord(runId, continues)];
+    const chunks = isAnswer(continues) ? chunksOfMessage(continues, this.#settings.sdk) : [];
+    return [beginningAfterMessage(runId, continues.id), ...chunks.map(valueRecord)];
+  }
+
+  /** Returns the position of the first record. The append is conditional, so of two concurrent runs, one stops the other and waits for it. */
+  async #begin(runId: string, records: readonly RelayRecord[], call: CallOptions): Promise<number> {
+    for (;;) {
+      const expectedTail = await this.#endEarlierRun(await this.#ensureStream(call), call);
+      try {
+        await this.#stream.append(records, { producer: { id: runId, epoch: 0, seq: 0 }, expectedTail, ...call });
+        return expectedTail;
+      } catch (error) {
+        if (!isStreamError(error, "match_failed")) throw error;
+      }
     }
-    throw new StreamError("gone", `the stream ${this.name} was deleted while a run began; start the run again`);
   }
 
-  /** Returns the stream's tail. A run trims its stream, so it must not take over one that holds the application's own records. */
+  /** Returns the stream's tail. */
   async #ensureStream(call: CallOptions): Promise<number> {
     const { tail } = await this.#stream
-      .create({ contentType: CONTENT_TYPE, ttlSeconds: this.#ttlSeconds, ...call })
+      .create({ contentType: CONTENT_TYPE, ttlSeconds: this.#settings.ttlSeconds, ...call })
       .catch((error: unknown) => (isStreamError(error, "conflict") ? this.#headOfOwnStream(call) : Promise.reject(error)));
-    const last = tail === 0 ? null : await readLastRecord(this.#stream, call);
-    // Every earlier start has made this check, so only what follows the last end can be new.
-    const isUnchecked = last !== null && kindOf(last) !== "end";
-    if (isUnchecked && (await surveyStream(this.#stream, call)).hasOwnRecords) throw this.#foreignStreamError();
     return tail;
+  }
+
+  /** Returns the new tail. A run trims its stream, so it must not take over one that holds the application's own records. */
+  async #endEarlierRun(tail: number, call: CallOptions): Promise<number> {
+    const last = tail === 0 ? null : await readLastRecord(this.#stream, call);
+    if (last === null) return tail;
+    if (isFinalEnd(last)) return last.seq + 1;
+    const survey = await surveyStream(this.#stream, call);
+    // Every earlier start has made this check, so only what follows the last end can be new.
+    if (kindOf(last) !== "end" && survey.hasOwnRecords) throw this.#foreignStreamError();
+    for (let ended: RunPlace | null = null; survey.latest !== ended; ) {
+      // Another run may begin during the wait.
+      ended = survey.latest;
+      await stopAndWait(this.#stopDeps, survey, call);
+    }
+    return survey.tail;
   }
 
   /** The application may have changed `ttlSeconds` since the stream was created. */
@@ -170,9 +208,9 @@ export class PicoRelay {
     return new StreamError("conflict", `${problem}; give the relay a name of its own`);
   }
 
-  #respond(place: RunPlace, onError: (error: unknown) => void): Response {
+  #respond(place: RunPlace, includes: ReaderDeps["includes"], onError: (error: unknown) => void): Response {
     const { clock } = this.#seams;
-    return respondWithRun(new RunReader({ stream: this.#stream, clock, onError }, place), clock);
+    return respondWithRun(new RunReader({ stream: this.#stream, clock, includes, onError }, place), clock, this.#settings.sdk);
   }
 
   /** Returns a function that never throws. */
@@ -192,14 +230,6 @@ function callOptionsOf(signal: AbortSignal | undefined): CallOptions {
   return signal === undefined ? {} : { signal };
 }
 
-function checkStart(produce: unknown, options: RelayStartOptions): void {
-  if (typeof produce !== "function")
-    throw invalidInput(`start got ${describeValue(produce)}; pass a function that takes a signal and returns the values`);
-  checkOptionNames("start", options, ["continues", "waitUntil", "onError", "signal"]);
-  if (options.continues !== undefined && typeof options.continues !== "boolean")
-    throw invalidInput(`option continues is ${describeValue(options.continues)}; pass true or false`);
-  for (const name of ["waitUntil", "onError"] as const) {
-    if (options[name] !== undefined && typeof options[name] !== "function")
-      throw invalidInput(`option ${name} is ${describeValue(options[name])}; pass a function`);
-  }
+function isAnswer(continues: RelayMessage | boolean): boolean {
+  return typeof continues === "object" && continues.role === "assistant";
 }

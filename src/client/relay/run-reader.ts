@@ -3,11 +3,10 @@ import type { ClientClock } from "../core/environment.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { isErrorChunk } from "./ai-sdk.ts";
 import { type Ending, endingOf, isBeginning, kindOf } from "./format.ts";
-import { ALIVE_MS } from "./run.ts";
 import { waitOutSilence } from "./silence.ts";
 import type { RunPlace } from "./survey.ts";
+import { ALIVE_MS } from "./timing.ts";
 
 /** Long enough for the next `alive` to arrive, so that the readers of a living run make no checks. */
 const SILENCE_MS = 3 * ALIVE_MS;
@@ -29,6 +28,8 @@ export interface RunPart {
 export interface ReaderDeps {
   readonly stream: PicoStream;
   readonly clock: ClientClock;
+  /** Chooses the values to read. `isEarlier` is true for one before `RunPlace.ownFrom`. */
+  readonly includes: (value: string, isEarlier: boolean) => boolean;
   /** Must not throw. */
   readonly onError: (error: unknown) => void;
 }
@@ -128,8 +129,7 @@ export class RunReader {
       const isOfEarlierRun = record.seq < ownFrom;
       if (kind === "value") {
         const text = record.text() || "null";
-        // A later run has gone on after that error.
-        if (!(isOfEarlierRun && isErrorChunk(text))) values.push(text);
+        if (this.#deps.includes(text, isOfEarlierRun)) values.push(text);
       } else if (isOfEarlierRun) continue;
       else if (kind === "end") return { values, ending: endingOf(record) };
       else if (isBeginning(kind)) return { values, ending: "replaced" };

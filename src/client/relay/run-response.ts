@@ -6,7 +6,7 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { errorChunk, INTERRUPTED_CHUNK } from "./ai-sdk.ts";
+import { errorChunk, type SdkFeatures } from "./ai-sdk.ts";
 import type { ReadEnding, RunPart, RunReader } from "./run-reader.ts";
 
 /** Servers and proxies cut a silent response, Bun after 10 s. It is silent during a tool, in an outage, and until a dead run is noticed. */
@@ -15,19 +15,21 @@ const COMMENT = ":\n\n";
 const HEADERS = { "content-type": "text/event-stream", "cache-control": "no-cache, no-transform", "x-accel-buffering": "no" };
 const DONE = "[DONE]";
 
-/** The data of a response's last events. The errors reach a page, so they say nothing about the cause. */
-const LAST_EVENTS: Readonly<Record<ReadEnding, readonly string[]>> = {
-  done: [DONE],
-  stopped: [INTERRUPTED_CHUNK, DONE],
-  replaced: [INTERRUPTED_CHUNK, DONE],
-  failed: [errorChunk("The answer failed.")],
-  lost: [errorChunk("The answer was interrupted.")],
-  overtaken: [errorChunk("The answer was replaced by a newer one.")],
-  unreadable: [errorChunk("The answer cannot be read.")],
-};
+/** These reach a page, so they say nothing about the cause. */
+const ERROR_TEXTS = {
+  failed: "The answer failed.",
+  lost: "The answer was interrupted.",
+  overtaken: "The answer was replaced by a newer one.",
+  unreadable: "The answer cannot be read.",
+} as const;
 
-export function respondWithRun(reader: RunReader, clock: ClientClock): Response {
-  const events = new RunEvents(reader, clock);
+/** After a 204, a page would clear its error, and take the part that it has for the whole answer. */
+export function respondWithMissingAnswer(): Response {
+  return new Response(eventOf(errorChunk("The answer cannot be found. Reload the page.")), { headers: HEADERS });
+}
+
+export function respondWithRun(reader: RunReader, clock: ClientClock, sdk: SdkFeatures): Response {
+  const events = new RunEvents(reader, clock, sdk);
   const source = {
     // Some servers send the headers only with the first bytes of the body.
     start: (controller: Controller) => controller.enqueue(utf8Encoder.encode(COMMENT)),
@@ -49,6 +51,7 @@ class RunEvents {
   constructor(
     private readonly reader: RunReader,
     private readonly clock: ClientClock,
+    private readonly sdk: SdkFeatures,
   ) {}
 
   async pull(controller: Controller): Promise<void> {
@@ -58,7 +61,7 @@ class RunEvents {
     const part = await this.reader.read();
     this.#isWaitingForRun = false;
     if (this.#isOver) return;
-    controller.enqueue(utf8Encoder.encode(eventsOf(part)));
+    controller.enqueue(utf8Encoder.encode(eventsOf(part, this.sdk)));
     if (part.ending === null) return;
     this.end();
     controller.close();
@@ -91,8 +94,18 @@ class RunEvents {
   }
 }
 
-function eventsOf({ values, ending }: RunPart): string {
+function eventsOf({ values, ending }: RunPart, sdk: SdkFeatures): string {
   // A run writes no line breaks, but a record from another program may have some between its tokens. They would end the event.
   const lines = values.map((value) => value.replace(/[\r\n]/g, " "));
-  return [...lines, ...(ending === null ? [] : LAST_EVENTS[ending])].map((data) => `data: ${data}\n\n`).join("");
+  return [...lines, ...(ending === null ? [] : lastEventsOf(ending, sdk))].map(eventOf).join("");
+}
+
+function lastEventsOf(ending: ReadEnding, sdk: SdkFeatures): string[] {
+  if (ending === "done") return [DONE];
+  if (ending === "stopped" || ending === "replaced") return [sdk.stopChunk, DONE];
+  return [errorChunk(ERROR_TEXTS[ending])];
+}
+
+function eventOf(data: string): string {
+  return `data: ${data}\n\n`;
 }

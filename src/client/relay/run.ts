@@ -5,57 +5,82 @@
  * - Each append names the tail that it expects. So any other record ends the run: a stop, a later run, or a reader's `lost`.
  * - A run with nothing to say appends `alive`. So it notices such a record, and readers can tell its silence from its death.
  */
-import type { ClientClock } from "../core/environment.ts";
+import { endsWithin } from "../core/ends-within.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import type { PicoStream } from "../pico/stream.ts";
 import { ALIVE_RECORD, type Ending, endingOf, endRecord, kindOf, valueRecord } from "./format.ts";
 import { OutgoingRecords } from "./outgoing-records.ts";
+import { isReadableStream, SourceCanceller } from "./source-canceller.ts";
+import { confirmStop, type StopDeps } from "./stopping.ts";
+import { SOURCE_END_MS_MAX } from "./timing.ts";
 
-export const ALIVE_MS = 1000;
 /** After an abort, the source is read on so that it can save what it has. One that ignores its signal and never ends is left after this many values. */
 export const VALUES_AFTER_ABORT_MAX = 100_000;
 
 /** The JSON values of a run. */
 export type RelaySource = AsyncIterable<unknown> | ReadableStream<unknown>;
 
-/** Starts the work of a run. `signal` aborts if the run is stopped or replaced, or cannot be stored. */
+/** Starts the work of a run. `signal` aborts if the run is stopped or replaced, times out, or cannot be stored. */
 export type RelayProduce = (signal: AbortSignal) => RelaySource | Promise<RelaySource>;
 
-export interface RunDeps {
-  readonly stream: PicoStream;
-  readonly clock: ClientClock;
+export interface RunDeps extends StopDeps {
   /** Must not throw. */
   readonly onError: (error: unknown) => void;
+}
+
+export interface RunOptions {
+  /** The records that begin the run were request 0 of the producer with this id. */
+  readonly id: string;
+  /** The position after those records. */
+  readonly tail: number;
+  readonly lingerMs: number;
+  readonly timeoutMs: number | null;
+  /** The run has got a chat's message. Any other source is read to its end, however long it ignores its signal. */
+  readonly isChat: boolean;
 }
 
 export class Run {
   readonly #deps: RunDeps;
   readonly #id: string;
+  readonly #timeoutMs: number | null;
   readonly #outgoing: OutgoingRecords;
   readonly #aborting = new AbortController();
+  readonly #canceller: SourceCanceller | null;
   #tail: number;
 
-  /** The record that begins the run is just before `tail`, and was request 0 of the producer `id`. */
-  constructor(deps: RunDeps, id: string, tail: number) {
+  constructor(deps: RunDeps, { id, tail, lingerMs, timeoutMs, isChat }: RunOptions) {
     this.#deps = deps;
     this.#id = id;
+    this.#timeoutMs = timeoutMs;
+    this.#canceller = isChat ? new SourceCanceller(deps.clock, this.#aborting.signal) : null;
     this.#tail = tail;
-    this.#outgoing = new OutgoingRecords(deps.clock);
+    this.#outgoing = new OutgoingRecords(deps.clock, lingerMs);
   }
 
-  /** Resolves once the source has ended, and nothing is left to store. Never rejects. */
+  /** Resolves once the source has ended or timed out, and nothing is left to store. Never rejects. */
   async relay(produce: RelayProduce): Promise<void> {
-    const reading = this.#read(produce).then((ending) => this.#outgoing.add(endRecord(ending)));
-    await this.#write().catch((error: unknown) => this.#giveUp(error));
+    const reading = this.#withinTimeLimit(this.#read(produce)).then((ending) => this.#outgoing.finish(endRecord(ending)));
+    await this.#write().catch((error: unknown) => this.#giveUp(error, reading));
     await reading;
+  }
+
+  async #withinTimeLimit(reading: Promise<Ending>): Promise<Ending> {
+    const { stream, clock, onError } = this.#deps;
+    if (this.#timeoutMs === null || (await endsWithin(clock, this.#timeoutMs, () => reading))) return reading;
+    const problem = `the source of ${stream.name} has not ended within ${this.#timeoutMs} ms`;
+    onError(new DOMException(`${problem}; raise timeoutMs if it may take longer`, "TimeoutError"));
+    this.#abort("the run has timed out");
+    await endsWithin(clock, SOURCE_END_MS_MAX, () => reading);
+    return "failed";
   }
 
   async #read(produce: RelayProduce): Promise<Ending> {
     const { signal } = this.#aborting;
     let droppedCount = 0;
     try {
-      for await (const value of iterableOf(await produce(signal))) {
+      const source = await produce(signal);
+      const values = this.#canceller !== null && isReadableStream(source) ? this.#canceller.read(source) : iterableOf(source);
+      for await (const value of values) {
         if (!signal.aborted) await this.#outgoing.add(valueRecord(value));
         else if (++droppedCount >= VALUES_AFTER_ABORT_MAX) break;
       }
@@ -70,7 +95,7 @@ export class Run {
 
   async #write(): Promise<void> {
     for (let seq = 1; ; seq++) {
-      const taken = await this.#outgoing.take(ALIVE_MS);
+      const taken = await this.#outgoing.take();
       const batch = taken.length === 0 ? [ALIVE_RECORD] : taken;
       await this.#deps.stream.append(batch, { producer: { id: this.#id, epoch: 0, seq }, expectedTail: this.#tail });
       // The response to a retry has the stream's present tail, which may be beyond another writer's record.
@@ -79,21 +104,37 @@ export class Run {
     }
   }
 
-  async #giveUp(error: unknown): Promise<void> {
+  async #giveUp(error: unknown, reading: Promise<void>): Promise<void> {
     const isStopped = isStreamError(error, "match_failed") || isStreamError(error, "not_found");
     this.#outgoing.close();
     this.#abort(isStopped ? "the run was stopped or replaced" : "the run cannot be stored");
-    if (isStopped) return this.#reportIfLost();
+    if (isStopped) return this.#respondToEnd(reading);
     this.#deps.onError(error);
     // If this fails too, readers find the run lost.
     await this.#deps.stream.append(endRecord("failed"), { expectedTail: this.#tail }).catch(() => undefined);
   }
 
-  /** Nobody else can tell the application that its living run was taken for dead. */
-  async #reportIfLost(): Promise<void> {
+  /** Another writer has stored a record where the run's next batch belonged. */
+  async #respondToEnd(reading: Promise<void>): Promise<void> {
     const page = await this.#deps.stream.read({ from: this.#tail, recordsMax: 1 }).catch(() => null);
     const record = page?.records[0];
-    if (record === undefined || kindOf(record) !== "end" || endingOf(record) !== "lost") return;
+    const ending = record !== undefined && kindOf(record) === "end" ? endingOf(record) : null;
+    if (ending === "lost") this.#reportLoss();
+    if (ending !== "stopped") return;
+    await reading;
+    if (this.#canceller?.hasCancelled) return;
+    // If the confirmation cannot be stored, the next run only waits longer.
+    const isInTime = await confirmStop(this.#deps, this.#tail).catch(() => true);
+    if (!isInTime) this.#reportLateEnd();
+  }
+
+  #reportLateEnd(): void {
+    const problem = `a stopped source of ${this.#deps.stream.name} ended after the next run had begun, so it may have saved an outdated chat`;
+    this.#deps.onError(new StreamError("conflict", `${problem}; pass the run's signal to the model and to its tools`));
+  }
+
+  /** Nobody else can tell the application that its living run was taken for dead. */
+  #reportLoss(): void {
     const problem = `a reader has ended the run of ${this.#deps.stream.name} as interrupted, because it stored nothing for 12 s`;
     this.#deps.onError(new StreamError("conflict", `${problem}; check the limits of the token, and whether the event loop was blocked`));
   }

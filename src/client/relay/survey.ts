@@ -3,14 +3,16 @@ import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoRecord } from "../pico/records.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { isBeginning, kindOf } from "./format.ts";
+import { startedMessageId } from "./ai-sdk.ts";
+import { endingOf, isBeginning, isConfirmation, kindOf } from "./format.ts";
+import { DEAD_MS } from "./timing.ts";
 
 export interface RunPlace {
   /** The position of the record from which a replay starts. It begins this run, or one that this run continues. */
   readonly first: number;
   /** The body of that record, by which a reader notices that the stream was deleted and created again. */
   readonly firstBody: string;
-  /** The position after the record that begins this run. The marks before it are those of earlier runs. */
+  /** The position after the records that begin this run. The marks before it are those of earlier runs. */
   readonly ownFrom: number;
 }
 
@@ -19,8 +21,16 @@ export interface Survey {
   latest: RunPlace | null;
   /** True if the latest run has no end. */
   isRunning: boolean;
-  /** The text of the first value of its replay. */
-  firstValue: string | null;
+  /** The record that begins it. */
+  beginning: PicoRecord | null;
+  /** When it last stored a record, on the node's clock. */
+  activeAtMs: number;
+  /** When it was stopped, on the node's clock. Null unless its source may still be running. */
+  unconfirmedStopAtMs: number | null;
+  /** The id of the message that its replay builds, as `startedMessageId` returns it. */
+  messageId: string | null;
+  /** The position after the last record. */
+  tail: number;
   /** True if a record lies outside all runs, so that the application has stored it. */
   hasOwnRecords: boolean;
 }
@@ -39,7 +49,7 @@ export async function readLastRecord(stream: PicoStream, call: CallOptions): Pro
 export async function surveyStream(stream: PicoStream, call: CallOptions): Promise<Survey> {
   const survey = emptySurvey();
   try {
-    for await (const { records } of stream.follow({ live: "off", ...call })) for (const record of records) note(survey, record);
+    for await (const { records } of stream.follow({ live: "off", ...call })) addToSurvey(survey, records);
     return survey;
   } catch (error) {
     if (isStreamError(error, "not_found")) return emptySurvey();
@@ -50,21 +60,42 @@ export async function surveyStream(stream: PicoStream, call: CallOptions): Promi
 }
 
 function emptySurvey(): Survey {
-  return { latest: null, isRunning: false, firstValue: null, hasOwnRecords: false };
+  return {
+    latest: null,
+    isRunning: false,
+    beginning: null,
+    activeAtMs: 0,
+    unconfirmedStopAtMs: null,
+    messageId: null,
+    tail: 0,
+    hasOwnRecords: false,
+  };
+}
+
+export function addToSurvey(survey: Survey, records: readonly PicoRecord[]): void {
+  for (const record of records) note(survey, record);
 }
 
 function note(survey: Survey, record: PicoRecord): void {
   const kind = kindOf(record);
+  survey.tail = record.seq + 1;
+  if (kind !== "end") survey.activeAtMs = record.timestampMs;
   if (isBeginning(kind)) {
     const continued = kind === "continue" ? survey.latest : null;
     survey.latest = { first: record.seq, firstBody: record.text(), ...continued, ownFrom: record.seq + 1 };
     survey.isRunning = true;
-    if (continued === null) survey.firstValue = null;
+    survey.beginning = record;
+    survey.unconfirmedStopAtMs = null;
+    if (continued === null) survey.messageId = null;
   } else if (kind === "end") {
+    const wasAlive = survey.isRunning && record.timestampMs - survey.activeAtMs < DEAD_MS;
+    if (wasAlive && endingOf(record) === "stopped") survey.unconfirmedStopAtMs = record.timestampMs;
+    if (isConfirmation(record)) survey.unconfirmedStopAtMs = null;
     survey.isRunning = false;
   } else if (kind === "other" || !survey.isRunning) {
     survey.hasOwnRecords = true;
   } else if (kind === "value") {
-    survey.firstValue ??= record.text();
+    // A merged stream has several starts, of which a later one may have the id.
+    survey.messageId ||= startedMessageId(record.text()) ?? survey.messageId;
   }
 }

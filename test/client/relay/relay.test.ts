@@ -3,7 +3,7 @@ import { PicoClient } from "../../../src/client/index.ts";
 import { VALUES_AFTER_ABORT_MAX } from "../../../src/client/relay/run.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
-import { Backend, errorEvent, newName, Page, Source } from "./stage.ts";
+import { Backend, errorEvent, newName, Page, Source, storedRecords } from "./stage.ts";
 
 const DONE = "[DONE]";
 const STOPPED = '{"type":"finish","finishReason":"interrupted"}';
@@ -21,13 +21,7 @@ function setUp() {
   return { name: newName(), backend: new Backend(node), other: new Backend(node), source: new Source() };
 }
 
-/** Each record as `key body`, without the ids of runs. */
-function stored(name: string): Promise<string[]> {
-  return Array.fromAsync(new PicoClient({ url: node.pico }).stream(name).records({ live: "off" }), (record) => {
-    const key = record.key === null ? null : Buffer.from(record.key).toString();
-    return key === "start" || key === "continue" ? key : [key, record.text()].filter((part) => part !== null).join(" ");
-  });
-}
+const stored = (name: string) => storedRecords(node, name);
 
 async function resumed(backend: Backend, name: string): Promise<Page> {
   return new Page(await backend.client.relay(name).resume());
@@ -159,14 +153,15 @@ describe("a stop", () => {
     const source = new Source(true);
     const page = new Page(await backend.start(name, source.push(1)));
     await page.shows(1);
-    expect(await other.client.relay(name).stop()).toBe(true);
+    const stopping = other.client.relay(name).stop();
     expect(await page.ended).toEqual(["1", STOPPED, DONE]);
     await backend.pass(1000);
     expect(source.signal?.reason).toMatchObject({ name: "AbortError" });
     source.push(2).end();
     await source.finished.promise;
     expect(source.wasReadToEnd).toBe(true);
-    expect(await stored(name)).toEqual(["start", "1", 'end "stopped"']);
+    expect(await stopping).toBe(true);
+    expect(await stored(name)).toEqual(["start", "1", 'end "stopped"', 'end "confirmed"']);
     expect(await other.client.relay(name).stop()).toBe(false);
     expect(backend.errors).toEqual([]);
   });
@@ -181,8 +176,7 @@ describe("a stop", () => {
       const { name, backend } = setUp();
       const source = new Source(true);
       await backend.start(name, source);
-      await backend.client.relay(name).stop();
-      await backend.pass(1000);
+      await backend.passUntil(backend.client.relay(name).stop());
       source.fail(isAbort ? source.signal?.reason : new Error("cannot save"));
       await source.finished.promise;
       expect(backend.errors).toHaveLength(isAbort ? 0 : 1);
@@ -219,9 +213,11 @@ describe("a later run", () => {
     await first.shows(1);
     const later = new Source();
     other.intercept = async (_line, send, headers) => (headers.has("pico-trim-seq") ? first.ended.then(send) : send());
-    const second = new Page(await other.start(name, later.push(3)));
+    const starting = other.start(name, later.push(3));
+    await first.ended;
     source.push(2);
     await source.finished.promise;
+    const second = new Page(await starting);
     later.end();
     expect([await first.ended, await second.ended]).toEqual([
       ["1", STOPPED, DONE],
@@ -328,12 +324,12 @@ describe("failures", () => {
     backend.intercept = async (_line, send) => {
       backend.intercept = (_later, sendLater) => sendLater();
       await send();
-      await other.client.relay(name).stop();
+      await other.passUntil(other.client.relay(name).stop());
       return refuse();
     };
     source.push(1);
     await backend.passUntil(source.finished.promise);
-    expect(await stored(name)).toEqual(["start", "1", 'end "stopped"']);
+    expect(await stored(name)).toEqual(["start", "1", 'end "stopped"', 'end "confirmed"']);
   });
 
   test("readers end a run whose process has died after ten checks, and it cannot come back", async () => {
@@ -472,7 +468,7 @@ describe("memory", () => {
   ])("a source of %d-byte values is held up while the server does not respond", async (size, countMax) => {
     const { name, backend } = setUp();
     const gate = Promise.withResolvers<void>();
-    backend.intercept = (_line, send, headers) => (headers.has("pico-match-seq") ? gate.promise.then(send) : send());
+    backend.intercept = (_line, send, headers) => (Number(headers.get("pico-producer-seq")) > 0 ? gate.promise.then(send) : send());
     let count = 0;
     async function* many() {
       while (count < 2 * countMax) yield `${count++}`.padEnd(size);
@@ -492,6 +488,11 @@ test.each<[string, (client: PicoClient) => unknown]>([
   ["option ttlSeconds is 0.5", (client) => client.relay("/a", { ttlSeconds: 0.5 })],
   ["pass a function that takes a signal", (client) => client.relay("/a").start(new ReadableStream() as never)],
   ["option continues is", (client) => client.relay("/a").start(() => new ReadableStream(), { continues: "yes" as never })],
+  ["the last message of the chat", (client) => client.relay("/a").start(() => new ReadableStream(), { continues: [] as never })],
+  ["option lingerMs is 1001", (client) => client.relay("/a").start(() => new ReadableStream(), { lingerMs: 1001 })],
+  ["option timeoutMs is 0", (client) => client.relay("/a").start(() => new ReadableStream(), { timeoutMs: 0 })],
+  ['option aiSdkVersion is "latest"', (client) => client.relay("/a", { aiSdkVersion: "latest" })],
+  ["option unfinished is", (client) => client.relay("/a").resume({ unfinished: true as never })],
   ['start has no option "onEnd"', (client) => client.relay("/a").start(() => new ReadableStream(), { onEnd() {} } as never)],
 ])("bad input is refused before any request: %s", async (message, call) => {
   const { backend } = setUp();

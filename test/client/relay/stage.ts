@@ -167,3 +167,11 @@ export class Page {
 export function errorEvent(errorText: string): string {
   return JSON.stringify({ type: "error", errorText });
 }
+
+/** Each record as `key body`, without the ids of runs. */
+export function storedRecords(node: MemoryNode, name: string): Promise<string[]> {
+  return Array.fromAsync(new PicoClient({ url: node.pico }).stream(name).records({ live: "off" }), (record) => {
+    const key = record.key === null ? null : Buffer.from(record.key).toString();
+    return key === "start" || key === "continue" ? key : [key, record.text()].filter((part) => part !== null).join(" ");
+  });
+}

@@ -1,7 +1,7 @@
 /** `examples/ai-chat` in a real browser, with real processes. The first run needs the npm registry. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import type { Browser, BrowserContext, Route } from "playwright-core";
-import { REPLAY_MS } from "../../../src/client/relay/relay.ts";
+import { REPLAY_MS } from "../../../src/client/relay/timing.ts";
 import { launchLightChromium } from "../../support/chromium.ts";
 import { eventually } from "../../support/eventually.ts";
 import { describeInBrowser } from "../browser/describe-in-browser.ts";

@@ -1,6 +1,6 @@
 import { useChat } from "@ai-sdk/react";
 import { DefaultChatTransport, isTextUIPart } from "ai";
-import type { ReactNode } from "react";
+import { type ReactNode, useRef } from "react";
 import type { ChatMessage } from "../history";
 import { Message } from "./message";
 import { OutageNotice } from "./outage-notice";
@@ -14,12 +14,18 @@ interface ChatProps {
 }
 
 export function Chat({ api, chatId, history }: ChatProps): ReactNode {
+  // The id of the last message, if its answer did not arrive whole.
+  const unfinished = useRef("");
   const { messages, status, error, sendMessage, resumeStream } = useChat<ChatMessage>({
     id: chatId,
     messages: history,
     resume: true,
+    onFinish({ messages, isError }) {
+      unfinished.current = isError ? (messages.at(-1)?.id ?? "") : "";
+    },
     transport: new DefaultChatTransport({
       api,
+      headers: () => ({ "x-unfinished": unfinished.current }),
       // The backend has the history, so it needs only the new question.
       prepareSendMessagesRequest: ({ messages }) => ({
         api: `${api}/${chatId}`,

@@ -16,7 +16,7 @@ export async function startAnswer(request: Request, chatId: string, waitUntil?: 
 }
 
 export async function resumeAnswer(request: Request, chatId: string): Promise<Response> {
-  return (await checkAccess(request, chatId)) ?? relayOf(chatId).resume();
+  return (await checkAccess(request, chatId)) ?? relayOf(chatId).resume({ unfinished: request.headers.get("x-unfinished") });
 }
 
 export async function stopAnswer(request: Request, chatId: string): Promise<Response> {

@@ -17,8 +17,8 @@
  *   failure of "ship" and run "refund", a replay in which "ship" succeeds would have done both.
  */
 import { STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { endsWithin } from "../../core/ends-within.ts";
 import type { Delivery } from "../core/delivery.ts";
-import { endsWithin } from "../core/ends-within.ts";
 import { errorText, errorWithoutStack } from "../core/error-text.ts";
 import { excuseRejectionsWith } from "../core/excused-rejections.ts";
 import { QueueMessage, SnoozeError } from "../core/message.ts";

@@ -9,13 +9,13 @@
 import { utf8Encoder } from "../../../lib/bytes.ts";
 import { MIB } from "../../../lib/units.ts";
 import { unlessAborted } from "../../core/abort.ts";
+import { endsWithin } from "../../core/ends-within.ts";
 import type { ClientClock, ClientTimer } from "../../core/environment.ts";
 import { checkSignal } from "../../core/option-names.ts";
 import type { CallOptions } from "../../core/options.ts";
 import { isStreamError, StreamError } from "../../core/stream-error.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { Delivery } from "../core/delivery.ts";
-import { endsWithin } from "../core/ends-within.ts";
 import { errorText, withBigInts } from "../core/error-text.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, ReportStatus } from "../core/routes.ts";

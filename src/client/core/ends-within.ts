@@ -1,4 +1,4 @@
-import type { ClientClock, ClientTimer } from "../../core/environment.ts";
+import type { ClientClock, ClientTimer } from "./environment.ts";
 
 /** Resolves with whether the result of `start` settles in time. Rejects only if `start` itself throws. */
 export function endsWithin(clock: ClientClock, timeoutMs: number, start: () => unknown): Promise<boolean> {

@@ -1,0 +1,47 @@
+/**
+ * Cancels a chat's source that goes on after its abort.
+ *
+ * The AI SDK saves the chat when its stream ends or is cancelled. If the model or a tool ignores the signal, that end could come after the
+ * next answer, and the outdated chat would replace the newer one.
+ */
+import { type ClientClock, type ClientTimer, pause } from "../core/environment.ts";
+import { CANCEL_AFTER_MS } from "./timing.ts";
+
+export class SourceCanceller {
+  /** Once this is true, the end of `read` no longer shows that the source has saved its chat. */
+  hasCancelled = false;
+
+  constructor(
+    private readonly clock: ClientClock,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  async *read(source: ReadableStream<unknown>): AsyncGenerator<unknown> {
+    const reader = source.getReader();
+    const cancel = (): void => void reader.cancel(this.signal.reason).catch(() => undefined);
+    let timer: ClientTimer | undefined;
+    const startTimer = (): void => {
+      timer = this.clock.schedule(CANCEL_AFTER_MS, () => {
+        this.hasCancelled = true;
+        cancel();
+      });
+    };
+    if (this.signal.aborted) startTimer();
+    else this.signal.addEventListener("abort", startTimer);
+    try {
+      for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
+    } finally {
+      this.signal.removeEventListener("abort", startTimer);
+      timer?.cancel();
+      // This matters only if the caller has left its loop early.
+      cancel();
+    }
+    // A cancel does not wait for the callbacks of a piped stream, and a serverless platform must not freeze them.
+    if (this.hasCancelled) await pause(this.clock, CANCEL_AFTER_MS);
+  }
+}
+
+/** Avoids `instanceof`, because some frameworks bring their own class. */
+export function isReadableStream(source: unknown): source is ReadableStream<unknown> {
+  return typeof source === "object" && source !== null && "getReader" in source;
+}

@@ -1,0 +1,240 @@
+/**
+ * Runs the chat of `docs/guides/ai-sdk.md`, which saves its whole list of messages, with the SDK's own class `Chat`.
+ * `PICO_TEST_AI_VERSIONS` names other versions, separated by commas.
+ */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { eventually } from "../../support/eventually.ts";
+import { MemoryNode } from "../../support/memory-node.ts";
+import { makeTemporaryFolder } from "../../support/temporary-folder.ts";
+import { loadProject } from "./project.ts";
+import { chunksOfEveryKind } from "./sample-chunks.ts";
+import { ChatStage, linesOf, shows } from "./stage.ts";
+
+setDefaultTimeout(120_000);
+
+const VERSIONS = process.env.PICO_TEST_AI_VERSIONS?.split(",") ?? ["5.0.299", "6.0.347", "7.1.5"];
+const HOUR_MS = 3_600_000;
+
+let node: MemoryNode;
+
+beforeAll(async () => {
+  globalThis.AI_SDK_LOG_WARNINGS = false;
+  node = await MemoryNode.start();
+});
+afterAll(() => node[Symbol.asyncDispose]());
+
+/** The next question saves the page's list, so it would make any loss permanent. Returns the prompt that the model got. */
+async function expectToKeep(stage: ChatStage, chat, lines: string[]): Promise<string> {
+  expect(chat.error).toBeUndefined();
+  expect(linesOf(chat.messages)).toEqual(lines);
+  const asking = chat.sendMessage({ text: "And then?" });
+  const turn = await Promise.race([stage.model.next(), asking.then(() => Promise.reject(chat.error))]);
+  turn.says("That is all.").ends();
+  await asking;
+  expect(chat.error).toBeUndefined();
+  expect(linesOf(stage.saved)).toEqual([...lines, "And then?", "That is all."]);
+  return turn.prompt;
+}
+
+/** Lets the model say "Almost done.", and returns a page that was loaded at that moment of the answer. */
+async function reload(stage: ChatStage, moment: string) {
+  const turn = (await stage.model.next()).says("Almost");
+  if (moment === "after") {
+    turn.says(" done.").ends();
+    await stage.afterEnd(1000);
+  }
+  const chat = stage.open();
+  const resuming = chat.resumeStream();
+  await shows(chat, "Almost");
+  if (moment === "during") turn.says(" done.").ends();
+  await resuming;
+  return chat;
+}
+
+/** Returns a page that shows the first half of an answer. */
+async function beginAnswer(stage: ChatStage) {
+  const chat = stage.open();
+  const asking = chat.sendMessage({ text: "Count." });
+  const turn = (await stage.model.next()).says("One");
+  await shows(chat, "One");
+  return { chat, asking, turn };
+}
+
+describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
+  const major = Number.parseInt(version, 10);
+  let folder: Awaited<ReturnType<typeof makeTemporaryFolder>>;
+  let project: Awaited<ReturnType<typeof loadProject>>;
+
+  beforeAll(async () => {
+    folder = await makeTemporaryFolder();
+    project = await loadProject(folder.path, version);
+  }, 480_000);
+  afterAll(() => folder[Symbol.asyncDispose]());
+
+  async function decide(stage: ChatStage, decision: object, meanwhile = async () => {}): Promise<void> {
+    const chat = stage.open();
+    const asking = chat.sendMessage({ text: "Pay." });
+    (await stage.model.next()).says("May I?").calls("pay");
+    await asking;
+    await meanwhile();
+    await chat.addToolApprovalResponse({ id: chat.lastMessage.parts.at(-1).approval.id, ...decision });
+  }
+
+  describe.each(["during", "after"])("a reload %s an answer", (moment) => {
+    test("keeps the question and the answer", async () => {
+      using stage = new ChatStage(node, project);
+      void stage.open().sendMessage({ text: "Ready?" });
+      await expectToKeep(stage, await reload(stage, moment), ["Ready?", "Almost done."]);
+    });
+
+    test("keeps the outputs of the page's tools, and does not run them again", async () => {
+      using stage = new ChatStage(node, project);
+      void stage.open().sendMessage({ text: "Where?" });
+      (await stage.model.next()).calls("locate");
+      (await stage.model.next()).calls("locate");
+      const lines = ["Where?", "tool-locate: city 1 | tool-locate: city 2 | Almost done."];
+      const prompt = await expectToKeep(stage, await reload(stage, moment), lines);
+      expect(JSON.parse(prompt).filter(({ role }) => role === "tool")).toHaveLength(2);
+      expect(stage.pageToolCount).toBe(2);
+    });
+
+    // Version 5 has no approvals.
+    if (major === 5) return;
+
+    test.each(["is still there", "has expired"])("keeps an approval, if the stream %s when the user decides", async (state) => {
+      using stage = new ChatStage(node, project);
+      await decide(stage, { approved: true }, async () => {
+        if (state === "has expired") await stage.stream.delete();
+      });
+      const call = major === 6 ? "payment 1" : "payment 1 (approved)";
+      await expectToKeep(stage, await reload(stage, moment), ["Pay.", `May I? | tool-pay: ${call} | Almost done.`]);
+      expect(stage.paymentCount).toBe(1);
+    });
+
+    test("keeps a denial and its reason", async () => {
+      using stage = new ChatStage(node, project);
+      await decide(stage, { approved: false, reason: "too much" });
+      const call = major === 6 ? "too much" : "output-denied (too much)";
+      const prompt = await expectToKeep(stage, await reload(stage, moment), ["Pay.", `May I? | tool-pay: ${call} | Almost done.`]);
+      expect(prompt).toContain("too much");
+      expect(stage.paymentCount).toBe(0);
+    });
+  });
+
+  test("the replay of a continued answer rebuilds every kind of part", async () => {
+    using stage = new ChatStage(node, project);
+    const relay = stage.backend.client.relay(stage.stream.name, { aiSdkVersion: version });
+    async function replayedMessage(values: object[], continues?: object) {
+      await relay.start(() => values, { continues });
+      await stage.afterEnd(0);
+      const chat = stage.open();
+      await chat.resumeStream();
+      expect(chat.error).toBeUndefined();
+      return JSON.parse(JSON.stringify(chat.lastMessage, (name, value) => (name === "providerExecuted" && !value ? undefined : value)));
+    }
+    const original = await replayedMessage(chunksOfEveryKind(major));
+    expect(original.parts.length).toBeGreaterThan(15);
+    expect(await replayedMessage([], original)).toEqual(original);
+  });
+
+  describe("a page that returns an hour after the answer's end", () => {
+    async function loseSecondHalf(stage: ChatStage) {
+      const { chat, asking, turn } = await beginAnswer(stage);
+      stage.cutConnections();
+      await asking;
+      turn.says(", two.").ends();
+      await stage.afterEnd(HOUR_MS);
+      expect(linesOf(chat.messages)).toEqual(["Count.", "One"]);
+      return chat;
+    }
+
+    test("gets the whole answer, also at its second try", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = await loseSecondHalf(stage);
+      stage.losesResponses = true;
+      await chat.resumeStream();
+      stage.losesResponses = false;
+      await chat.resumeStream();
+      await expectToKeep(stage, chat, ["Count.", "One, two."]);
+    });
+
+    test("gets an answer of which it has seen nothing", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = stage.open();
+      stage.losesResponses = true;
+      await chat.sendMessage({ text: "Count." });
+      (await stage.model.next()).says("One, two.").ends();
+      await stage.afterEnd(HOUR_MS);
+      stage.losesResponses = false;
+      await chat.resumeStream();
+      await expectToKeep(stage, chat, ["Count.", "One, two."]);
+    });
+
+    test("keeps an error if the stream has expired, and has the answer after a reload", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = await loseSecondHalf(stage);
+      await stage.stream.delete();
+      await chat.resumeStream();
+      expect(chat.error?.message).toBe("The answer cannot be found. Reload the page.");
+      const reloaded = stage.open();
+      await reloaded.resumeStream();
+      await expectToKeep(stage, reloaded, ["Count.", "One, two."]);
+    });
+  });
+
+  describe("Stop", () => {
+    test("shows no error, and responds once the partial answer is saved", async () => {
+      using stage = new ChatStage(node, project);
+      const { chat, asking } = await beginAnswer(stage);
+      const stopping = stage.stop(chat).then(async (response) => [linesOf(stage.saved), await response.json()]);
+      await asking;
+      await stage.backend.pass(1000);
+      expect(await stopping).toEqual([["Count.", "One"], { stopped: true }]);
+      await expectToKeep(stage, chat, ["Count.", "One"]);
+    });
+
+    test.each(["the backend's route", "the SDK's own stop"])("by %s loses no question that follows immediately", async (way) => {
+      using stage = new ChatStage(node, project);
+      const { chat, asking, turn } = await beginAnswer(stage);
+      const slowSave = Promise.withResolvers<void>();
+      stage.saveDelay = slowSave.promise;
+      const stopping = way === "the backend's route" ? stage.stop(chat) : chat.stop();
+      await asking;
+      const keeping = expectToKeep(stage, chat, ["Count.", "One"]);
+      await stage.lastRecordIs('"stopped"');
+      await stage.backend.pass(1000);
+      await eventually(() => turn.signal.aborted && stage.pendingSaveCount === 1);
+      stage.saveDelay = Promise.resolve();
+      await stage.backend.pass(1000);
+      expect(stage.model.turns).toHaveLength(1);
+      slowSave.resolve();
+      await Promise.all([keeping, stopping]);
+    });
+
+    test("before the first word leaves a chat that can go on", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = stage.open();
+      const asking = chat.sendMessage({ text: "Count." });
+      await stage.model.next();
+      await stage.backend.passUntil(Promise.all([asking, stage.stop(chat)]));
+      const next = chat.sendMessage({ text: "Again." });
+      (await stage.model.next()).says("One.").ends();
+      await next;
+      expect(linesOf(stage.saved)).toEqual(["Count.", "Again.", "One."]);
+    });
+
+    test("during a tool that ignores its signal loses no later question", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = stage.open();
+      const asking = chat.sendMessage({ text: "Search." });
+      (await stage.model.next()).calls("search");
+      await shows(chat, "tool-search");
+      await stage.backend.passUntil(Promise.all([asking, stage.stop(chat)]));
+      await stage.backend.passUntil(expectToKeep(stage, chat, ["Search.", "tool-search: input-available"]));
+      const before = stage.saved;
+      stage.search.resolve("found");
+      await stage.backend.pass(2000);
+      expect(linesOf(stage.saved)).toEqual(linesOf(before));
+    });
+  });
+});

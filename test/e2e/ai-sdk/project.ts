@@ -1,0 +1,39 @@
+/** Makes a project of the code in `docs/guides/ai-sdk.md`, with one version of the SDK. Its packages are installed under `.cache/` on first use. */
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { installOnce, runTool } from "../interop/clients/install.ts";
+
+const GUIDE = join(import.meta.dir, "../../../docs/guides/ai-sdk.md");
+/** The package with the class `Chat`, for each major version of `ai`. */
+const REACT_PACKAGE_VERSIONS = { 5: "2.0.280", 6: "3.0.349", 7: "4.0.192" };
+/** Each test replaces these exports. */
+const APPLICATION = `
+export * as ai from "ai";
+export let model, pico, saveChat, tools;
+export function use(application) {
+  ({ model, pico, saveChat, tools } = application);
+}`;
+
+export async function loadProject(directory: string, version: string) {
+  symlinkSync(join(await installPackages(version), "node_modules"), join(directory, "node_modules"));
+  for (const [, name, code] of readFileSync(GUIDE, "utf8").matchAll(/^```js\n\/\/ (\S+)\n([\s\S]*?)^```$/gm)) {
+    writeFileSync(join(directory, name), code);
+  }
+  writeFileSync(join(directory, "application.js"), APPLICATION);
+  const { ai, use } = await import(join(directory, "application.js"));
+  return { ai, use, routes: await import(join(directory, "routes.js")), page: await import(join(directory, "page.js")) };
+}
+
+function installPackages(version: string): Promise<string> {
+  const dependencies = {
+    ai: version,
+    "@ai-sdk/react": REACT_PACKAGE_VERSIONS[Number.parseInt(version, 10)],
+    react: "19.3.1",
+    zod: "4.6.7",
+  };
+  const manifest = JSON.stringify({ dependencies, overrides: { ai: version } });
+  return installOnce(`ai-sdk-${Bun.hash(manifest).toString(36)}`, async (staging) => {
+    writeFileSync(join(staging, "package.json"), manifest);
+    await runTool(["npm", "install", "--prefix", staging, "--ignore-scripts", "--no-audit", "--no-fund"]);
+  });
+}

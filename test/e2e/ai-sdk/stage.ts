@@ -1,0 +1,121 @@
+/** One chat of the guide's application: its database, its tools, its pages, and the network between the pages and the routes. */
+import { spyOn } from "bun:test";
+import { Backend } from "../../client/relay/stage.ts";
+import { eventually } from "../../support/eventually.ts";
+import type { MemoryNode } from "../../support/memory-node.ts";
+import { ScriptedModel } from "./model.ts";
+
+export class ChatStage {
+  readonly id = crypto.randomUUID();
+  readonly model = new ScriptedModel();
+  readonly backend: Backend;
+  /** The tool `search` ignores its signal, and ends with this. */
+  readonly search = Promise.withResolvers<string>();
+  saved = [];
+  /** A save waits for the promise that is here when it begins. */
+  saveDelay: Promise<unknown> = Promise.resolve();
+  /** Requests still arrive while this is true. */
+  losesResponses = false;
+  pendingSaveCount = 0;
+  pageToolCount = 0;
+  paymentCount = 0;
+  readonly #connections: TransformStreamDefaultController[] = [];
+  readonly #fetchSpy;
+
+  constructor(
+    node: MemoryNode,
+    private readonly project,
+  ) {
+    this.backend = new Backend(node);
+    const inputSchema = project.ai.jsonSchema({ type: "object" });
+    const tools = {
+      locate: { inputSchema },
+      search: { inputSchema, execute: () => this.search.promise },
+      pay: { inputSchema, needsApproval: true, execute: () => `payment ${++this.paymentCount}` },
+    };
+    project.use({ model: this.model, pico: this.backend.client, tools, saveChat: (_id, messages) => this.#save(messages) });
+    const realFetch = fetch;
+    this.#fetchSpy = spyOn(globalThis, "fetch").mockImplementation((url, init) =>
+      String(url).startsWith("/api/chat") ? this.#serve(String(url), init) : realFetch(url, init),
+    );
+  }
+
+  get stream() {
+    return this.backend.client.stream(`/chats/${this.id}/answer`);
+  }
+
+  /** Returns the SDK's `Chat` of a page that has just loaded the saved messages. */
+  open() {
+    const { ai, page } = this.project;
+    const chat = page.createChat(this.id, structuredClone(this.saved), {
+      sendAutomaticallyWhen: (state) =>
+        ai.lastAssistantMessageIsCompleteWithToolCalls(state) || ai.lastAssistantMessageIsCompleteWithApprovalResponses?.(state) === true,
+      onToolCall: ({ toolCall: { toolName: tool, toolCallId } }) => {
+        if (tool === "locate") void chat.addToolResult({ tool, toolCallId, output: `city ${++this.pageToolCount}` });
+      },
+    });
+    return chat;
+  }
+
+  stop(chat): Promise<Response> {
+    return this.project.page.stop(chat);
+  }
+
+  cutConnections(): void {
+    for (const connection of this.#connections.splice(0)) connection.error(new TypeError("network error"));
+  }
+
+  /** Waits for the end of the run, and sets the backend's clock to this long after it. */
+  async afterEnd(ms: number): Promise<void> {
+    const endedAtMs = await this.lastRecordIs('"done"');
+    this.backend.clock.stepWall(endedAtMs + ms - this.backend.clock.nowMs());
+  }
+
+  /** Waits until the stream's last record has this body, and returns its time. */
+  async lastRecordIs(body: string): Promise<number> {
+    let timestampMs = 0;
+    await eventually(async () => {
+      const [last] = (await this.stream.read({ from: { last: 1 } })).records;
+      timestampMs = last.timestampMs;
+      return last.text() === body;
+    });
+    return timestampMs;
+  }
+
+  [Symbol.dispose](): void {
+    this.#fetchSpy.mockRestore();
+  }
+
+  async #save(messages): Promise<void> {
+    const text = JSON.stringify(messages);
+    this.pendingSaveCount += 1;
+    await this.saveDelay;
+    this.pendingSaveCount -= 1;
+    this.saved = JSON.parse(text);
+  }
+
+  async #serve(path: string, init?: RequestInit): Promise<Response> {
+    const { startAnswer, resumeAnswer, stopAnswer } = this.project.routes;
+    const route = { chat: startAnswer, stream: resumeAnswer, stop: stopAnswer }[path.split("/").at(-1)];
+    const response = await route(new Request(`http://127.0.0.1${path}`, init), this.id);
+    if (this.losesResponses) throw new TypeError("Failed to fetch");
+    const connection = new TransformStream({ start: (controller) => void this.#connections.push(controller) });
+    return new Response(response.body?.pipeThrough(connection), response);
+  }
+}
+
+/** Returns a line for each message. */
+export function linesOf(messages): string[] {
+  return messages.map(({ parts }) => parts.flatMap(describePart).join(" | "));
+}
+
+function describePart({ type, text, state, output, errorText, approval }): string[] {
+  if (type === "step-start") return [];
+  if (type === "text") return [text];
+  const decision = approval?.approved === undefined ? "" : ` (${approval.approved ? "approved" : approval.reason})`;
+  return [`${type}: ${output ?? errorText ?? state}${decision}`];
+}
+
+export function shows(chat, text: string): Promise<unknown> {
+  return eventually(() => chat.error !== undefined || linesOf(chat.messages).join().includes(text));
+}
