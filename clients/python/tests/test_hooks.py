@@ -201,7 +201,7 @@ def test_on_error_gets_the_warnings_of_output_steps_and_cancels_in_place_of_the_
     queue.work(handler, on_error=on_error, until_empty=True)
     for warning, expected in zip(warnings, ["cannot be stored", "after its step 'first'", "cancelled or purged"], strict=True):
         assert expected in warning
-    assert queue.name not in caplog.text
+        assert expected not in caplog.text
 
 
 def test_on_error_is_told_of_an_outage_once(start_proxy, queue):

@@ -8,7 +8,7 @@ import pytest
 import urllib3
 
 from picomq_client import Client, PicoError
-from picomq_client._worker import routes
+from picomq_client._worker import retry_rules
 from support.node import free_port, is_listening
 from support.waiting import WAIT_SECONDS_MAX, wait_until
 
@@ -84,7 +84,7 @@ def test_an_idle_worker_waits_for_its_node_and_stops_cleanly_without_it(name, st
 
 
 def test_a_stop_says_so_if_an_outcome_cannot_be_reported(own_node, name, start_worker, monkeypatch):
-    monkeypatch.setattr(routes, "STOP_RETRY_SECONDS", 0.2)
+    monkeypatch.setattr(retry_rules, "STOP_RETRY_SECONDS", 0.2)
     queue = Client(own_node.url).queue(name)
     queue.create()
     queue.send(1)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import TracebackType
+from typing import TYPE_CHECKING
 
 from ._appends import Appender
 from ._durations import DAY, Seconds, checked_seconds
@@ -17,6 +18,11 @@ from ._paths import QUEUES_PATH
 from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
+from ._worker.options import Handler, WorkOptions, WorkSettings
+from ._worker.running import run_worker, run_worker_async
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 class Client:
@@ -88,6 +94,20 @@ class Client:
     def stream(self, name: str) -> Stream:
         """Returns the handle of a stream or a topic, without a request. The leading slash of the name is optional."""
         return Stream(self._transport, self._appender, name)
+
+    def work(self, handlers: Mapping[str, Handler], **options: Unpack[WorkOptions]) -> None:
+        """Like `Queue.work`, for several queues in order of priority: a free slot goes to the first that has a job ready.
+
+        Args:
+            handlers: The name of each queue with its handler, the most urgent first, as in `{"urgent": send, "bulk": send}`.
+            options: Those of `Queue.work`: `concurrency`, `until_empty`, `timeout`, `cancel_coroutines`, `lease`, `sleep_after`, `around`,
+                `on_error`, `stop` and `handle_signals`. The queues share the slots, and one stop ends the work on all of them.
+        """
+        run_worker(self._transport, WorkSettings(handlers, options))
+
+    async def work_async(self, handlers: Mapping[str, Handler], **options: Unpack[WorkOptions]) -> None:
+        """Like `work`, but runs on the caller's event loop, as `Queue.work_async` does."""
+        await run_worker_async(self._transport, WorkSettings(handlers, options))
 
     def close(self) -> None:
         """Closes the idle connections. The client opens new ones if it is used again."""

@@ -12,7 +12,6 @@ import contextvars
 import functools
 import inspect
 import queue
-import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar
 
@@ -21,6 +20,10 @@ from .threads import start_in_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+#: A loop that closes does not end its tasks, and tells nobody. So a thread that waits for a task checks this often.
+CLOSED_CHECK_SECONDS = 1
+LOOP_CLOSED = "the event loop was closed while it was still needed; stop and await the call that uses it first"
 
 
 class Ending(Generic[T]):
@@ -149,8 +152,16 @@ class LoopCall:
         schedule_unless_closed(self._loop, lambda: self._task is not None and self._task.cancel())
 
     def _serve(self) -> None:
-        while (work := self._work.get()) is not None:
+        while (work := self._next_work()) is not None:
             work()
+
+    def _next_work(self) -> Callable[[], None] | None:
+        while not self._loop.is_closed() or not self._work.empty():
+            with contextlib.suppress(queue.Empty):
+                return self._work.get(timeout=CLOSED_CHECK_SECONDS)
+        if self._task is None or not self._task.done():
+            raise RuntimeError(LOOP_CLOSED)
+        return None
 
 
 def call_back(function: Callable[[], object], if_async: Callable[[], Exception]) -> object:
@@ -167,35 +178,6 @@ def call_back(function: Callable[[], object], if_async: Callable[[], Exception])
     if inspect.iscoroutine(value):
         value.close()
     raise if_async()
-
-
-class BackgroundLoop:
-    """An event loop on a thread of its own, which starts when it is first needed."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._running: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
-
-    def get(self) -> asyncio.AbstractEventLoop:
-        with self._lock:
-            if self._running is None:
-                started: queue.SimpleQueue[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = queue.SimpleQueue()
-
-                async def run_until_closed() -> None:
-                    closing = asyncio.Event()
-                    started.put((asyncio.get_running_loop(), closing))
-                    await closing.wait()
-
-                threading.Thread(target=lambda: asyncio.run(run_until_closed()), name="picomq-loop", daemon=True).start()
-                self._running = started.get()
-            return self._running[0]
-
-    def close(self) -> None:
-        """Cancels the tasks that handlers have left behind, and ends the thread."""
-        with self._lock:
-            if self._running is not None:
-                loop, closing = self._running
-                schedule_unless_closed(loop, closing.set)
 
 
 def schedule_unless_closed(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:

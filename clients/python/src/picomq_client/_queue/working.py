@@ -2,34 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-import threading
-from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from .._concurrency.loops import in_thread
-from .._durations import Seconds
-from .._log import log
-from .._worker.job import Job
-from .._worker.options import ErrorListener, Hook, WorkOptions
-from .._worker.signals import stopping_on_signals
-from .._worker.worker import Worker
+from .._worker.options import Handler, WorkOptions, WorkSettings
+from .._worker.running import run_worker, run_worker_async
 from .base import QueueBase
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 class WorkingMethods(QueueBase):
-    def work(
-        self,
-        handler: Callable[[Job], object],
-        *,
-        concurrency: int = 1,
-        until_empty: bool = False,
-        lease: Seconds | None = None,
-        sleep_after: Seconds | None = None,
-        around: Hook | None = None,
-        on_error: ErrorListener | None = None,
-        stop: threading.Event | None = None,
-        handle_signals: bool = True,
-    ) -> None:
+    def work(self, handler: Handler, **options: Unpack[WorkOptions]) -> None:
         """Calls `handler` for each job, until it is stopped. It keeps the leases of running jobs, and retries through any outage.
 
         A job succeeds if its handler returns, and is retried after a backoff if that raises. `PermanentError`, `RetryLater` and `Snooze`
@@ -39,8 +23,13 @@ class WorkingMethods(QueueBase):
 
         Args:
             handler: A function or an `async def`. Coroutines run on one event loop, in a thread of its own.
-            concurrency: The most jobs that run at a time, each on a thread. With 1, the handler runs on the calling thread.
+            concurrency: The most jobs that run at a time, each on a thread. With the default of 1 and no `timeout`, that is the
+                calling thread.
             until_empty: Stops once the queue has no ready, leased or delayed job.
+            timeout: Fails an attempt that takes longer, with `TimeoutError`. That cancels a coroutine, and sets `job.cancelled`. The next
+                job starts even if the handler still runs. The default is no limit.
+            cancel_coroutines: Also cancels a handler's coroutine if its job is cancelled or its lease is lost. By default, those only set
+                `job.cancelled`.
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.
             sleep_after: A job that has only sleeps and waits left goes to sleep after this long without a call from its handler, and
                 keeps its slot meanwhile. The default is 0.25, or 0 if only the thread of a handler without asyncio has used the job.
@@ -51,61 +40,18 @@ class WorkingMethods(QueueBase):
                 If it raises, the worker stops, and raises that. The default logs to the logger `picomq_client`.
             stop: Stops the worker when it is set.
             handle_signals: Stops at SIGTERM or Ctrl-C, and leaves a second one to end the process. That needs a call from the main
-                thread, and does not replace a signal handler of the program's own.
+                thread, and does not replace a signal handler of the program's own. The default is True.
 
         Raises:
             PicoError: The queue does not exist, the token is not accepted, or an outcome could not be reported during a stop. A
                 stop retries a job's result for 10 s, and its outcome for another 10 s.
         """
-        worker = Worker(
-            self._transport,
-            self.name,
-            WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop, around, on_error),
-            loop=None,
-        )
-        with stopping_on_signals(worker.request_stop, handle_signals):
-            worker.run()
+        run_worker(self._transport, WorkSettings({self.name: handler}, options))
 
-    async def work_async(
-        self,
-        handler: Callable[[Job], object],
-        *,
-        concurrency: int = 1,
-        until_empty: bool = False,
-        lease: Seconds | None = None,
-        sleep_after: Seconds | None = None,
-        around: Hook | None = None,
-        on_error: ErrorListener | None = None,
-        stop: threading.Event | asyncio.Event | None = None,
-        handle_signals: bool = True,
-    ) -> None:
+    async def work_async(self, handler: Handler, **options: Unpack[WorkOptions]) -> None:
         """Like `work`, but does not block the event loop, and runs the handler's coroutines on that loop.
 
         Cancelling it stops the worker: the running handlers finish first. If it is cancelled again, it no longer waits for them.
+        It takes no jobs while the loop is stopped, and ends if the loop is closed.
         """
-        loop = asyncio.get_running_loop()
-        worker = Worker(
-            self._transport,
-            self.name,
-            WorkOptions.checked(handler, concurrency, until_empty, lease, sleep_after, stop, around, on_error),
-            loop,
-        )
-        has_ended = asyncio.Event()
-
-        def run() -> None:
-            try:
-                worker.run()
-            except Exception as error:
-                # A worker usually runs as a background task, which nothing awaits until the program shuts down.
-                log.error("queue %s: the worker has stopped: %s", self.name, error)
-                raise
-            finally:
-                loop.call_soon_threadsafe(has_ended.set)
-
-        with stopping_on_signals(worker.request_stop, handle_signals):
-            try:
-                await in_thread(run)
-            except asyncio.CancelledError:
-                worker.request_stop()
-                await has_ended.wait()
-                raise
+        await run_worker_async(self._transport, WorkSettings({self.name: handler}, options))

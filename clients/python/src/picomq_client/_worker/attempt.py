@@ -1,34 +1,26 @@
 """Takes one delivery from the start of its handler to its outcome.
 
 Invariants:
-- A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - A coroutine is run to its end before its job succeeds.
 - A job with output is acknowledged only after its result is stored, or if it never can be. Its lease is kept until then.
-- An attempt with steps lasts until those that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
+- A handler that has timed out gives up its slot, although it may still run. Otherwise a few hung handlers would stop the worker.
+- Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
 """
 
 from __future__ import annotations
 
-import asyncio
-import functools
-import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
-from .cancellation import Cancellation
-from .invocation import Invocation, UnusableHook
+from .handling import Abandoned, AttemptDeps, Handling
+from .invocation import UnusableHook
 from .job import Job
-from .leases import Lease, Leases
-from .options import WorkOptions
-from .outcomes import Outcome, describe_failure, only_error_of, summarize
+from .leases import Lease
+from .outcomes import Outcome, describe_failure, only_error_of
 from .output import Output
-from .reporter import Reporter
-from .routes import Routes
 from .signals import is_request_to_exit
-from .steps.delivery import Delivery, DeliveryDeps
 
 #: A handler that has written nothing for this long gets a request that only reports its start.
 START_DELAY_SECONDS = 0.1
@@ -36,61 +28,92 @@ START_DELAY_SECONDS = 0.1
 START_WAIT_SECONDS_MAX = 10
 #: The outcome of a failed attempt waits this long for its reports. The server takes none afterwards.
 FLUSH_SECONDS_MAX = 10
+#: A handler that has timed out may keep its lease for as long again as that lasts, within these bounds.
+HOLD_SECONDS_MIN = 10
+HOLD_SECONDS_MAX = 60
+HOLD_CHECK_SECONDS = 0.05
 OUTPUT_HEADER = {"name": "pico-output", "value": "true"}
-
-
-@dataclass(frozen=True)
-class AttemptDeps:
-    routes: Routes
-    leases: Leases
-    reporter: Reporter
-    options: WorkOptions
-    #: Returns the event loop for coroutines.
-    get_loop: Callable[[], asyncio.AbstractEventLoop]
-    #: Stops the worker, which then raises this.
-    on_exit: Callable[[BaseException], None]
 
 
 class Attempt:
     def __init__(self, deps: AttemptDeps, message: Document, lease: Lease) -> None:
         self.lease = lease
         self.output = Output(deps.routes, deps.leases, lease) if OUTPUT_HEADER in message.get("headers", ()) else None
+        self.handling = Handling(deps, lease, self.output)
         self._deps = deps
         self._message = message
         self._created_at = time.monotonic()
-        self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
-        self._invocation = Invocation(deps.options.handler, deps.options.around, deps.get_loop)
-        self._steps_lock = threading.Lock()
-        self._steps: Delivery | None = None
-        self._is_result_stored = False
 
     def report_start_if_due(self) -> None:
         if self.output is not None and time.monotonic() - self._created_at >= START_DELAY_SECONDS:
             self.output.start()
 
-    def run(self) -> Outcome:
-        routes = self._deps.routes
-        open_steps = functools.partial(self._open_steps, threading.current_thread())
-        job = Job(routes.transport, routes.queue, self._message, self._cancellation, self.output, open_steps)
-        self.lease.job = job
+    def is_watched(self) -> bool:
+        """Whether a cancel should be noticed soon. A user may be following a job with output."""
+        is_cancellable = self._deps.settings.cancel_coroutines and self.handling.uses_loop()
+        return (self.output is not None or is_cancellable) and not self.lease.is_refused
+
+    def run(self) -> Outcome | None:
+        """Returns None if the handler was abandoned meanwhile. `take_over` then has the outcome."""
+        self.lease.job = self.handling.create_job(self._message)
         try:
-            return self._succeed(job)
+            return self._conclude(self._run_unless_finished)
+        except Abandoned:
+            return None
+
+    def take_over(self) -> Outcome:
+        return self._conclude(lambda _: self._succeed(self.handling.take_over()))
+
+    def must_hold_lease(self) -> bool:
+        return any(self._message.get(limit) for limit in ("ordered", "holdsKey", "holdsSlot"))
+
+    def hold_lease(self) -> None:
+        """Waits while an abandoned handler is still running.
+
+        Under `key_concurrency_max`, it waits until the handler ends, the job is cancelled or the worker stops. With only `ordered` or
+        `concurrency_max`, the wait is bounded, so that a handler that never returns cannot block its key or the whole queue permanently.
+        """
+        term = min(max(self.lease.milliseconds / 1000, HOLD_SECONDS_MIN), HOLD_SECONDS_MAX)
+        has_warned = False
+        while not self._ends_within(term):
+            if not self._message.get("holdsKey") or self._deps.routes.retries.stopped_at is not None:
+                return
+            if self.lease.is_refused:
+                # The queue keeps the key of a cancelled job busy until it gets the outcome, but only for a limited time.
+                self._ends_within(term)
+                return
+            if not has_warned:
+                has_warned = True
+                problem = f"the handler of job {self.lease.ref} still runs {term:g} s after its timeout, and keeps its key until it ends"
+                self.lease.warn(f"{problem}; make it check job.cancelled; to free the key, cancel the job or restart the worker")
+
+    def _ends_within(self, seconds: float) -> bool:
+        deadline = time.monotonic() + seconds
+        while not self.handling.has_ended and time.monotonic() < deadline:
+            time.sleep(HOLD_CHECK_SECONDS)
+        return self.handling.has_ended
+
+    def _conclude(self, succeed: Callable[[Job], Outcome]) -> Outcome:
+        job = self.lease.job
+        assert job is not None
+        try:
+            outcome = succeed(job)
+        except Abandoned:
+            raise
         except UnusableHook as error:
             self._deps.on_exit(error)
-            return Outcome("release", self.lease)
+            outcome = Outcome("release", self.lease)
         except BaseException as error:
-            return self._fail(job, only_error_of(error))
-        finally:
-            if self.output is not None:
-                self.output.close()
+            outcome = self._fail(job, only_error_of(error))
+        if self.output is not None:
+            self.output.close()
+        return outcome
 
-    def _succeed(self, job: Job) -> Outcome:
-        if self._has_stored_result():
-            return Outcome("ack", self.lease)
-        result = self._run_handler(job)
-        if self._cancellation.was_seen:
-            raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
-        if self.output is not None and not self._is_result_stored:
+    def _run_unless_finished(self, job: Job) -> Outcome:
+        return Outcome("ack", self.lease) if self._has_stored_result() else self._succeed(self.handling.run(job))
+
+    def _succeed(self, result: object) -> Outcome:
+        if self.output is not None and not self.handling.is_result_stored:
             self._deps.leases.end_handler(self.lease)
             return self._outcome_of_result(self.output.finish(result))
         return Outcome("ack", self.lease)
@@ -102,7 +125,7 @@ class Attempt:
         if status != "abandoned":
             return Outcome("ack", self.lease)
         # Another delivery can still store a result. A stop is not the job's fault, and so costs no attempt.
-        if self._deps.routes.stopped_at is not None:
+        if self._deps.routes.retries.stopped_at is not None:
             return Outcome("release", self.lease)
         return Outcome("retry", self.lease, "the handler succeeded, but its result could not be stored")
 
@@ -117,50 +140,10 @@ class Attempt:
             raise LeaseLost("the job was cancelled, or its lease had run out, before its handler started")
         return status == "finished"
 
-    def _run_handler(self, job: Job) -> object:
-        try:
-            result = self._invocation.run(job, self._note_hook_error)
-            self._store_result_before_losers_end(result)
-            return result
-        except BaseException as error:
-            # A halt would take this exception's place.
-            if is_request_to_exit(error):
-                self._deps.on_exit(error)
-            raise
-        finally:
-            halt = None if self._steps is None else self._steps.drain()
-            if halt is not None:
-                raise halt
-
-    def _note_hook_error(self, error: BaseException) -> None:
-        if is_request_to_exit(error):
-            self._deps.on_exit(error)
-        else:
-            text = f"around has failed after the handler of job {self.lease.ref}, which does not affect the job: {summarize(error)}"
-            self.lease.warn(text, cause=error)
-
-    def _store_result_before_losers_end(self, result: object) -> None:
-        """A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the key, waits for that step."""
-        if self.output is None or self._steps is None or self._cancellation.was_seen:
-            return
-        if self._steps.end_if_only_losers_run():
-            self._is_result_stored = self.output.finish(result) == "finished"
-
-    def _open_steps(self, handler_thread: threading.Thread) -> Delivery:
-        deps = self._deps
-        with self._steps_lock:
-            if self._steps is None:
-                self._steps = Delivery(
-                    DeliveryDeps(deps.routes, deps.leases, self.lease, self._cancellation, handler_thread, deps.options.sleep_after)
-                )
-            return self._steps
-
     def _fail(self, job: Job, error: BaseException) -> Outcome:
         if is_request_to_exit(error):
             self._deps.on_exit(error)
-        # The loss of a lease is reported where it is noticed.
-        if not isinstance(error, Snooze | LeaseLost):
-            self._deps.reporter.report_failure(error, job)
+        self._report(job, error)
         if self.output is not None:
             self._deps.leases.end_handler(self.lease)
             # The readers of the output see each attempt that has failed.
@@ -172,3 +155,13 @@ class Attempt:
         if isinstance(error, PermanentError):
             return Outcome("reject", self.lease, describe_failure(error))
         return Outcome("retry", self.lease, describe_failure(error), error.delay if isinstance(error, RetryLater) else None)
+
+    def _report(self, job: Job, error: BaseException) -> None:
+        # The loss of a lease is reported where it is noticed.
+        if isinstance(error, Snooze | LeaseLost):
+            return
+        if self.lease.loss == "removed":
+            # `on_error` has had a warning. A handler that ends because its job was cancelled has not failed.
+            self._deps.reporter.log_failure(error, job)
+        else:
+            self._deps.reporter.report_failure(error, job)

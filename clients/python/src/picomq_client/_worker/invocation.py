@@ -11,6 +11,7 @@ A plain function always runs on its slot's thread, and a coroutine in a task. Th
 Invariants:
 - If the hook cannot be entered, the handler does not run, since it may depend on what the hook sets up.
 - Once the handler has run, its result or error counts, whatever the hook swallows or raises.
+- A task is cancelled at most once, and not while it leaves the hook. The handler then fails, even if it catches that.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any
 
-from .._concurrency.loops import Ending, LoopCall, call_on_loop
+from .._concurrency.loops import Ending, LoopCall, call_on_loop, schedule_unless_closed
 from .callbacks import HOOK_REMEDY, is_async
 from .job import Job
 from .options import ContextManager, Handler, Hook
@@ -34,11 +36,17 @@ class UnusableHook(TypeError):
 
 class Invocation:
     def __init__(self, handler: Handler, around: Hook | None, get_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
+        #: It is None until the call has a task.
+        self.loop: asyncio.AbstractEventLoop | None = None
         self._handler = handler
         self._around = around
         self._get_loop = get_loop
-        #: How the handler has ended inside the hook.
+        #: How the handler has ended, until the hook has been left.
         self._ending: Ending[object] | None = None
+        #: The task, while it may be cancelled. Only the loop's thread uses it.
+        self._task: asyncio.Task[Any] | None = None
+        self._is_task_cancelled = False
+        self._overruling: BaseException | None = None
 
     def run(self, job: Job, on_hook_error: Callable[[BaseException], None]) -> object:
         """Returns the handler's result, or raises its error. `on_hook_error` gets what the hook raises after that."""
@@ -48,26 +56,70 @@ class Invocation:
             self._call_in_hook(job)
         except BaseException as error:
             if self._ending is None:
+                self._raise_if_overruled()
                 raise
             if self._ending.error is None or only_error_of(error) is not only_error_of(self._ending.error):
                 on_hook_error(error)
-        assert self._ending is not None
-        return self._ending.unwrap()
+        ending = self._ending
+        self._ending = None
+        assert ending is not None
+        return ending.unwrap()
+
+    def ending_inside_hook(self) -> Ending[object] | None:
+        """Returns how the handler has ended, if only the hook is still running."""
+        return self._ending
+
+    def overrule(self, reason: BaseException) -> None:
+        """The handler does not start anymore. If it is running, the hook sees `reason` in place of its result or error."""
+        self._overruling = reason
+
+    def cancel(self, reason: BaseException, on_cancel: Callable[[BaseException], None]) -> None:
+        """If a coroutine is running, this calls `on_cancel`, and cancels and overrules the coroutine."""
+
+        def cancel_task() -> None:
+            if self._task is not None and not self._is_task_cancelled:
+                self._is_task_cancelled = True
+                self.overrule(reason)
+                on_cancel(reason)
+                self._task.cancel(str(reason))
+
+        if self.loop is not None and not self._is_task_cancelled:
+            schedule_unless_closed(self.loop, cancel_task)
+
+    def _raise_if_overruled(self) -> None:
+        if self._overruling is not None:
+            raise self._overruling
+
+    def _use_loop(self) -> asyncio.AbstractEventLoop:
+        self.loop = self._get_loop()
+        return self.loop
+
+    def _call_function(self, job: Job) -> object:
+        self._raise_if_overruled()
+        return self._handler(job)
 
     def _call(self, job: Job) -> object:
-        returned = self._handler(job)
+        returned = self._call_function(job)
         if inspect.isawaitable(returned):
-            return call_on_loop(self._get_loop(), lambda: self._await(returned))
+            return call_on_loop(self._use_loop(), lambda: self._await(returned))
         return _checked_result(returned)
 
     async def _await(self, returned: object) -> object:
-        while inspect.isawaitable(returned):
-            returned = await returned
-        return _checked_result(returned)
+        self._task = asyncio.current_task()
+        try:
+            while inspect.isawaitable(returned) and self._overruling is None:
+                returned = await returned
+            return _checked_result(returned)
+        finally:
+            self._task = None
+            # Python would warn of a coroutine that was overruled before its start.
+            if inspect.iscoroutine(returned):
+                returned.close()
+            self._raise_if_overruled()
 
     def _call_in_hook(self, job: Job) -> None:
         if is_async(self._handler):
-            call_on_loop(self._get_loop(), lambda: self._await_in_hook(self._open_hook(job), lambda: self._await(self._handler(job))))
+            call_on_loop(self._use_loop(), lambda: self._await_in_hook(self._open_hook(job), lambda: self._await(self._call_function(job))))
             return
 
         manager = self._open_hook(job)
@@ -76,14 +128,17 @@ class Invocation:
                 self._end(Ending.of(lambda: self._call(job)))
             return
 
-        loop_call = LoopCall(self._get_loop())
+        loop_call = LoopCall(self._use_loop())
 
         async def call_on_thread() -> object:
-            return await self._await(await loop_call.on_waiting_thread(functools.partial(self._handler, job)))
+            # A cancel would leave the hook while the function still runs.
+            self._task = None
+            return await self._await(await loop_call.on_waiting_thread(functools.partial(self._call_function, job)))
 
         loop_call.run(lambda: self._await_in_hook(manager, call_on_thread))
 
     async def _await_in_hook(self, manager: ContextManager, start: Callable[[], Awaitable[object]]) -> None:
+        self._task = asyncio.current_task()
         if isinstance(manager, AbstractAsyncContextManager):
             async with manager:
                 self._end(await Ending.of_awaited(start))
@@ -102,6 +157,8 @@ class Invocation:
 
     def _end(self, ending: Ending[object]) -> None:
         """Raises the handler's error, so that the hook sees it."""
+        if self._overruling is not None:
+            ending.error = self._overruling
         self._ending = ending
         ending.unwrap()
 

@@ -1,4 +1,4 @@
-"""Extends a worker's leases, and asks whether its jobs have been cancelled.
+"""Extends a worker's leases in one queue, and asks whether its jobs have been cancelled.
 
 Both have requests of their own, which receive nothing. So they never wait for a download, or for a limit on reads.
 """
@@ -31,8 +31,8 @@ class Keeper:
         self._checked_at = time.monotonic()
 
     def tick(self, watched: list[Lease]) -> None:
-        """`watched` are the jobs with output. A user may be watching one, and expects a cancel to stop it before its next extension."""
-        if self._leases.due_for_extension():
+        """`watched` are the jobs that a cancel should stop before their next extension."""
+        if self._leases.due_for_extension(self._routes.queue):
             self._start_unless_running(self._extending, self._extend)
         if not watched:
             self._checked_at = time.monotonic()
@@ -59,7 +59,7 @@ class Keeper:
     def _extend(self) -> None:
         def attempt() -> None:
             # Each retry takes the leases that have become due meanwhile.
-            leases = self._leases.due_for_extension()[:RECEIPTS_MAX]
+            leases = self._leases.due_for_extension(self._routes.queue)[:RECEIPTS_MAX]
             if not leases:
                 return
             sent_at = time.monotonic()
@@ -67,10 +67,10 @@ class Keeper:
             self._leases.confirm_extensions(leases, set(response["stale"]), sent_at)
 
         try:
-            self._routes.repeat(attempt)
+            self._routes.retries.repeat(attempt)
         except PicoError as error:
             # During a stop, the retries of an outage end too.
-            if self._routes.stopped_at is not None:
+            if self._routes.retries.stopped_at is not None:
                 raise
             self._on_rejected(error)
 

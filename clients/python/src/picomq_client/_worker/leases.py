@@ -45,7 +45,7 @@ class Lease:
         self.is_refused = False
         #: A lease that the server ends before its time belongs to a job that was `removed`.
         self.loss: Literal["expired", "removed"] | None = None
-        #: Tells the handler to stop. It is set if the lease is lost while the handler runs, and by `Delivery` after a halt.
+        #: Tells the handler to stop. It is set if the lease is lost while the handler runs, at a timeout, and by `Delivery` after a halt.
         self.stop_handler = threading.Event()
 
     def has_passed(self, share: float) -> bool:
@@ -59,9 +59,8 @@ class Lease:
 
 
 class Leases:
-    def __init__(self, queue: str, reporter: Reporter) -> None:
+    def __init__(self, reporter: Reporter) -> None:
         self._reporter = reporter
-        self._queue = queue
         self._lock = threading.Lock()
         self._held: set[Lease] = set()
         #: The attempt in which each job has succeeded, by its reference.
@@ -70,8 +69,8 @@ class Leases:
     def __len__(self) -> int:
         return len(self._held)
 
-    def add(self, message: Document) -> Lease:
-        lease = Lease(self._queue, message, self._reporter)
+    def add(self, queue: str, message: Document) -> Lease:
+        lease = Lease(queue, message, self._reporter)
         with self._lock:
             self._held.add(lease)
         return lease
@@ -115,10 +114,10 @@ class Leases:
             if lease.phase == "running" and lease.has_passed(1):
                 self._lose(lease)
 
-    def due_for_extension(self) -> list[Lease]:
+    def due_for_extension(self, queue: str) -> list[Lease]:
         """Also checks each lease. One that has run out is still extended, because a node that takes the queue over restarts its leases."""
         with self._lock:
-            due = [lease for lease in self._held if not lease.is_refused and lease.has_passed(EXTEND_SHARE)]
+            due = [lease for lease in self._held if lease.queue == queue and not lease.is_refused and lease.has_passed(EXTEND_SHARE)]
         for lease in due:
             self.check(lease)
         return due

@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from .._concurrency.threads import start_in_thread
 from .._json import encode_json, json_object
 from .leases import Lease, Leases
-from .routes import Routes, is_rejection
+from .retry_rules import is_rejection
+from .routes import Routes
 
 MIB = 1024 * 1024
 BATCH_REPORTS_MAX = 1000
@@ -146,7 +147,7 @@ class Output:
             members["result"] = batch.result
         body = json_object(members)
         try:
-            status = self._routes.repeat_unless_rejected(
+            status = self._routes.retries.repeat_unless_rejected(
                 lambda: self._routes.write_output(self._lease.ref, body, is_start=not self._is_start_stored),
                 is_wanted=lambda _: not self._is_closed,
             )

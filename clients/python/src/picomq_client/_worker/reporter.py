@@ -46,10 +46,14 @@ class Reporter:
 
     def report_failure(self, error: BaseException, job: Job) -> None:
         """The caller holds no lock. It waits for `on_error`, so that one that raises stops the worker before the job's next attempt."""
+        if self._on_error is None:
+            self.log_failure(error, job)
+        else:
+            self._context.copy().run(self._call, error, job)
+
+    def log_failure(self, error: BaseException, job: Job) -> None:
         subject = (job.queue, job.attempt, job.ref)
-        if self._on_error is not None:
-            self._call(error, job)
-        elif isinstance(error, RetryLater):
+        if isinstance(error, RetryLater):
             log.warning("queue %s: attempt %d of job %s failed, and asks for a retry in %g s: %s", *subject, error.delay, error)
         else:
             log.error("queue %s: attempt %d of job %s failed", *subject, exc_info=error)
@@ -90,4 +94,6 @@ class Reporter:
             if inspect.isawaitable(returned):
                 call_on_loop(self._get_loop(), lambda: returned)
         except BaseException as failure:
+            if failure is not error:
+                log.error("on_error has raised %r, which stops the worker, while it was reporting this error", failure, exc_info=error)
             self._stop_worker(failure)

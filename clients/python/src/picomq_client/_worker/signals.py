@@ -87,10 +87,10 @@ def _restore() -> None:
 
 
 def _on_signal(_number: int, _frame: FrameType | None) -> None:
-    # A second signal has its usual effect.
-    _restore()
     for stop in list(_listeners.get().stops):
         stop()
+    # A second signal has its usual effect.
+    _restore()
 
 
 def _block_before_fork() -> None:

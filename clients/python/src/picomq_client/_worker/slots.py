@@ -1,7 +1,8 @@
 """The threads on which a worker's handlers run.
 
 They last as long as the worker, so that what a handler keeps for each thread, such as Django's database connection, stays bounded. A worker
-with one slot uses the thread that has called it, so its handler can use objects that are tied to that thread.
+with one slot uses the thread that has called it, so its handler can use objects that are tied to that thread. With a timeout it
+cannot, because `work` must return even if a handler never does.
 """
 
 from __future__ import annotations
@@ -15,8 +16,8 @@ from .._concurrency.scope import entered
 
 
 class Slots:
-    def __init__(self, count: int) -> None:
-        self._uses_calling_thread = count == 1
+    def __init__(self, *, uses_calling_thread: bool) -> None:
+        self._uses_calling_thread = uses_calling_thread
         #: Each job starts with the context variables of the caller of `work`, and leaves none to the next job.
         self._context = contextvars.copy_context()
         self._tasks: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
@@ -24,7 +25,7 @@ class Slots:
         self._thread_count = 0
 
     def start(self, task: Callable[[], None], running_count: int) -> None:
-        """`running_count` includes this task. The caller holds the worker's lock."""
+        """`running_count` includes this task, and those that run on after their timeouts. The caller holds the worker's lock."""
         if not self._uses_calling_thread and self._thread_count < running_count:
             threading.Thread(target=self._serve, name=f"picomq-handler-{self._thread_count}", daemon=True).start()
             self._thread_count += 1

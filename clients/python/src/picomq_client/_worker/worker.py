@@ -1,4 +1,4 @@
-"""The loop behind `work`. It exchanges jobs and outcomes with the queue, and `Attempt` runs each handler.
+"""The loop behind `work`. It exchanges jobs and outcomes with its queues, and `Attempt` runs each handler.
 
 - It never prefetches: it asks for as many jobs as it has free slots, and starts each immediately. So a job never waits behind a slow one
   while another worker is idle.
@@ -13,26 +13,32 @@ starts the requests that are due, each on a thread.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import secrets
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from .._concurrency.loops import BackgroundLoop
+from .._concurrency.loops import LOOP_CLOSED
 from .._concurrency.scope import Aborted, Scope, entered
 from .._concurrency.threads import start_in_thread
+from .._durations import to_milliseconds
 from .._http.transport import Transport
 from .._json import Document
-from .attempt import Attempt, AttemptDeps
+from .attempt import Attempt
+from .handler_loop import HandlerLoop
+from .handling import AttemptDeps
 from .isolation import Isolation
 from .keeper import Keeper
 from .leases import Leases
-from .options import WorkOptions
-from .outcomes import Outcome, take_batch, to_settlement
+from .options import WorkSettings
+from .outcomes import Outcome, take_batch
+from .priorities import Priorities, Received
 from .reporter import Reporter
+from .retry_rules import RetryRules
 from .routes import Routes
 from .slots import Slots
 
@@ -46,6 +52,8 @@ EMPTY_POLL_MS_MAX = 1000
 INTERRUPT_SECONDS_MAX = 2
 #: A tenth of the shortest lease.
 TICK_SECONDS = 0.1
+#: A stop gives a handler this long after its timeout to run its `finally` blocks and to leave its hook.
+CLEANUP_SECONDS = 1
 
 
 @dataclass
@@ -55,29 +63,37 @@ class _Poll:
     id: str = field(default_factory=lambda: secrets.token_hex(8))
     scope: Scope = field(default_factory=Scope)
     is_interrupted: bool = False
+    has_received: bool = False
 
 
 class Worker:
-    def __init__(self, transport: Transport, queue: str, options: WorkOptions, loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, transport: Transport, settings: WorkSettings, loop: asyncio.AbstractEventLoop | None) -> None:
         """Coroutines run on `loop`, or on a loop of the worker's own if that is None."""
-        self._options = options
-        self._own_loop = BackgroundLoop()
-        get_loop = self._own_loop.get if loop is None else lambda: loop
-        self._reporter = Reporter(options.on_error, get_loop, self._fail)
-        self._routes = Routes(transport, queue, self._reporter.report_outage)
-        self._leases = Leases(queue, self._reporter)
-        self._keeper = Keeper(self._routes, self._leases, self._fail)
-        self._slots = Slots(options.concurrency)
-        self._attempt_deps = AttemptDeps(self._routes, self._leases, self._reporter, options, get_loop, self._fail)
+        self._settings = settings
+        self._loop = HandlerLoop(loop)
+        self._reporter = Reporter(settings.on_error, self._loop.get, self._fail)
+        self._retries = RetryRules(transport, self._reporter.report_outage)
+        self._leases = Leases(self._reporter)
+        self._slots = Slots(uses_calling_thread=loop is None and settings.concurrency == 1 and settings.timeout is None)
+        queues = [Routes(transport, name, self._retries) for name in settings.handlers]
+        self._queues = Priorities(queues)
+        self._keepers = {routes.queue: Keeper(routes, self._leases, self._fail) for routes in queues}
+        self._attempt_deps = {
+            routes.queue: AttemptDeps(routes, self._leases, self._reporter, settings, self._loop, self._fail) for routes in queues
+        }
         self._is_stop_requested = False
         self._has_ended = threading.Event()
 
         self._lock = threading.Lock()
         self._isolation = Isolation()
+        #: Those that have no outcome yet.
         self._attempts: set[Attempt] = set()
+        #: It includes the threads of abandoned handlers, which have no slot.
+        self._busy_thread_count = 0
+        self._cleanup_ends_at = 0.0
         self._outcomes: deque[Outcome] = deque()
         #: The slots that have no handler, and that no request in flight may fill.
-        self._free_slots = options.concurrency
+        self._free_slots = settings.concurrency
         self._exchange_count = 0
         #: True until the newest exchange has taken its outcomes. Those that arrive meanwhile go with it.
         self._is_exchange_starting = False
@@ -88,7 +104,7 @@ class Worker:
         self._failure: BaseException | None = None
 
     def run(self) -> None:
-        """Returns after a stop, once every handler has ended and its outcome is durable."""
+        """Returns after a stop, once every handler has ended or timed out, and its outcome is durable."""
         try:
             self._start_task(self._tick_until_end)
             self._slots.run_until_closed()
@@ -109,44 +125,73 @@ class Worker:
 
     def _start_task(self, task: Callable[[], None]) -> None:
         def run() -> None:
-            try:
+            with self._ending_on_error():
                 task()
-            except BaseException as error:
-                # The state can no longer be trusted, so the worker ends without waiting for anything.
-                self._fail(error)
-                self._end()
 
         start_in_thread(run)
 
+    @contextlib.contextmanager
+    def _ending_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            # The state can no longer be trusted, so the worker ends without waiting for anything.
+            self._fail(error)
+            self._end()
+
     def _end(self) -> None:
         self._has_ended.set()
-        self._own_loop.close()
+        self._loop.close_own()
         self._slots.close()
 
     def _tick_until_end(self) -> None:
         while not self._has_ended.is_set():
+            if self._loop.is_closed() and not self._is_stop_requested:
+                self._fail(RuntimeError(LOOP_CLOSED))
             with self._lock:
                 self._advance()
-                with_output = [attempt for attempt in self._attempts if attempt.output is not None]
-                stopped_at = self._routes.stopped_at
+                attempts = list(self._attempts)
+                stopped_at = self._retries.stopped_at
                 if self._poll is not None and stopped_at is not None and time.monotonic() - stopped_at >= INTERRUPT_SECONDS_MAX:
                     self._poll.scope.cancel()
-            for attempt in with_output:
-                attempt.report_start_if_due()
-            self._keeper.tick([attempt.lease for attempt in with_output if not attempt.lease.is_refused])
+            for attempt in attempts:
+                self._watch(attempt)
+            self._keep_leases(attempts)
             self._has_ended.wait(TICK_SECONDS)
 
+    def _watch(self, attempt: Attempt) -> None:
+        attempt.report_start_if_due()
+        if attempt.handling.abandon_if_stuck():
+            self._start_task(functools.partial(self._take_over, attempt))
+        elif self._settings.cancel_coroutines:
+            attempt.handling.cancel_if_lease_is_lost()
+
+    def _keep_leases(self, attempts: list[Attempt]) -> None:
+        # A loop that has stopped may never run again. Its jobs then go to other workers when their leases run out.
+        if not self._loop.is_running() and any(attempt.handling.uses_loop() for attempt in attempts):
+            return
+        watched = [attempt.lease for attempt in attempts if attempt.is_watched()]
+        for queue, keeper in self._keepers.items():
+            keeper.tick([lease for lease in watched if lease.queue == queue])
+
     def _is_stopping(self) -> bool:
-        stop = self._options.stop
-        if self._routes.stopped_at is None and (self._is_stop_requested or (stop is not None and stop.is_set())):
-            self._routes.stopped_at = time.monotonic()
-        return self._routes.stopped_at is not None
+        stop = self._settings.stop
+        if self._retries.stopped_at is None and (self._is_stop_requested or (stop is not None and stop.is_set())):
+            self._retries.stopped_at = time.monotonic()
+        return self._retries.stopped_at is not None
 
     def _is_idle(self) -> bool:
         return len(self._leases) == 0 and self._exchange_count == 0
 
+    def _is_finished(self) -> bool:
+        is_cleaning_up = self._busy_thread_count > 0 and time.monotonic() < self._cleanup_ends_at
+        return self._poll is None and self._is_idle() and self._reporter.is_idle() and not is_cleaning_up
+
+    def _takes_jobs(self) -> bool:
+        return not self._is_stopping() and self._loop.is_running()
+
     def _wanted_slots(self) -> int:
-        return 0 if self._is_stopping() or self._isolation.is_paused() else min(self._free_slots, RECEIVE_MAX)
+        return min(self._free_slots, RECEIVE_MAX) if self._takes_jobs() and not self._isolation.is_paused() else 0
 
     def _take_slots(self) -> int:
         slots = self._wanted_slots()
@@ -164,7 +209,7 @@ class Worker:
         if self._poll is None and not self._outcomes and not self._is_interrupting and self._wanted_slots() > 0:
             self._poll = _Poll(self._take_slots())
             self._start_task(functools.partial(self._run_poll, self._poll))
-        if self._is_stopping() and self._poll is None and self._is_idle() and self._reporter.is_idle():
+        if self._is_stopping() and self._is_finished():
             self._end()
 
     def _exchange(self) -> None:
@@ -172,59 +217,63 @@ class Worker:
             self._is_exchange_starting = False
             outcomes = take_batch(self._outcomes)
             slots = self._take_slots()
-            request = to_settlement(outcomes)
+            interrupt = None
             poll = self._poll
             # A poll from when the worker was busy asks for too little, and would give it less than its share of the next burst.
             if poll is not None and not poll.is_interrupted and (self._is_stopping() or slots >= poll.slots):
                 poll.is_interrupted = True
                 self._is_interrupting = True
-                request["interrupt"] = poll.id
+                interrupt = poll.id
             self._advance()
 
-        messages = self._receiving(lambda: self._send_outcomes(request, outcomes, slots)) if request else []
+        received = self._receiving(lambda: self._send_outcomes(outcomes, interrupt, slots)) if outcomes or interrupt else None
 
         self._leases.remove(outcome.lease for outcome in outcomes)
         with self._lock:
-            self._free_slots += slots
-            self._start_jobs(messages)
+            self._free_slots += slots if received is None else self._start_jobs(received, slots)
             self._exchange_count -= 1
-            if "interrupt" in request:
+            if interrupt is not None:
                 self._is_interrupting = False
             self._advance()
 
-    def _send_outcomes(self, request: Document, outcomes: list[Outcome], slots: int) -> Document | None:
+    def _send_outcomes(self, outcomes: list[Outcome], interrupt: str | None, slots: int) -> Received | None:
         is_repeat = False
 
-        def attempt() -> Document:
+        def attempt() -> Received | None:
             nonlocal is_repeat
             was_repeat = is_repeat
             is_repeat = True
             # A repeat only settles, because the receiving half may be what has failed.
-            if slots > 0 and not was_repeat:
-                response = self._routes.receive({**request, **self._receive_options(slots, wait_ms=0)})
-            else:
-                response = self._routes.settle(request)
+            receive = self._receive_options(slots, wait_ms=0) if slots > 0 and not was_repeat else None
+            received, stale = self._queues.exchange(outcomes, interrupt, receive)
             acknowledged = (outcome.lease for outcome in outcomes if outcome.kind == "ack")
-            self._leases.confirm_acks(acknowledged, set(response.get("stale", ())), was_repeat)
-            return response
+            self._leases.confirm_acks(acknowledged, stale, was_repeat)
+            return received
 
-        return self._routes.repeat(attempt) if outcomes else self._routes.repeat_until_stop(attempt)
+        return self._retries.repeat(attempt) if outcomes else self._retries.repeat_until_stop(attempt)
 
     def _run_poll(self, poll: _Poll) -> None:
-        wait_ms = self._empty_poll_ms if self._options.until_empty else POLL_MS
+        wait_ms = self._empty_poll_ms if self._settings.until_empty else POLL_MS
         request = {**self._receive_options(poll.slots, wait_ms), "receiverId": poll.id}
 
-        def attempt() -> Document | None:
-            return None if self._routes.stopped_at is not None else self._routes.receive(request)
+        def start_jobs(received: Received) -> None:
+            with self._ending_on_error(), self._lock:
+                poll.has_received = True
+                # The poll is about to end.
+                poll.is_interrupted = True
+                poll.slots = self._start_jobs(received, poll.slots)
+
+        def attempt() -> None:
+            if self._retries.stopped_at is None:
+                self._queues.poll(request, start_jobs)
 
         with entered(poll.scope):
-            messages = self._receiving(lambda: self._routes.repeat_until_stop(attempt))
-            if self._options.until_empty and not messages:
+            self._receiving(lambda: self._retries.repeat_until_stop(attempt))
+            if self._settings.until_empty and not poll.has_received:
                 self._receiving(self._stop_if_empty)
 
         with self._lock:
             self._free_slots += poll.slots
-            self._start_jobs(messages)
             self._poll = None
             self._advance()
 
@@ -233,7 +282,7 @@ class Worker:
             self._empty_poll_ms = min(2 * self._empty_poll_ms, EMPTY_POLL_MS_MAX)
             if self._is_stopping() or not self._is_idle():
                 return
-        if self._routes.repeat_until_stop(self._routes.is_empty):
+        if self._retries.repeat_until_stop(self._queues.are_empty):
             with self._lock:
                 # The poll has ended, so there is nothing to interrupt.
                 if self._poll is not None:
@@ -242,45 +291,69 @@ class Worker:
 
     def _receive_options(self, slots: int, wait_ms: int) -> Document:
         options = {"max": slots, "waitMs": wait_ms}
-        if self._options.lease_ms is not None:
-            options["leaseMs"] = self._options.lease_ms
+        if self._settings.lease is not None:
+            options["leaseMs"] = to_milliseconds(self._settings.lease)
         return options
 
-    def _receiving(self, request: Callable[[], Document | None]) -> list[Document]:
+    def _receiving(self, request: Callable[[], Received | None]) -> Received | None:
         """Returns the jobs in the request's response. If it fails, the worker stops, and raises the error after its handlers have ended."""
         try:
-            return list((request() or {}).get("messages", ()))
+            return request()
         except Aborted:
-            return []
+            return None
         except Exception as error:
             self._fail(error)
-            return []
+            return None
 
-    def _start_jobs(self, messages: list[Document]) -> None:
-        for message in messages:
-            lease = self._leases.add(message)
+    def _start_jobs(self, received: Received, slots: int) -> int:
+        """Returns how many of the slots are left."""
+        for message in received.messages:
+            lease = self._leases.add(received.queue, message)
             if self._leases.has_succeeded(lease):
                 self._add_outcome(Outcome("ack", lease))
-            elif not self._is_stopping() and self._isolation.enter(lease, message.get("alone", False)):
-                attempt = Attempt(self._attempt_deps, message, lease)
-                self._free_slots -= 1
+            elif slots > 0 and self._takes_jobs() and self._isolation.enter(lease, message.get("alone", False)):
+                attempt = Attempt(self._attempt_deps[received.queue], message, lease)
+                slots -= 1
                 self._attempts.add(attempt)
-                self._slots.start(functools.partial(self._run_attempt, attempt), len(self._attempts))
+                self._busy_thread_count += 1
+                self._slots.start(functools.partial(self._run_attempt, attempt), self._busy_thread_count)
             else:
                 self._add_outcome(Outcome("release", lease))
+        return slots
 
     def _run_attempt(self, attempt: Attempt) -> None:
-        outcome = Outcome("retry", attempt.lease, "the worker was interrupted")
+        outcome: Outcome | None = Outcome("retry", attempt.lease, "the worker was interrupted")
         try:
             outcome = attempt.run()
         finally:
             with self._lock:
-                self._attempts.remove(attempt)
-                self._isolation.leave(attempt.lease)
-                self._free_slots += 1
-                self._empty_poll_ms = EMPTY_POLL_MS_MIN
-                self._add_outcome(outcome)
-                self._advance()
+                self._busy_thread_count -= 1
+                if outcome is not None:
+                    self._free_slot(attempt)
+                    self._end_attempt(attempt, outcome)
+
+    def _take_over(self, attempt: Attempt) -> None:
+        outcome = attempt.take_over()
+        with self._lock:
+            self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
+            self._free_slot(attempt)
+            if not attempt.must_hold_lease():
+                self._end_attempt(attempt, outcome)
+                return
+            self._advance()
+        attempt.hold_lease()
+        with self._lock:
+            self._end_attempt(attempt, outcome)
+
+    def _free_slot(self, attempt: Attempt) -> None:
+        self._isolation.leave(attempt.lease)
+        self._free_slots += 1
+        self._empty_poll_ms = EMPTY_POLL_MS_MIN
+
+    def _end_attempt(self, attempt: Attempt, outcome: Outcome) -> None:
+        self._attempts.remove(attempt)
+        self._add_outcome(outcome)
+        self._advance()
 
     def _add_outcome(self, outcome: Outcome) -> None:
         self._leases.finish(outcome.lease, is_success=outcome.kind == "ack")

@@ -85,6 +85,7 @@ class Delivery:
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
         self._short_wait_count = 0
+        self._waited_until = -math.inf
 
     # What the handler does.
 
@@ -202,6 +203,25 @@ class Delivery:
                 self._halt_with(checks.handler_ended())
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
             return self.halt if was_halted or isinstance(self.halt, PermanentError) else None
+
+    # What the worker's timeout needs.
+
+    def interrupt(self, reason: BaseException) -> None:
+        with self._event():
+            self._halt_with(reason)
+
+    def seconds_since_waiting(self) -> float:
+        """The time since the handler was last blocked by a wait or a held result. It is infinite if it never was."""
+        with self._changed:
+            return 0 if self._is_waiting() else time.monotonic() - self._waited_until
+
+    def _is_waiting(self) -> bool:
+        is_held = self._calls.count("held") > 0 and self._calls.count("ready", "running", "storing") == 0
+        return self._state == "running" and (is_held or self._calls.are_all_blocked())
+
+    def _note_end_of_waiting(self) -> None:
+        if self._is_waiting():
+            self._waited_until = time.monotonic()
 
     # The life of one call.
 
@@ -325,6 +345,8 @@ class Delivery:
                 self._refuse(call, checks.permanent_if_rejected(call.name, error))
         else:
             signalled = [call for call in self._calls.that_are("parked") if self._records.find("end", call.name) is not None]
+            if signalled:
+                self._note_end_of_waiting()
             for call in [*written, *signalled, *self._calls.that_are("ready", "reading")]:
                 if call in self._calls:
                     self._quiet.note_activity()
@@ -364,6 +386,7 @@ class Delivery:
                 self._refuse(call, self.halt or checks.handler_ended())
             elif self._quiet.has_lasted(max(self._order.skip_quiet_seconds(), self._deps.sleep_after or 0)):
                 self._quiet.note_activity()
+                self._note_end_of_waiting()
                 if (released := self._order.skip(held, is_step_running)) is not None:
                     self._give(released)
                 self._warnings.skipped_calls(self._order.skipped_names())
@@ -409,6 +432,7 @@ class Delivery:
                 if self._short_wait_count >= SHORT_WAITS_MAX:
                     return self._log.poll()
                 self._short_wait_count += 1
+            self._note_end_of_waiting()
             self._store(call, "elapsed")
         return math.inf
 
@@ -423,6 +447,7 @@ class Delivery:
         elif self._failures:
             self._halt_with(self._explain_failure())
         else:
+            self._note_end_of_waiting()
             self._warnings.note_sleep(parked, self._has_branches)
             self._halt_with(Snooze(min(call.parked_until for call in parked) - self._log.server_time()))
         return math.inf

@@ -169,7 +169,7 @@ class StepLog:
             is_pointless = record is None and self._lease.phase != "running"
             return internal_errors < INTERNAL_ERRORS_MAX and not is_pointless
 
-        response = self._routes.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
+        response = self._routes.retries.repeat_unless_rejected(lambda: self._routes.exchange_steps(self._lease.ref, body), is_wanted)
         self._clock_offset = response["nowMs"] / 1000 - time.monotonic()
         self._takes_marks = response.get("takesMarks", False)
         return response

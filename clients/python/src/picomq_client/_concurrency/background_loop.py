@@ -1,0 +1,64 @@
+"""An event loop on a thread of its own, which only its owner can end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+
+from .loops import schedule_unless_closed
+
+
+class BackgroundLoop:
+    """It starts when it is first needed."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._closing: asyncio.Future[None] | None = None
+        self._is_closed = False
+
+    def get(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self._is_closed:
+                raise RuntimeError("the event loop is closed")
+            if self._closing is None:
+                closing = asyncio.new_event_loop().create_future()
+                threading.Thread(target=_serve, args=(closing,), name="picomq-loop", daemon=True).start()
+                self._closing = closing
+            return self._closing.get_loop()
+
+    def close(self) -> None:
+        """Cancels the tasks that handlers have left behind, and ends the thread."""
+        with self._lock:
+            self._is_closed = True
+            if self._closing is not None:
+                schedule_unless_closed(self._closing.get_loop(), self._closing.cancel)
+
+
+def _serve(closing: asyncio.Future[None]) -> None:
+    with contextlib.closing(closing.get_loop()) as loop:
+        asyncio.set_event_loop(loop)
+        _run_until_done(closing)
+        _run_until_done(loop.create_task(_clean_up()))
+
+
+def _run_until_done(future: asyncio.Future[None]) -> None:
+    loop = future.get_loop()
+    future.add_done_callback(lambda _: loop.stop())
+    while not future.done():
+        # asyncio lets these escape from the loop if a task raises them. The task keeps its exception, so the code that awaits it gets that.
+        with contextlib.suppress(SystemExit, KeyboardInterrupt):
+            loop.run_forever()
+
+
+async def _clean_up() -> None:
+    loop = asyncio.get_running_loop()
+    tasks = [task for task in asyncio.all_tasks() if task is not asyncio.current_task()]
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        await asyncio.wait(tasks)
+    await loop.shutdown_asyncgens()
+    # If the program is already exiting, the thread for this cannot start.
+    with contextlib.suppress(RuntimeError):
+        await loop.shutdown_default_executor()

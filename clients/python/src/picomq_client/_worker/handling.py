@@ -1,0 +1,189 @@
+"""The user's part of an attempt: its hook, its handler and its steps, until they have ended or the worker has *abandoned* them.
+
+Python cannot end a thread. So at a timeout, or if the event loop has closed, another thread takes the attempt over.
+
+Invariants:
+- Either `run` or `take_over` gives the result, never both.
+- A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
+- It lasts until the steps that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
+- An abandoned handler starts no step and stores no result. The value of a step that is running is still stored.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .._concurrency.loops import LOOP_CLOSED
+from .._errors import LeaseLost
+from .._json import Document
+from .cancellation import Cancellation
+from .handler_loop import HandlerLoop
+from .invocation import Invocation
+from .job import Job
+from .leases import Lease, Leases
+from .options import WorkSettings
+from .outcomes import summarize
+from .output import Output
+from .reporter import Reporter
+from .routes import Routes
+from .signals import is_request_to_exit
+from .steps.delivery import Delivery, DeliveryDeps
+
+
+@dataclass(frozen=True)
+class AttemptDeps:
+    """All of a worker's attempts in one queue share these."""
+
+    routes: Routes
+    leases: Leases
+    reporter: Reporter
+    settings: WorkSettings
+    loop: HandlerLoop
+    #: Stops the worker, which then raises this.
+    on_exit: Callable[[BaseException], None]
+
+
+class Abandoned(BaseException):
+    """Raised by `Handling.run` if another thread has taken the attempt over."""
+
+
+class Handling:
+    def __init__(self, deps: AttemptDeps, lease: Lease, output: Output | None) -> None:
+        self.has_ended = False
+        self.is_result_stored = False
+        self._deps = deps
+        self._lease = lease
+        self._output = output
+        self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
+        self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get)
+        self._started_at = math.inf
+        self._lock = threading.Lock()
+        self._steps: Delivery | None = None
+        #: What the steps raise once the worker has interrupted the handler.
+        self._halt: LeaseLost | None = None
+        self._abandoned_for: Exception | None = None
+
+    def create_job(self, message: Document) -> Job:
+        """Call it on the thread that will call `run`."""
+        thread = threading.current_thread()
+        transport = self._deps.routes.transport
+        return Job(transport, self._lease.queue, message, self._cancellation, self._output, lambda: self._open_steps(thread))
+
+    def uses_loop(self) -> bool:
+        return self._invocation.loop is not None
+
+    def run(self, job: Job) -> object:
+        """Returns the job's result, or raises what decides its outcome."""
+        self._started_at = time.monotonic()
+        try:
+            return self._with_steps(lambda: self._invocation.run(job, self._note_hook_error))
+        finally:
+            with self._lock:
+                self.has_ended = True
+                if self._abandoned_for is not None:
+                    raise Abandoned
+
+    def cancel_if_lease_is_lost(self) -> None:
+        """This does not follow `job.cancelled`, which also becomes true when the job goes to sleep."""
+        if self._lease.loss is not None:
+            reason = LeaseLost(f"job {self._lease.ref} was cancelled, or its lease has run out")
+            self._invocation.cancel(reason, self._note_task_cancelled)
+
+    def abandon_if_stuck(self) -> bool:
+        """Returns True, at most once, if the caller must call `take_over`."""
+        reason: Exception
+        if self._has_lost_loop():
+            reason = RuntimeError(LOOP_CLOSED)
+        elif self._has_timed_out():
+            reason = TimeoutError(f"the handler timed out after {self._deps.settings.timeout:g} s")
+        else:
+            return False
+        with self._lock:
+            if self.has_ended or self._abandoned_for is not None:
+                return False
+            self._abandoned_for = reason
+            return True
+
+    def take_over(self) -> object:
+        """Like `run`, for a handler that is abandoned."""
+        reason = self._abandoned_for
+        assert reason is not None
+        if (ending := self._invocation.ending_inside_hook()) is not None:
+            self._lease.warn(f"around is stuck after the handler of job {self._lease.ref}, which does not affect the job")
+            return self._with_steps(ending.unwrap)
+        # The handler's thread gets a copy, because raising an exception changes its traceback.
+        overruling = type(reason)(*reason.args)
+        self._invocation.overrule(overruling)
+        self._invocation.cancel(overruling, self._note_task_cancelled)
+        self._interrupt(reason)
+        raise reason
+
+    def _has_lost_loop(self) -> bool:
+        """Its tasks, and the steps in them, will then never end."""
+        return self.uses_loop() and self._deps.loop.is_closed()
+
+    def _has_timed_out(self) -> bool:
+        """A job that has slept gets a new timeout with its new delivery. So a wait during which it stayed here restarts the timeout too."""
+        timeout = self._deps.settings.timeout
+        if timeout is None or time.monotonic() - self._started_at < timeout:
+            return False
+        return self._steps is None or self._steps.seconds_since_waiting() >= timeout
+
+    def _interrupt(self, reason: BaseException) -> None:
+        with self._lock:
+            self._halt = self._halt or LeaseLost(str(reason))
+            if self._steps is not None:
+                self._steps.interrupt(self._halt)
+        self._lease.stop_handler.set()
+
+    def _note_task_cancelled(self, reason: BaseException) -> None:
+        self._interrupt(reason)
+        # A step's function may catch the cancel, and return half a value.
+        self._cancellation.was_seen = True
+
+    def _with_steps(self, get_result: Callable[[], object]) -> object:
+        try:
+            result = get_result()
+            self._store_result_before_losers_end(result)
+        except BaseException as error:
+            # A halt would take this exception's place.
+            if is_request_to_exit(error):
+                self._deps.on_exit(error)
+            raise
+        finally:
+            if self._steps is not None:
+                halt = self._steps.halt if self._has_lost_loop() else self._steps.drain()
+                if halt is not None:
+                    raise halt
+        if self._cancellation.was_seen:
+            raise LeaseLost("the handler has returned after its job was cancelled, or its lease had run out")
+        return result
+
+    def _note_hook_error(self, error: BaseException) -> None:
+        if is_request_to_exit(error):
+            self._deps.on_exit(error)
+        else:
+            text = f"around has failed after the handler of job {self._lease.ref}, which does not affect the job: {summarize(error)}"
+            self._lease.warn(text, cause=error)
+
+    def _store_result_before_losers_end(self, result: object) -> None:
+        """A user who has stopped a step is waiting for the result. Only the acknowledgement, which frees the key, waits for that step."""
+        if self._output is None or self._steps is None or self._cancellation.was_seen or self._abandoned_for is not None:
+            return
+        if self._steps.end_if_only_losers_run():
+            self.is_result_stored = self._output.finish(result) == "finished"
+
+    def _open_steps(self, handler_thread: threading.Thread) -> Delivery:
+        deps = self._deps
+        with self._lock:
+            if self._steps is None:
+                self._steps = Delivery(
+                    DeliveryDeps(deps.routes, deps.leases, self._lease, self._cancellation, handler_thread, deps.settings.sleep_after)
+                )
+                if self._halt is not None:
+                    self._steps.interrupt(self._halt)
+            return self._steps

@@ -1,0 +1,106 @@
+"""One worker for several queues."""
+
+import asyncio
+import json
+import signal
+import threading
+
+import pytest
+
+from picomq_client import Client, PicoError
+from support.proxy import DROP, HANG, PASS
+from support.waiting import WAIT_SECONDS_MAX, wait_until
+
+
+@pytest.fixture
+def urgent(pico, name):
+    queue = pico.queue(f"{name}-urgent")
+    queue.create(lease=600)
+    return queue
+
+
+def is_wait(request):
+    return request.path.endswith("/receive") and json.loads(request.body)["waitMs"] > 0
+
+
+def test_each_queue_has_its_own_handler_steps_and_results(pico, urgent, queue):
+    async def handle_urgent(job):
+        return await job.step_async("name", str.upper, job.queue)
+
+    jobs = [each.job(ref) for each in (urgent, queue) for ref in each.send_many(range(5), output=True)]
+    handlers = {urgent.name: handle_urgent, queue.name: lambda job: job.step("name", str, job.queue)}
+    asyncio.run(pico.work_async(handlers, concurrency=4, until_empty=True))
+    assert [job.result() for job in jobs] == [urgent.name.upper()] * 5 + [queue.name] * 5
+
+
+def test_the_queues_share_the_slots_and_one_sigterm_lets_all_running_jobs_finish(pico, urgent, queue):
+    all_running = threading.Barrier(3, action=lambda: signal.raise_signal(signal.SIGTERM))
+
+    def handler(job):
+        all_running.wait(WAIT_SECONDS_MAX)
+        # At the first signal, the worker restores the default handlers.
+        wait_until(lambda: signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
+
+    jobs = [urgent.job(urgent.send(1)), *map(queue.job, queue.send_many(range(4)))]
+    pico.work({urgent.name: handler, queue.name: handler}, concurrency=3)
+    assert [job.describe().state for job in jobs] == ["done"] * 3 + ["ready"] * 2
+
+
+def test_a_job_for_which_no_slot_is_left_is_released(start_proxy, urgent, queue, start_worker):
+    may_end = threading.Event()
+
+    def handler(job):
+        may_end.wait(WAIT_SECONDS_MAX)
+        return job.attempt
+
+    proxy = start_proxy(lambda request: DROP if '"interrupt"' in request.body and not may_end.is_set() else PASS)
+    start_worker(Client(proxy.url), {urgent.name: handler, queue.name: handler})
+    wait_until(lambda: sum(map(is_wait, proxy.requests)) >= 2)
+    jobs = [each.job(each.send(1, output=True)) for each in (queue, urgent)]
+    wait_until(lambda: any('"release"' in request.body for request in proxy.requests))
+    may_end.set()
+    assert [job.result() for job in jobs] == [1, 1]
+
+
+def test_the_other_queues_are_served_while_one_is_unavailable(start_proxy, urgent, queue, start_worker):
+    proxy = start_proxy(lambda request: DROP if urgent.name in request.path else PASS)
+    start_worker(Client(proxy.url), {urgent.name: print, queue.name: lambda job: job.json()})
+    assert [queue.job(queue.send(number, output=True)).result() for number in range(3)] == [0, 1, 2]
+
+
+def test_a_poll_that_hangs_holds_up_neither_the_job_of_another_queue_nor_a_stop(start_proxy, urgent, queue, start_worker):
+    proxy = start_proxy(lambda request: HANG if urgent.name in request.path and is_wait(request) else PASS)
+    worker = start_worker(Client(proxy.url), {urgent.name: print, queue.name: lambda job: "done"})
+    wait_until(lambda: sum(map(is_wait, proxy.requests)) >= 2)
+    assert queue.job(queue.send(1, output=True)).result() == "done"
+    worker.stop()
+
+
+def test_a_lease_is_extended_at_its_own_queue(start_proxy, urgent, queue):
+    proxy = start_proxy()
+
+    def extended_at():
+        return {request.path for request in proxy.requests if '"extend"' in request.body}
+
+    queue.send(1)
+    Client(proxy.url).work({urgent.name: print, queue.name: lambda job: wait_until(extended_at)}, lease=2, until_empty=True)
+    assert extended_at() == {f"/_sys/queues/{queue.name}/settle"}
+
+
+def test_a_missing_queue_ends_the_worker(pico, queue):
+    with pytest.raises(PicoError) as caught:
+        pico.work({queue.name: print, f"{queue.name}-missing": print})
+    assert caught.value.code == "not_found"
+
+
+def test_invalid_arguments_are_refused(pico, queue):
+    for handlers, options, message in [
+        (["urgent"], {}, "with its handler"),
+        ({queue: print}, {}, "the name of each queue"),
+        ({}, {}, "is empty"),
+        ({"urgent": print, "bulk": None}, {}, "the handler of 'bulk' is None"),
+        ({"urgent": print}, {"time_limit": 5}, "no option 'time_limit'.* timeout"),
+        ({"urgent": print}, {"timeout": 0}, "timeout is 0 seconds"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=message):
+            pico.work(handlers, **options)

@@ -1,0 +1,164 @@
+"""A worker's `timeout` and `cancel_coroutines`. The rules that TypeScript shares are in `test/e2e/worker-rules`."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+
+from picomq_client import Client, JobWarning, LeaseLost
+from picomq_client._worker import attempt
+from support.proxy import DROP, PASS
+from support.waiting import WAIT_SECONDS_MAX, wait_until
+
+TIMEOUT = 0.3
+# Every stall of the machine can cost an attempt.
+SPARE_ATTEMPTS = 100
+
+
+@pytest.fixture
+def may_end():
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+@pytest.fixture
+def short_hold(monkeypatch):
+    monkeypatch.setattr(attempt, "HOLD_SECONDS_MAX", 0.2)
+
+
+def noting_errors(errors):
+    @contextlib.asynccontextmanager
+    async def hook(job):
+        try:
+            yield
+        except BaseException as error:
+            await asyncio.sleep(0.15)
+            errors.append(type(error))
+
+    return hook
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_hung_threads_hold_up_neither_other_jobs_nor_a_stop(queue, may_end, concurrency):
+    hung = queue.send_many([True, True], attempts_max=1)
+    quick = queue.job(queue.send(False, attempts_max=SPARE_ATTEMPTS))
+    queue.work(lambda job: job.json() and may_end.wait(), concurrency=concurrency, timeout=TIMEOUT, until_empty=True)
+    assert [queue.job(ref).describe().error for ref in hung] == ["TimeoutError: the handler timed out after 0.3 s"] * 2
+    assert quick.describe().outcome == "succeeded"
+
+
+async def swallow_cancel(job):
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(3600)
+
+
+@pytest.mark.parametrize("handler", [swallow_cancel, lambda job: asyncio.sleep(3600), lambda job: job.cancelled.wait()])
+def test_a_timeout_ends_the_handler_and_its_hook_sees_that(queue, start_worker, handler):
+    errors = []
+    queue.send(1, attempts_max=SPARE_ATTEMPTS)
+    start_worker(queue, handler, timeout=TIMEOUT, around=noting_errors(errors))
+    assert wait_until(lambda: errors)[0] is TimeoutError
+
+
+def test_a_coroutine_that_blocks_its_loop_times_out(queue, may_end):
+    async def handler(job):
+        may_end.wait()
+
+    job = queue.job(queue.send(1, attempts_max=1))
+    queue.work(handler, timeout=TIMEOUT, until_empty=True)
+    assert "timed out" in job.describe().error
+
+
+def test_a_step_that_swallows_the_cancel_of_a_timeout_is_not_stored(pico, name):
+    queue = pico.queue(name)
+    queue.create(lease=600, attempts_max=1, concurrency_max=1)
+    job = queue.job(queue.send(1))
+    queue.work(lambda job: job.step_async("half", swallow_cancel, job), timeout=TIMEOUT, until_empty=True)
+    assert (job.describe().state, job.steps()) == ("dead", [])
+
+
+def test_a_hook_that_hangs_after_a_success_does_not_fail_the_job(queue, may_end):
+    @contextlib.contextmanager
+    def hook(job):
+        yield
+        may_end.wait()
+
+    reported = []
+    job = queue.job(queue.send(1, output=True))
+    queue.work(lambda job: "done", around=hook, timeout=TIMEOUT, on_error=lambda error, job: reported.append(error), until_empty=True)
+    assert (job.result(), type(reported[-1])) == ("done", JobWarning)
+
+
+def test_a_handler_does_not_start_after_its_hook_has_used_up_the_timeout(queue):
+    events = []
+
+    @contextlib.contextmanager
+    def hook(job):
+        job.cancelled.wait()
+        try:
+            yield
+        finally:
+            events.append("left")
+
+    queue.send(1, attempts_max=1)
+    queue.work(events.append, around=hook, timeout=TIMEOUT, until_empty=True)
+    assert wait_until(lambda: events) == ["left"]
+
+
+def test_a_hung_thread_keeps_its_key_but_not_its_slot_until_a_stop(pico, name, start_worker, may_end, short_hold, caplog):
+    queue = pico.queue(name)
+    queue.create(lease=600, key_concurrency_max=1)
+    hung, same_key, other_key = (queue.job(queue.send(1, key=key)) for key in "aab")
+    worker = start_worker(queue, lambda job: job.key == "a" and may_end.wait(), timeout=TIMEOUT)
+    wait_until(lambda: "keeps its key" in caplog.text and other_key.describe().state == "done")
+    assert (hung.describe().state, hung.describe().attempts, same_key.describe().attempts) == ("leased", 1, 0)
+    worker.stop()
+    assert "timed out" in hung.describe().error
+
+
+def test_a_hung_thread_does_not_block_a_limited_queue_permanently(pico, name, may_end, short_hold):
+    queue = pico.queue(name)
+    queue.create(lease=600, attempts_max=1, concurrency_max=1)
+    queue.send_many([1, 2])
+    queue.work(lambda job: may_end.wait(), timeout=TIMEOUT, until_empty=True)
+    assert queue.describe().dead == 2
+
+
+@pytest.mark.parametrize("cancels", [False, True])
+def test_a_cancel_of_the_job_cancels_its_coroutine_only_on_request(queue, cancels):
+    errors = []
+
+    async def handler(job):
+        await queue.job(job.ref).cancel_async()
+        await job.cancelled.wait_async()
+        await asyncio.sleep(WAIT_SECONDS_MAX if cancels else 0.3)
+
+    queue.send(1, output=not cancels)
+    queue.work(handler, around=noting_errors(errors), until_empty=True, **({"cancel_coroutines": True} if cancels else {}))
+    assert errors == ([LeaseLost] if cancels else [])
+
+
+def test_a_coroutine_that_swallows_the_cancel_for_a_lost_lease_does_not_succeed(start_proxy, queue):
+    proxy = start_proxy(lambda request: DROP if '"extend"' in request.body else PASS)
+    job = queue.job(queue.send(1, attempts_max=2))
+    Client(proxy.url).queue(queue.name).work(swallow_cancel, lease=1, cancel_coroutines=True, until_empty=True)
+    assert job.describe().state == "dead"
+
+
+def test_going_to_sleep_does_not_cancel_a_coroutine(queue):
+    stop = threading.Event()
+    cleanups = []
+
+    async def handler(job):
+        stop.set()
+        try:
+            await job.sleep_async("night", 3600)
+        finally:
+            await asyncio.sleep(0.3)
+            cleanups.append(bool(job.cancelled))
+
+    job = queue.job(queue.send(1))
+    queue.work(handler, cancel_coroutines=True, stop=stop)
+    assert (cleanups, job.describe().state, job.describe().attempts) == ([True], "delayed", 0)
