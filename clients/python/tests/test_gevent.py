@@ -61,9 +61,7 @@ def test_a_lost_response_has_an_unknown_outcome_whatever_other_greenlets_do(star
     wait_until(lambda: queue.describe().ready == 1)
 
 
-@pytest.mark.parametrize(
-    ("kind", "flags"), [("plain", []), ("ca_file", []), ("ssl_context", []), ("ca_file", ["--config=python:gevent_hooks"])]
-)
+@pytest.mark.parametrize(("kind", "flags"), [("ca_file", []), ("ssl_context", []), ("ca_file", ["--config=python:gevent_hooks"])])
 def test_greenlets_wait_for_results_while_a_worker_starts_and_stops_beside_them(start_app, pico, queue, kind, flags):
     post = start_app(*flags)
     results = [post(f"/double/{kind}/{queue.name}/{number}") for number in range(4)]
@@ -80,3 +78,15 @@ def test_greenlets_wait_for_results_while_a_worker_starts_and_stops_beside_them(
     assert worker.result() == ["stopped"]
     other.work(lambda job: "from another worker", until_empty=True)
     assert waiting.result() == ["from another worker"]
+
+
+def test_a_cancelled_scope_does_not_abort_the_call_of_another_greenlet(queue, start_python):
+    assert start_python("gevent_cases.py", "send_beside_cancelled_scope").wait() == 0
+    assert queue.describe().ready == 1
+
+
+def test_a_worker_that_cannot_have_an_event_loop_stops_with_the_remedy_and_loses_no_job(queue, start_python):
+    job = queue.job(queue.send(1, output=True))
+    assert "await work_async on the running loop" in start_python("gevent_cases.py", "work_beside_running_loop").stdout.read()
+    queue.work(lambda job: "done", until_empty=True)
+    assert job.result() == "done"

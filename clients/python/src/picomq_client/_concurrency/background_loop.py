@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import queue
 import threading
 
 from .loops import schedule_unless_closed
+
+
+class LoopUnavailable(RuntimeError):
+    """gevent's threads are greenlets on one real thread, where asyncio allows only one running loop."""
 
 
 class BackgroundLoop:
@@ -22,9 +27,7 @@ class BackgroundLoop:
             if self._is_closed:
                 raise RuntimeError("the event loop is closed")
             if self._closing is None:
-                closing = asyncio.new_event_loop().create_future()
-                threading.Thread(target=_serve, args=(closing,), name="picomq-loop", daemon=True).start()
-                self._closing = closing
+                self._closing = _start()
             return self._closing.get_loop()
 
     def close(self) -> None:
@@ -35,8 +38,32 @@ class BackgroundLoop:
                 schedule_unless_closed(self._closing.get_loop(), self._closing.cancel)
 
 
-def _serve(closing: asyncio.Future[None]) -> None:
+def _start() -> asyncio.Future[None]:
+    """Returns a future of the new loop, which runs until that is done."""
+    closing: asyncio.Future[None] = asyncio.new_event_loop().create_future()
+    has_started: queue.SimpleQueue[bool] = queue.SimpleQueue()
+    threading.Thread(target=_serve, args=(closing, has_started), name="picomq-loop", daemon=True).start()
+    if not has_started.get():
+        raise LoopUnavailable(
+            "cannot start an event loop, because another is running and gevent allows only one; "
+            "serve all queues with one client.work({...}), or await work_async on the running loop"
+        )
+    return closing
+
+
+def _is_any_loop_running() -> bool:
+    try:
+        return asyncio.get_running_loop().is_running()
+    except RuntimeError:
+        return False
+
+
+def _serve(closing: asyncio.Future[None], has_started: queue.SimpleQueue[bool]) -> None:
     with contextlib.closing(closing.get_loop()) as loop:
+        if _is_any_loop_running():
+            has_started.put(False)
+            return
+        has_started.put(True)
         asyncio.set_event_loop(loop)
         _run_until_done(closing)
         _run_until_done(loop.create_task(_clean_up()))

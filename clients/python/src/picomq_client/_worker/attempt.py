@@ -12,6 +12,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+from .._concurrency.background_loop import LoopUnavailable
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
 from .handling import Abandoned, AttemptDeps, Handling
@@ -100,7 +101,7 @@ class Attempt:
             outcome = succeed(job)
         except Abandoned:
             raise
-        except UnusableHook as error:
+        except (UnusableHook, LoopUnavailable) as error:
             self._deps.on_exit(error)
             outcome = Outcome("release", self.lease)
         except BaseException as error:
