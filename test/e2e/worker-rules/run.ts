@@ -7,7 +7,7 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
-import { JobError, PicoClient, type PicoJob } from "../../../src/client/index.ts";
+import { JobError, PicoClient, type PicoJob, type PicoQueue } from "../../../src/client/index.ts";
 import { FaultProxy } from "../../client/fault-proxy.ts";
 import { ServeProcess } from "../../client/serve-process.ts";
 import { CURRENT_PROGRAM } from "../../support/pico-program.ts";
@@ -58,19 +58,22 @@ class WorkerProcess implements Disposable {
 
 /** Returns the problems. */
 async function runScenario(url: string, worker: WorkerProcess, scenario: Scenario): Promise<string[]> {
-  const { handler, failure, exception } = scenario;
+  const { handler, failure, exception, settings, options = {} } = scenario;
   const { expected } = exception?.language === worker.language ? exception : scenario;
   const name = crypto.randomUUID();
-  const queue = new PicoClient({ url }).queue(name);
-  await queue.create({ leaseMs: failure?.request === "extend" ? EXTENDED_LEASE_MS : LEASE_MS, attemptsMax: 2, backoffMs: 10 });
-  const job = queue.job(await queue.send(1, { output: true }));
+  const client = new PicoClient({ url });
+  const queue = client.queue(name);
+  await queue.create({ leaseMs: failure?.request === "extend" ? EXTENDED_LEASE_MS : LEASE_MS, attemptsMax: 2, backoffMs: 10, ...settings });
+  const urgent = options.hasUrgentQueue ? client.queue(`${name}-urgent`) : null;
+  await urgent?.create({ leaseMs: LEASE_MS });
+  const job = queue.job(await queue.send(null, { output: true, key: "customer" }));
   const injector = new Injector(failure, expected.worker !== "throws");
   const proxy = await FaultProxy.start(url, (request) => injector.faultFor(request));
   const leaving = new AbortController();
   const caller = awaitResult(job, leaving.signal);
   try {
     const hasTokenFunction = failure?.times === "token";
-    const working = worker.work({ url: failure === undefined ? url : proxy.url, queue: name, hasTokenFunction, handler });
+    const working = worker.work({ url: failure === undefined ? url : proxy.url, queue: name, hasTokenFunction, options, handler });
     const deadlineMs = performance.now() + 1000 * Number(flags.timeout);
     while (!(await Promise.race([working, Bun.sleep(WAKE_INTERVAL_MS)]))) {
       if (worker.hasExited) return ["the worker's process has exited"];
@@ -78,7 +81,7 @@ async function runScenario(url: string, worker: WorkerProcess, scenario: Scenari
       if (failure === undefined && (await job.describe()).isSnoozed) await job.retry();
     }
     if (failure !== undefined && injector.injectedCount === 0) return ["the worker has sent no such request"];
-    return compare(await readEnding(job, await working, caller), expected);
+    return compare(await readEnding(job, urgent, await working, caller), expected);
   } finally {
     leaving.abort();
     await proxy.close();
@@ -98,10 +101,11 @@ async function awaitResult(job: PicoJob, signal: AbortSignal): Promise<Heard> {
   }
 }
 
-async function readEnding(job: PicoJob, report: WorkerReport, caller: Promise<Heard>): Promise<Ending> {
+async function readEnding(job: PicoJob, urgent: PicoQueue | null, report: WorkerReport, caller: Promise<Heard>): Promise<Ending> {
   const { state, outcome, error } = await job.describe();
   const heard = outcome === "succeeded" ? await caller : { reports: 0, hasResult: false, callerError: "" };
-  return { ...report, ...heard, job: outcome ?? state, error: error ?? "" };
+  const { ready, leased } = (await urgent?.describe()) ?? { ready: 0, leased: 0 };
+  return { ...report, ...heard, job: outcome ?? state, error: error ?? "", urgentJobsLeft: ready + leased };
 }
 
 function compare(ending: Ending, expected: Partial<Ending>): string[] {

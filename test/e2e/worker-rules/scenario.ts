@@ -1,4 +1,5 @@
 /** The form of a scenario, and what the runner exchanges with the worker of each language. */
+import type { PicoQueue } from "../../../src/client/index.ts";
 import type { Fault } from "../../client/case-stage.ts";
 
 export type Language = "typescript" | "python";
@@ -29,6 +30,16 @@ export type Action =
   | { readonly do: "set the result"; readonly value: Value }
   /** Waits until the worker has sent the extensions that the scenario expects. */
   | { readonly do: "await extensions" }
+  /** Ignores a request to stop. */
+  | { readonly do: "pause"; readonly ms: number }
+  /** Waits forever, with the job's signal in TypeScript, and in a coroutine in Python. It must be the last action. */
+  | { readonly do: "end with a cancellable call" }
+  /** Waits until `onError` has had a failure. */
+  | { readonly do: "await a failure" }
+  | { readonly do: "note"; readonly text: string }
+  | { readonly do: "await a note" }
+  /** Sends another job, whose body is its handler. */
+  | { readonly do: "send"; readonly to: "urgent" | "own"; readonly handler: readonly Action[] }
   /** Catches everything. */
   | { readonly do: "swallow"; readonly body: readonly Action[] }
   /** Catches everything, and repeats the body until it succeeds or the handler is told to stop. */
@@ -50,6 +61,24 @@ export interface Ending {
   readonly callerError: string;
   /** The job's last error. A scenario gives a part of it. */
   readonly error: string;
+  /** What the handlers and the hook have noted, in order. */
+  readonly notes: string;
+  /** A `failure`, an `outage` or a `warning` for each call of `onError`, sorted. */
+  readonly reported: string;
+  readonly urgentJobsLeft: number;
+}
+
+export interface WorkerOptions {
+  readonly concurrency?: number;
+  readonly timeoutMs?: number;
+  readonly sleepAfterMs?: number;
+  /** What `tracing.attempt` or `around` does. */
+  readonly hook?: "swallows" | "throws before" | "throws after";
+  readonly onErrorThrows?: boolean;
+  /** Only Python needs an option for this. */
+  readonly cancelsCoroutines?: boolean;
+  /** The worker prefers a second queue, whose name ends in `-urgent`. */
+  readonly hasUrgentQueue?: boolean;
 }
 
 export interface Failure {
@@ -67,6 +96,8 @@ export interface Rule {
 export interface Scenario extends Rule {
   readonly name: string;
   readonly handler: readonly Action[];
+  readonly options?: WorkerOptions;
+  readonly settings?: Parameters<PicoQueue["create"]>[0];
   readonly failure?: Failure & { readonly request: RequestKind };
 }
 
@@ -76,10 +107,11 @@ export interface Assignment {
   readonly queue: string;
   /** The function returns another token at each call. */
   readonly hasTokenFunction: boolean;
+  readonly options: WorkerOptions;
   readonly handler: readonly Action[];
 }
 
 /** A line of a worker's output. */
-export interface WorkerReport extends Pick<Ending, "worker" | "deliveries" | "effects"> {
+export interface WorkerReport extends Pick<Ending, "worker" | "deliveries" | "effects" | "notes" | "reported"> {
   readonly queue: string;
 }

@@ -11,7 +11,7 @@ import uuid
 
 import urllib3
 
-from picomq_client import Client, PicoError, Snooze
+from picomq_client import Client, JobWarning, PicoError, Snooze
 
 output_lock = threading.Lock()
 
@@ -20,7 +20,12 @@ class ScenarioWorker:
     def __init__(self, assignment):
         token = (lambda: uuid.uuid4().hex) if assignment["hasTokenFunction"] else "fixed"
         self.assignment = assignment
-        self.queue = Client(assignment["url"], token=token).queue(assignment["queue"])
+        self.options = assignment["options"]
+        self.client = Client(assignment["url"], token=token)
+        self.queue = self.client.queue(assignment["queue"])
+        self.urgent = self.client.queue(f"{self.queue.name}-urgent")
+        self.notes = []
+        self.reported = []
         self.stop = threading.Event()
         self.result = "done"
         self.deliveries = 0
@@ -29,16 +34,56 @@ class ScenarioWorker:
     def run(self):
         ending = "returns"
         try:
-            self.queue.work(self.handle, until_empty=True, stop=self.stop)
-        except PicoError:
+            self.work()
+        except (PicoError, ValueError):
             ending = "throws"
-        report = {"queue": self.queue.name, "worker": ending, "deliveries": self.deliveries, "effects": self.effects}
+        report = {
+            "queue": self.queue.name,
+            "worker": ending,
+            "deliveries": self.deliveries,
+            "effects": self.effects,
+            "notes": ", ".join(self.notes),
+            "reported": ", ".join(sorted(self.reported)),
+        }
         with output_lock:
             print(json.dumps(report), flush=True)
 
+    def work(self):
+        queues = [self.urgent, self.queue] if self.options.get("hasUrgentQueue") else [self.queue]
+        self.client.work(
+            {queue.name: self.handle for queue in queues},
+            concurrency=self.options.get("concurrency", 1),
+            timeout=to_seconds(self.options.get("timeoutMs")),
+            sleep_after=to_seconds(self.options.get("sleepAfterMs")),
+            cancel_coroutines=self.options.get("cancelsCoroutines", False),
+            around=self.hook if "hook" in self.options else None,
+            on_error=self.on_error,
+            until_empty=True,
+            stop=self.stop,
+        )
+
+    def on_error(self, error, job):
+        if job is None:
+            self.reported.append("outage")
+        else:
+            self.reported.append("warning" if isinstance(error, JobWarning) else "failure")
+        if self.options.get("onErrorThrows"):
+            raise error
+
+    @contextlib.contextmanager
+    def hook(self, job):
+        if self.options["hook"] == "throws before":
+            raise RuntimeError("in the hook")
+        try:
+            yield
+        except BaseException:
+            self.notes.append("the hook saw an error")
+        if self.options["hook"] == "throws after":
+            raise RuntimeError("in the hook")
+
     def handle(self, job):
         self.deliveries += 1
-        self.perform_all(job, self.assignment["handler"])
+        self.perform_all(job, job.json() or self.assignment["handler"])
         return self.result
 
     def perform_all(self, job, actions):
@@ -68,6 +113,20 @@ class ScenarioWorker:
                 self.result = build(action["value"])
             case "await extensions":
                 urllib3.request("GET", f"{self.assignment['url']}/extensions", timeout=None)
+            case "pause":
+                time.sleep(action["ms"] / 1000)
+            case "end with a cancellable call":
+                self.result = asyncio.sleep(3600)
+            case "await a failure":
+                while "failure" not in self.reported:
+                    time.sleep(0.01)
+            case "note":
+                self.notes.append(action["text"])
+            case "await a note":
+                while not self.notes:
+                    time.sleep(0.01)
+            case "send":
+                (self.urgent if action["to"] == "urgent" else self.queue).send(action["handler"])
             case "swallow":
                 with contextlib.suppress(BaseException):
                     self.perform_all(job, action["body"])
@@ -89,6 +148,10 @@ class ScenarioWorker:
     async def gather_steps(self, job, count):
         steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]
         await asyncio.gather(*steps, return_exceptions=True)
+
+
+def to_seconds(milliseconds):
+    return None if milliseconds is None else milliseconds / 1000
 
 
 def build(value):

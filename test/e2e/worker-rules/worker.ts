@@ -1,9 +1,14 @@
 /** Runs a TypeScript worker for each `Assignment` on its input, and prints a `WorkerReport` when that has ended. */
-import { PicoClient, type PicoQueue, type QueueMessage, SnoozeError } from "../../../src/client/index.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import { JobWarning, PicoClient, type PicoQueue, type QueueMessage, SnoozeError, type Tracing } from "../../../src/client/index.ts";
 import type { Action, Assignment, Value, WorkerReport } from "./scenario.ts";
 
 class ScenarioWorker {
+  readonly #client: PicoClient;
   readonly #queue: PicoQueue;
+  readonly #urgent: PicoQueue;
+  readonly #notes: string[] = [];
+  readonly #reported: string[] = [];
   readonly #stopping = new AbortController();
   #result: unknown = "done";
   #deliveries = 0;
@@ -11,19 +16,47 @@ class ScenarioWorker {
 
   constructor(private readonly assignment: Assignment) {
     const token = assignment.hasTokenFunction ? () => crypto.randomUUID() : "fixed";
-    this.#queue = new PicoClient({ url: assignment.url, token }).queue(assignment.queue);
+    const tracing: Tracing = assignment.options.hook === undefined ? {} : { attempt: (_, run) => this.#hook(run) };
+    this.#client = new PicoClient({ url: assignment.url, token, tracing });
+    this.#queue = this.#client.queue(assignment.queue);
+    this.#urgent = this.#client.queue(`${assignment.queue}-urgent`);
   }
 
   async run(): Promise<WorkerReport> {
-    const options = { untilEmpty: true, signal: this.#stopping.signal, onError: () => {} };
-    const [outcome] = await Promise.allSettled([this.#queue.work((job) => this.#handle(job), options)]);
-    const worker = outcome.status === "fulfilled" ? "returns" : "throws";
-    return { queue: this.assignment.queue, worker, deliveries: this.#deliveries, effects: this.#effects };
+    const [outcome] = await Promise.allSettled([this.#work()]);
+    return {
+      queue: this.assignment.queue,
+      worker: outcome.status === "fulfilled" ? "returns" : "throws",
+      deliveries: this.#deliveries,
+      effects: this.#effects,
+      notes: this.#notes.join(", "),
+      reported: this.#reported.toSorted().join(", "),
+    };
+  }
+
+  #work(): Promise<void> {
+    const { hook, onErrorThrows, cancelsCoroutines, hasUrgentQueue, ...shared } = this.assignment.options;
+    const options = { ...shared, untilEmpty: true, signal: this.#stopping.signal, onError: this.#onError.bind(this) };
+    const handler = this.#handle.bind(this);
+    return hasUrgentQueue ? this.#client.work([this.#urgent.name, this.#queue.name], handler, options) : this.#queue.work(handler, options);
+  }
+
+  #onError(error: unknown, job: QueueMessage | null): void {
+    if (job === null) this.#reported.push("outage");
+    else this.#reported.push(error instanceof JobWarning ? "warning" : "failure");
+    if (this.assignment.options.onErrorThrows) throw error;
+  }
+
+  async #hook(run: () => Promise<void>): Promise<void> {
+    const { hook } = this.assignment.options;
+    if (hook === "throws before") throw new Error("in the hook");
+    await run().catch(() => this.#notes.push("the hook saw an error"));
+    if (hook === "throws after") throw new Error("in the hook");
   }
 
   async #handle(job: QueueMessage): Promise<unknown> {
     this.#deliveries += 1;
-    await this.#performAll(job, this.assignment.handler);
+    await this.#performAll(job, (job.json() as Action[] | null) ?? this.assignment.handler);
     return this.#result;
   }
 
@@ -59,6 +92,20 @@ class ScenarioWorker {
         return;
       case "await extensions":
         return fetch(`${this.assignment.url}/extensions`);
+      case "pause":
+        return delay(action.ms);
+      case "end with a cancellable call":
+        return delay(3_600_000, undefined, { signal: job.signal });
+      case "await a failure":
+        while (!this.#reported.includes("failure")) await delay(10);
+        return;
+      case "note":
+        return this.#notes.push(action.text);
+      case "await a note":
+        while (this.#notes.length === 0) await delay(10);
+        return;
+      case "send":
+        return (action.to === "urgent" ? this.#urgent : this.#queue).send(action.handler);
       case "swallow":
         return this.#performAll(job, action.body).catch(() => {});
       case "retry until stopped":
