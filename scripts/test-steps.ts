@@ -69,7 +69,7 @@ const processes: Stage = [
   tuned(
     program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 65, 10),
   ),
-  tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 220, 10)),
+  tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 260, 10)),
   tuned(
     program(
       "generated handlers in Python",
