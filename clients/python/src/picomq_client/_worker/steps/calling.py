@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..._durations import Seconds
-from . import checks
+from . import checks, task_cancels
 from .calls import Call, CallType, Reply, Result
 from .delivery import Delivery
 
@@ -36,14 +36,16 @@ async def step_async(
 ) -> Any:
     call = Call("step", name, asyncio.get_running_loop())
     delivery.admit(call, current_step.get(), lambda: checks.check_function(name, function))
-    reply = await _next_reply_async(delivery, call)
-    if reply == "run":
-        with _running_function(delivery, call):
-            value = function(*args, **kwargs)
-            while inspect.isawaitable(value):
-                value = await value
-            delivery.store_value(call, value)
+    with _watching_cancels(delivery, call):
         reply = await _next_reply_async(delivery, call)
+        if reply == "run":
+            with _running_function(delivery, call):
+                if await _confirm_start(delivery, call):
+                    value = function(*args, **kwargs)
+                    while inspect.isawaitable(value):
+                        value = await value
+                    delivery.store_value(call, value)
+            reply = await _next_reply_async(delivery, call)
     return _unwrap(reply)
 
 
@@ -64,6 +66,24 @@ def _admit_wait(delivery: Delivery, call: Call, duration: Seconds | None) -> Non
         call.milliseconds = checks.wait_milliseconds(call.name, duration)
 
     delivery.admit(call, current_step.get(), read_duration)
+
+
+def _watching_cancels(delivery: Delivery, call: Call) -> contextlib.AbstractContextManager[None]:
+    def on_cancel(is_timeout: bool) -> None:
+        # A timeout within the step's function cancels the same task, but its timer has the function's context.
+        canceller = current_step.get()
+        is_from_within = canceller is not None and call in (canceller, *canceller.ancestors)
+        if not is_from_within:
+            delivery.note_cancel(call, is_timeout=is_timeout)
+
+    return task_cancels.watching(call.caller, on_cancel)
+
+
+async def _confirm_start(delivery: Delivery, call: Call) -> bool:
+    """Just before this call, the handler may have cancelled a task that has yet to pass the cancel on to a step."""
+    if delivery.has_calls_beside(call):
+        await task_cancels.let_cancels_arrive()
+    return delivery.confirm_start(call)
 
 
 @contextlib.contextmanager

@@ -59,6 +59,8 @@ class Call:
         self.seen = 0
         #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
+        #: What the cancel of a step counts as. It is set when the cancel is requested, so the function may still be running.
+        self.cancelled_as: Literal["loser", "failure"] | None = None
         #: It waits for the end of its own task's turn, like the calls of other tasks.
         self.yields_to_new_tasks = False
         #: How long a wait lasts.
@@ -71,6 +73,10 @@ class Call:
         self.start: Document = {}
         self._replies: queue.SimpleQueue[Reply] = queue.SimpleQueue()
         self._async_replies: asyncio.Queue[Reply] = asyncio.Queue()
+
+    def is_abandoned(self) -> bool:
+        """Whether the handler seems to have no use for the result anymore."""
+        return self.is_overtaken or any(call.cancelled_as is not None for call in (self, *self.ancestors))
 
     def reply(self, reply: Reply) -> None:
         if self.loop is None:

@@ -18,6 +18,10 @@ WAIT_SECONDS_MAX = 36_525 * DAY
 REJECTION_CODES = ("bad_request", "conflict", "payload_too_large")
 
 
+class StepCancelled(RuntimeError):
+    """The failure of a step that was cancelled without having lost a race."""
+
+
 def mistake(name: str, problem: str) -> PermanentError:
     return PermanentError(f"the step {name!r} {problem}")
 
@@ -57,9 +61,11 @@ def permanent_if_rejected(name: str, error: BaseException) -> BaseException:
     return mistake(name, f"cannot be stored: {error.args[0]}") if is_rejected else error
 
 
-def cancelled(name: str) -> RuntimeError:
-    remedy = "put a timeout inside the step's function, and cancel the losers of a race before you await anything else"
-    return RuntimeError(f"the step {name!r} was cancelled; {remedy}")
+def cancelled(name: str) -> StepCancelled:
+    problem = f"the step {name!r} was cancelled and may succeed in a later attempt, so no other step can start in this one"
+    for_timeout = "put a timeout inside the step's function, and return a value when it expires"
+    for_race = "in a race, cancel the losers before you await anything else"
+    return StepCancelled(f"{problem}; {for_timeout}; {for_race}")
 
 
 def handler_ended() -> RuntimeError:

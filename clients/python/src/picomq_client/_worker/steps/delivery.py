@@ -13,6 +13,7 @@ Invariants:
 - The halt is the delivery's outcome, whatever the handler catches or returns.
 - No step starts after another has failed, until that one is tried again. A failure is not stored, so a later delivery might not see it,
   and would then ship the order that this one has refunded.
+- A step has failed from the moment at which it is cancelled, unless it has lost a race.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from ..._json import Document, encode_json
 from ..cancellation import Cancellation
 from ..leases import Lease, Leases
 from ..routes import Routes
-from . import checks
+from . import checks, task_cancels
 from .calls import Call, OpenCalls, Result, current_caller
 from .log import StepLog
 from .order import Order
@@ -117,6 +118,19 @@ class Delivery:
             self._order.note_call(call.name)
             self._look_up(call)
 
+    def has_calls_beside(self, call: Call) -> bool:
+        with self._changed:
+            return len(self._calls) > len(call.ancestors) + 1
+
+    def confirm_start(self, call: Call) -> bool:
+        """Returns False, and refuses the call, if another step has failed through a cancel since this one was admitted."""
+        with self._changed:
+            if not any(isinstance(failure, checks.StepCancelled) for failure in self._failures.values()):
+                return True
+            self._refuse(call, self.halt or self._explain_failure())
+            self._advance()
+            return False
+
     def store_value(self, call: Call, value: object) -> None:
         """Call it if a step's function has returned."""
         encoded: bytes | PermanentError
@@ -126,6 +140,10 @@ class Delivery:
             encoded = error
         with self._event():
             self._forget_inner_failures(call)
+            # Other code has cancelled only a scope within the function.
+            if call.cancelled_as is not None and task_cancels.is_withdrawn(call.caller):
+                call.cancelled_as = None
+                self._failures.pop(call.name, None)
             if self._records.find("value", call.name) is not None:
                 self._look_up(call)
             # A function that has seen the job cancelled may have returned early, and half a value would be replayed in every delivery.
@@ -147,19 +165,28 @@ class Delivery:
             else:
                 self._give_up(call)
                 is_stopped_loser = call.is_overtaken and isinstance(error, CancelledError)
-                if not is_stopped_loser:
+                if not is_stopped_loser and call.cancelled_as is None:
                     self._failures[call.name] = error
                 call.reply(error)
+
+    def note_cancel(self, call: Call, *, is_timeout: bool = False) -> None:
+        """Call it as soon as a call is cancelled. The loser of a race loses in every delivery, but a slow step may be in time in the next."""
+        with self._changed:
+            if call.type != "step" or call.cancelled_as is not None:
+                return
+            has_lost = not is_timeout and (call.is_overtaken or self._turns.explains_cancel_of(call))
+            if has_lost or any(ancestor.cancelled_as == "loser" for ancestor in call.ancestors):
+                call.cancelled_as = "loser"
+            else:
+                call.cancelled_as = "failure"
+                self._failures.setdefault(call.name, checks.cancelled(call.name))
 
     def cancel(self, call: Call) -> None:
         """Call it if the caller has stopped waiting. A record that is on its way is still stored."""
         with self._event():
-            is_loser = call.is_overtaken or self._turns.explains_cancel_of(call)
+            self.note_cancel(call)
             self._give_up(call)
             self._turns.note_awake(call)
-            # The loser of a race loses it in every delivery. But a step that has timed out may be in time in the next.
-            if call.type == "step" and not is_loser:
-                self._failures.setdefault(call.name, checks.cancelled(call.name))
 
     def note_awake(self, call: Call) -> None:
         """Call it when a thread has taken its result. On a busy machine that can take long, which must not count as quiet."""
@@ -194,9 +221,9 @@ class Delivery:
             self._state = "draining"
             self._warnings.note_handler_end()
             self._advance()
-            # The next delivery needs the values of the steps that are running, unless they have lost a race.
+            # The next delivery needs the values of the steps that are running, unless they have lost a race or were cancelled.
             if was_halted or self._failures:
-                self._changed.wait_for(lambda: not self._log.writes and all(step.is_overtaken for step in self._calls.that_are("running")))
+                self._changed.wait_for(lambda: not self._log.writes and all(map(Call.is_abandoned, self._calls.that_are("running"))))
             # A handler that has given up on a step, for example after a timeout of its own, must not keep its job while that hangs.
             timeout = self._lease.milliseconds / 1000
             if not self._changed.wait_for(lambda: not self._calls and not self._log.writes, timeout):
@@ -234,6 +261,9 @@ class Delivery:
             raise self.halt
         if self._state == "draining" and not call.ancestors:
             raise checks.handler_ended()
+        # A cancelled step can be tried again only once it has ended.
+        if any(name == call.name and name in self._used_names for name in self._failures):
+            raise self._explain_failure()
         checks.check_name(call.name, self._used_names)
         self._failures.pop(call.name, None)
         if self._failures:
