@@ -9,8 +9,11 @@ import enum
 import json
 import os
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
+
+from ._model_losses import SECRET_REMEDY, first_loss, is_secret, with_nulls
+from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
 Document = dict[str, Any]
@@ -18,14 +21,23 @@ Document = dict[str, Any]
 ARRAY_PACKAGES = ("numpy", "torch")
 
 
-def encode_json(value: object) -> bytes:
-    """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it."""
+def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None) -> bytes:
+    """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it.
+
+    A Pydantic model that would lose a secret, NaN or an infinity is rejected too. That would come too late for a value whose effect has
+    happened. With `on_loss`, such a model is encoded, and the function gets a description of the first loss.
+    """
+    converter = _Converter(value)
     try:
-        text = _ENCODER.encode(value)
+        text = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=converter.convert).encode(value)
     except RecursionError:
         raise ValueError("the value is nested too deeply for JSON; flatten it") from None
     except ValueError as error:
         raise ValueError(f"the value cannot be encoded as JSON: {error}; replace NaN, NaT, an infinity or a cycle in it") from None
+    if converter.loss is not None:
+        if on_loss is None:
+            raise ValueError(f"the value cannot be encoded as JSON: {converter.loss}")
+        on_loss(converter.loss)
     # A lone surrogate, which a file name can have, is not UTF-8. This writes it as the escape that JSON has for it.
     return text.encode("utf-8", "backslashreplace")
 
@@ -35,29 +47,49 @@ def json_object(members: Mapping[str, bytes]) -> bytes:
     return b"{" + b",".join(encode_json(name) + b":" + value for name, value in members.items()) + b"}"
 
 
-def _to_plain_value(value: object) -> object:
-    """Converts the common types that the `json` module does not know. They are read back as the plain value."""
-    if isinstance(value, datetime.date | datetime.time):
-        # The missing date of pandas is a `datetime`, and like NaN differs from itself.
-        if value != value:
-            raise ValueError("NaT is not a date")
-        return value.isoformat()
-    if isinstance(value, uuid.UUID | decimal.Decimal):
-        return str(value)
-    if isinstance(value, enum.Enum):
-        return value.value
-    if isinstance(value, os.PathLike):
-        return os.fspath(value)
-    if isinstance(value, Mapping):
-        return dict(value)
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    # A Pydantic model reads its fields by their aliases, so it must write them that way too.
-    if callable(model_dump := getattr(value, "model_dump", None)):
-        return model_dump(mode="json", by_alias=True)
-    if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):
-        return _array_to_list(value)
-    raise TypeError(f"a value of type {type(value).__name__} cannot be encoded as JSON; convert it to a dict, a list, a str or a number")
+class _Converter:
+    """Converts the parts of one value."""
+
+    def __init__(self, root: object) -> None:
+        #: Describes the first field that a model has lost.
+        self.loss: str | None = None
+        self._root = root
+
+    def convert(self, value: object) -> object:
+        """Converts the common types that the `json` module does not know. They are read back as the plain value."""
+        if isinstance(value, datetime.date | datetime.time):
+            # The missing date of pandas is a `datetime`, and like NaN differs from itself.
+            if value != value:
+                raise ValueError("NaT is not a date")
+            return value.isoformat()
+        if isinstance(value, uuid.UUID | decimal.Decimal):
+            return str(value)
+        if isinstance(value, enum.Enum):
+            return value.value
+        if isinstance(value, os.PathLike):
+            return os.fspath(value)
+        if isinstance(value, Mapping):
+            return dict(value)
+        if dataclasses.is_dataclass(value) and not isinstance(value, type):
+            return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        if callable(getattr(value, "model_dump", None)):
+            return self._dump_model(value)
+        if is_secret(value):
+            raise TypeError(f"{describe(self._path_of(value))} is a secret, and cannot be encoded as JSON; {SECRET_REMEDY}")
+        if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):
+            return _array_to_list(value)
+        remedy = "convert it to a dict, a list, a str or a number"
+        raise TypeError(f"a value of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
+
+    def _dump_model(self, model: Any) -> object:
+        # A Pydantic model reads its fields by their aliases, so it must write them that way too.
+        dumped = model.model_dump(mode="json", by_alias=True)
+        if self.loss is None and (loss := first_loss(model, dumped)) is not None:
+            self.loss = f"{describe(self._path_of(model) + loss.path)} {loss.problem}"
+        return dumped if self.loss is None else with_nulls(dumped)
+
+    def _path_of(self, part: object) -> Path:
+        return next((path for path, _ in find(self._root, lambda each: each is part)), ())
 
 
 def _array_to_list(array: Any) -> object:
@@ -70,6 +102,3 @@ def _array_to_list(array: Any) -> object:
     if (array != array).any():
         raise ValueError("NaT is not a date")
     return array.astype(str).tolist()
-
-
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_to_plain_value)

@@ -100,7 +100,7 @@ class Output:
     def _encode(self, value: object, subject: str) -> bytes | None:
         """Returns None, after a warning, if the value cannot be stored."""
         try:
-            encoded = encode_json(value)
+            encoded = encode_json(value, on_loss=lambda loss: self._warn_of_loss(subject, loss))
         except Exception as error:
             self._warn(subject, str(error))
             return None
@@ -165,8 +165,13 @@ class Output:
         return status
 
     def _warn(self, subject: str, problem: str) -> None:
-        """The same problem is reported once, however many reports it fails."""
-        text = f"{subject} of job {self._lease.ref} cannot be stored, which does not fail the job: {problem}"
+        self._warn_once(f"{subject} of job {self._lease.ref} cannot be stored, which does not fail the job: {problem}")
+
+    def _warn_of_loss(self, subject: str, loss: str) -> None:
+        self._warn_once(f"{subject} of job {self._lease.ref} is stored with a loss: {loss}")
+
+    def _warn_once(self, text: str) -> None:
+        """The same problem is reported once, however many reports have it."""
         if text != self._last_problem:
             self._last_problem = text
             self._lease.warn(text)

@@ -135,7 +135,7 @@ class Delivery:
         """Call it if a step's function has returned."""
         encoded: bytes | PermanentError
         try:
-            encoded = checks.encode_value(call.name, value)
+            encoded = checks.encode_value(call.name, value, lambda loss: self._warnings.lost_field(call.name, loss))
         except PermanentError as error:
             encoded = error
         with self._event():

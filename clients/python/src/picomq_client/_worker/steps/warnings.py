@@ -29,6 +29,9 @@ class Warnings:
         remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
         self._warn(f"cannot go on in this attempt after its step {name!r} has failed; {remedy}")
 
+    def lost_field(self, name: str, loss: str) -> None:
+        self._warn(f"stores the value of its step {name!r} with a loss: {loss}")
+
     def late_call(self, name: str) -> None:
         remedy = "unless the code has changed, put the slow work before that call into a step, or raise the worker's sleep_after"
         self._warn(f"reached {name!r} only after it had got later results, so a race may have another winner now; {remedy}")
