@@ -208,6 +208,36 @@ test("a step that is aborted without a race has failed", async () => {
   expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
 });
 
+describe("no step starts after another", () => {
+  test("is aborted because a plain timer has won against it", async () => {
+    await using scene = await Scene.withJob();
+    const handler = async (message) => {
+      const shipping = new AbortController();
+      const timer = Promise.withResolvers();
+      const ship = () => {
+        setTimeout(timer.resolve, 1);
+        return pause(DAY_MS, null, { signal: shipping.signal });
+      };
+      await Promise.race([message.step("ship", ship), timer.promise]);
+      shipping.abort();
+      await message.step("refund", scene.does("refund"));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
+    expect(scene.errors[0]).toContain("catch the error inside the step's function");
+  });
+
+  test("has timed out, even if an unrelated wait has ended meanwhile", async () => {
+    await using scene = await Scene.withJob();
+    await scene.job.signal("address");
+    const handler = async (message) => {
+      const address = message.waitFor("address", DAY_MS);
+      const ship = () => address.then(() => pause(DAY_MS, null, { signal: AbortSignal.timeout(1) }));
+      await message.step("ship", ship).catch(() => message.step("refund", scene.does("refund")));
+    };
+    expect([await scene.deliver(handler), scene.ran]).toEqual(["ready", []]);
+  });
+});
+
 describe("marks", () => {
   test("spare a replay the wait for the steps within a stored step", async () => {
     await using scene = await Scene.withJob();

@@ -26,7 +26,7 @@ import type { StepMethods } from "../core/step-methods.ts";
 import { ParkedWaits } from "./parked-waits.ts";
 import { QuietTimer } from "./quiet-timer.ts";
 import { isWithinStepOf, StepCall } from "./step-call.ts";
-import { checkFunction, checkName, isAbortError, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
+import { checkFunction, checkName, isAbortError, isTimeoutError, noRoomFor, permanentIfRefused, toWaitMs } from "./step-checks.ts";
 import { type NewStep, StepLog, type StepLogDeps } from "./step-log.ts";
 import { letPromisesSettle, StepOrder } from "./step-order.ts";
 import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-records.ts";
@@ -109,9 +109,12 @@ export class JobSteps implements StepMethods {
   }
 
   step(name: string, run: () => unknown): Promise<unknown> {
+    const followsOwnWork = this.#order.isIdle;
+    const running = followsOwnWork ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
     return this.#call(name, async (call) => {
       const isConfirmed = this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
       if (!isConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
+      if (running.length > call.ancestors.length && this.#records.find("value", name) === undefined) await this.#requireNoneFailed(running);
       return resultOf(this.#records.find("value", name) ?? (await this.#runAndStore(call, run)));
     });
   }
@@ -204,6 +207,12 @@ export class JobSteps implements StepMethods {
     for (const { innerNames } of ancestors) innerNames.push(name);
   }
 
+  /** The handler may have aborted one of these steps just before its next call. The rejection then arrives after that call is admitted. */
+  async #requireNoneFailed(steps: readonly StepCall[]): Promise<void> {
+    await letPromisesSettle();
+    if (steps.some(({ name }) => this.#failures.has(name))) throw this.#explainFailure();
+  }
+
   async #runAndStore(call: StepCall, run: () => unknown): Promise<KnownStep> {
     const { name } = call;
     this.#requireRunning();
@@ -228,9 +237,10 @@ export class JobSteps implements StepMethods {
     // The handler may try the step again.
     for (const usedName of [name, ...innerNames]) this.#usedNames.delete(usedName);
     // A step that the handler has aborted as the loser of a race does not block later steps, because every replay aborts it too. It is
-    // recognised by failing right after another branch got its result, or by throwing an abort error after a wait has ended.
+    // recognised by failing right after another branch got its result, or by throwing an abort error after a wait has ended. An abort
+    // by a timeout does not count, because the step may be in time in a replay.
     const followsOtherResult = this.#order.isInTurn && this.#order.seen > seenAtStart && innerNames.length === 0;
-    const isAbortedLoser = followsOtherResult || (call.isOvertaken && isAbortError(error));
+    const isAbortedLoser = followsOtherResult || (call.isOvertaken && isAbortError(error) && !isTimeoutError(error));
     if (!isAbortedLoser) this.#failures.set(name, error);
     // The step may be in a function that the handler does not await yet. Its failure then ends the attempt, and not the process.
     excuseRejectionsWith(error, () => {

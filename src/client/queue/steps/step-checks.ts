@@ -35,6 +35,11 @@ export function isAbortError(error: unknown): boolean {
   return [name, errorClass?.name].some((each) => typeof each === "string" && /(Abort|Cancell?ed)Error$/.test(each));
 }
 
+/** `AbortSignal.timeout` gives a `TimeoutError`, which Node's own functions wrap in an `AbortError`. */
+export function isTimeoutError(error: unknown): boolean {
+  return [error, (Object(error) as Error).cause].some((each) => (Object(each) as Error).name === "TimeoutError");
+}
+
 /** Settles as a request for this step does, but with a `PermanentError` in place of an error that no retry can change. */
 export function permanentIfRefused<Result>(name: string, request: Promise<Result>): Promise<Result> {
   return request.catch((error: unknown) => {
