@@ -38,6 +38,7 @@ class Generator {
 
   #program(): Block {
     if (this.seed % 2 === 0) return this.#replayedRace();
+    if (this.seed % 20 === 3) return this.#abandonedStep(this.seed % 40 === 3 ? "cancel" : "timeout");
     return this.seed % 20 === 1 ? this.#stoppedStep() : this.#block({ depth: 0, mayFail: true });
   }
 
@@ -47,6 +48,14 @@ class Generator {
     const stop: Leaf = { op: "wait", name: this.#name("wait"), ms: HOUR_MS, signal: this.#between(500, 2000) };
     this.#longStepsLeft = 0;
     return [{ ...this.#race({ depth: GROUP_DEPTH_MAX, mayFail: false }), branches: [[work], [stop]] }];
+  }
+
+  /** The handler gives up on a step, and goes on. Only a timeout has a sleep beside it, because a cancel would then end a lost race. */
+  #abandonedStep(endedBy: "cancel" | "timeout"): Block {
+    const abandoned: Step = { op: "step", name: this.#name("step"), ms: this.#between(300, 600), failsOnce: true, endedBy };
+    const fallback = this.#step({ depth: GROUP_DEPTH_MAX, mayFail: false });
+    const block: Block = [{ op: "try", body: [abandoned], swallows: true, cleanup: [] }, fallback];
+    return endedBy === "cancel" ? block : [{ op: "all", branches: [block, [{ op: "sleep", name: this.#name("sleep"), ms: 0 }]] }];
   }
 
   /** A changed winner shows only if both branches have ended before a replay. The slow step lets them end, and the sleep causes one. */

@@ -22,6 +22,7 @@ from picomq_client import Client, Job, Queue, Snooze
 SLOW_REPORT = "a slow report"
 REPORT_INTERVAL_SECONDS = 0.1
 STALL_SECONDS = 0.1
+CLEANUP_SECONDS = 0.05
 IS_RELEASED = "sleep_after" not in inspect.signature(Queue.work).parameters
 
 failed_steps = set()
@@ -198,6 +199,8 @@ class AsyncDelivery(Delivery):
 
     def call_leaf(self, leaf):
         match leaf["op"]:
+            case "step" if "endedBy" in leaf:
+                return self.abandon_if_hanging(leaf)
             case "step":
                 return self.job.step_async(leaf["name"], self.run_function, leaf)
             case "sleep":
@@ -209,6 +212,25 @@ class AsyncDelivery(Delivery):
             case "pause":
                 return asyncio.sleep(leaf["ms"] / 1000)
         raise ValueError(f"unknown instruction {leaf!r}")
+
+    async def abandon_if_hanging(self, step):
+        hanging = asyncio.get_running_loop().create_future()
+
+        async def hang_instead_of_failing():
+            with contextlib.suppress(ValueError):
+                return await self.run_function(step)
+            hanging.set_result(None)
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(CLEANUP_SECONDS)
+
+        task = asyncio.create_task(self.job.step_async(step["name"], hang_instead_of_failing))
+        await asyncio.wait([task, hanging], return_when=asyncio.FIRST_COMPLETED)
+        if task.done() or step["endedBy"] == "timeout":
+            return await asyncio.wait_for(task, 0.001)
+        task.cancel()
+        raise TimeoutError(f"{step['name']} was cancelled")
 
     async def run_function(self, step):
         self.print("run", name=step["name"])

@@ -5,7 +5,7 @@
  */
 import { writeSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Block, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
+import { type Block, HOUR_MS, type Instruction, type Leaf, SLOW_REPORT, type Step } from "./program.ts";
 
 const REPORT_INTERVAL_MS = 100;
 
@@ -75,7 +75,7 @@ async function runLeaf(message, leaf: Leaf): Promise<void> {
 function callLeaf(message, leaf: Leaf): Promise<unknown> {
   switch (leaf.op) {
     case "step":
-      return message.step(leaf.name, () => runFunction(message, leaf));
+      return leaf.endedBy ? abandonIfHanging(message, leaf) : message.step(leaf.name, () => runFunction(message, leaf));
     case "sleep":
       return message.sleep(leaf.name, leaf.ms);
     case "wait":
@@ -85,6 +85,21 @@ function callLeaf(message, leaf: Leaf): Promise<unknown> {
     case "pause":
       return pause(leaf.ms);
   }
+}
+
+function abandonIfHanging(message, step: Step): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const hang = () => {
+      if (step.endedBy === "timeout") return pause(HOUR_MS, null, { signal: AbortSignal.timeout(1) });
+      const hanging = new AbortController();
+      setTimeout(() => {
+        hanging.abort();
+        reject(new Error(`${step.name} was cancelled`));
+      }, 1);
+      return pause(HOUR_MS, null, { signal: hanging.signal });
+    };
+    message.step(step.name, () => runFunction(message, step).catch(hang)).then(resolve, reject);
+  });
 }
 
 async function runFunction(message, { name, ms, reports, failsOnce, inner = [] }: Step): Promise<string> {

@@ -8,7 +8,7 @@ export const LAWS = {
   2: "A stored step never runs again.",
   3: "A step or a wait has one value in all deliveries. An accepted signal is that value.",
   4: "A race has one winner, and its two sequels never both have an effect.",
-  5: "No step starts that is called after a sleep or a failure.",
+  5: "No step starts that is called after a sleep, a failure, or a cancel outside a race.",
   6: "An accepted signal is seen within 5 s, even while a step runs.",
   7: "The job never sleeps while a branch that matters is in a pause or a report.",
   8: "A wait that has lost is not shown instead of a later one that matters.",

@@ -21,6 +21,8 @@ export interface Step {
   readonly reports?: boolean;
   /** The function throws at the end of its first run in each process. */
   readonly failsOnce?: boolean;
+  /** With `failsOnce`, that run hangs instead, until its caller cancels it without awaiting it, or times it out. A thread still throws. */
+  readonly endedBy?: "cancel" | "timeout";
   readonly inner?: Block;
 }
 
