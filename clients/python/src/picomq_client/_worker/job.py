@@ -100,7 +100,10 @@ class Job(Record):
         return calling.step(self._open_steps(), name, function, args, kwargs)
 
     async def step_async(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        """Like `step`, for an `async def` handler. The function runs on the event loop, and may be an `async def` too."""
+        """Like `step`, for an `async def` handler. The function runs on the event loop, and may be an `async def` too.
+
+        A step that is cancelled has failed, unless it has lost a race. To go on after a timeout, put that inside the function.
+        """
         return await calling.step_async(self._open_steps(), name, function, args, kwargs)
 
     def sleep(self, name: str, seconds: Seconds) -> None:

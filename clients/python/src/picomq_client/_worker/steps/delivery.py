@@ -170,7 +170,7 @@ class Delivery:
                 call.reply(error)
 
     def note_cancel(self, call: Call, *, is_timeout: bool = False) -> None:
-        """Call it as soon as a call is cancelled. The loser of a race loses in every delivery, but a slow step may be in time in the next."""
+        """Call it as soon as a call is cancelled. A race's loser loses in every delivery, but a slow step may be in time in the next."""
         with self._changed:
             if call.type != "step" or call.cancelled_as is not None:
                 return
