@@ -9,6 +9,7 @@ import pytest
 
 from picomq_client import Client
 from support.node import Node
+from support.postgres import Postgres
 from support.proxy import PASS, ProxyBridge
 from support.workers import BackgroundWorker
 
@@ -47,6 +48,13 @@ def queue(pico, name):
     queue = pico.queue(name)
     queue.create(lease=600, backoff=0.01, attempts_max=3)
     return queue
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    server = Postgres()
+    yield server
+    server.stop()
 
 
 @pytest.fixture(scope="session")

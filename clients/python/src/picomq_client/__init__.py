@@ -18,6 +18,7 @@ from ._errors import JobError, JobWarning, LeaseLost, PermanentError, PicoError,
 from ._job_handle import JobHandle, JobStatus, Step, Wait
 from ._listing import Listing
 from ._new_jobs import NewJob
+from ._outbox import OutboxStatement
 from ._payload import Payload
 from ._queue.jobs import DeadLetter, ListedJob
 from ._queue.queue import Queue
@@ -43,6 +44,7 @@ __all__ = [
     "ListedJob",
     "Listing",
     "NewJob",
+    "OutboxStatement",
     "Payload",
     "PermanentError",
     "PicoError",

@@ -22,7 +22,7 @@ ATTEMPTS_MAX = 1_000_000
 
 @dataclass(frozen=True)
 class NewJob:
-    """A value with options of its own, for `Queue.send_many`. The options are those of `Queue.send`."""
+    """A value with options of its own, for `Queue.send_many` and `Queue.outbox_batch_statement`. The options are those of `Queue.send`."""
 
     value: object
     _: KW_ONLY

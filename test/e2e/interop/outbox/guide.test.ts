@@ -69,6 +69,7 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
       ...cleanEnvironment(),
       PATH: `${join(postgresHome, "bin")}:${process.env.PATH}`,
       DATABASE_URL: server().url(),
+      PYTHONPATH: join(ROOT, "clients/python/src"),
       PICO_ENDPOINT: url,
       PICO_ADMIN_ENDPOINT: `http://127.0.0.1:${node.ports.admin}`,
     };
@@ -167,6 +168,14 @@ describeWithPostgresTools("the outbox guide", (server, postgresHome) => {
     await runProgram(python, "with_psycopg.py", takeExample("python", "psycopg"));
     const headers = { "pico-message-id": "order-4", "pico-created-at": expect.stringMatching(/^\d+$/) };
     expect(await workOff()).toEqual([{ to: "barbara@example.com", headers }]);
+  });
+
+  check("SQLAlchemy sends a batch", async () => {
+    await runProgram(python, "with_sqlalchemy.py", takeExample("python", "sqlalchemy"));
+    expect(await workOff()).toEqual([
+      { to: "sales@example.com", headers: {} },
+      { to: "billing@example.com", headers: { "pico-attempts-max": "10" } },
+    ]);
   });
 
   check("a failed row is listed, and sent again once it is fixed", async () => {

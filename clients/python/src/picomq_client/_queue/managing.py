@@ -66,11 +66,11 @@ class ManagingMethods(QueueBase):
         Raises:
             PicoError: With the code `conflict` for a change of `source`, `start` or `ordered`, which are fixed.
         """
-        return read_status(self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True)))
+        return self._read_status(self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True)))
 
     def describe(self) -> QueueStatus:
         """Returns the number of jobs in each state, and the settings."""
-        return self._transport.call(Request("GET", self._path), read_status)
+        return self._transport.call(Request("GET", self._path), self._read_status)
 
     create_async = awaitable(create)
     ensure_async = awaitable(ensure)
@@ -80,8 +80,15 @@ class ManagingMethods(QueueBase):
     def _create(self, path: str, settings: Document) -> bool:
         self._sender.forget_source(self.name)
         response = self._send_settings("PUT", path, settings)
-        response.document("source")
+        self._note_source(response)
         return response.status == 201
+
+    def _read_status(self, response: Response) -> QueueStatus:
+        self._note_source(response)
+        return read_status(response)
+
+    def _note_source(self, response: Response) -> None:
+        self._reported_source = response.document("source")["source"]
 
     def _send_settings(self, method: str, path: str, settings: Document) -> Response:
         try:

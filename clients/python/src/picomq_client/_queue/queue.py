@@ -5,13 +5,14 @@ from __future__ import annotations
 from .._job_handle import JobHandle
 from .jobs import JobMethods
 from .managing import ManagingMethods
+from .outbox import OutboxMethods
 from .removing import RemovingMethods
 from .scheduling import SchedulingMethods
 from .sending import SendingMethods
 from .working import WorkingMethods
 
 
-class Queue(ManagingMethods, SendingMethods, WorkingMethods, SchedulingMethods, JobMethods, RemovingMethods):
+class Queue(ManagingMethods, OutboxMethods, SendingMethods, WorkingMethods, SchedulingMethods, JobMethods, RemovingMethods):
     """A handle to one queue, which `Client.queue` returns.
 
     Its methods raise `PicoError`: with the code `not_found` if the queue does not exist, and with `transport` or `unavailable` if an outage
