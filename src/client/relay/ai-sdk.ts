@@ -4,14 +4,10 @@ import { describeValue, invalidInput } from "../core/input.ts";
 
 /** The chunks that a page's version of the SDK accepts. It shows any other chunk as a validation error. */
 export interface SdkFeatures {
-  /** Ends an answer that was stopped or replaced. */
-  readonly stopChunk: string;
+  readonly hasInterruptedFinish: boolean;
   readonly hasApprovalResponses: boolean;
 }
 
-/** After any other ending, a page with `sendAutomaticallyWhen` may send its request again, and so run the tool that the user has just stopped. */
-const INTERRUPTED_CHUNK = JSON.stringify({ type: "finish", finishReason: "interrupted" });
-const ABORT_CHUNK = JSON.stringify({ type: "abort" });
 /** As `package.json` may have it: `6`, `6.x`, `^6.0.347` or `7.0.0-beta.1`. */
 const VERSION = /^[\^~v]?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:\.x)*(?:-.+)?$/;
 
@@ -23,8 +19,19 @@ export function featuresOfVersion(version: unknown = "7.0.149"): SdkFeatures {
     const given = typeof version === "string" ? JSON.stringify(version) : describeValue(version);
     throw invalidInput(`option aiSdkVersion is ${given}; pass the version of the package "ai", 5 or later, as a text such as "6.0.347"`);
   }
-  const hasInterrupted = major > 7 || (major === 7 && (minor > 0 || patch >= 149));
-  return { stopChunk: hasInterrupted ? INTERRUPTED_CHUNK : ABORT_CHUNK, hasApprovalResponses: major >= 7 };
+  const hasInterruptedFinish = major > 7 || (major === 7 && (minor > 0 || patch >= 149));
+  return { hasInterruptedFinish, hasApprovalResponses: major >= 7 };
+}
+
+/**
+ * Returns the chunks that end an answer that was stopped or replaced. After a plain end, a page with `sendAutomaticallyWhen` would send its
+ * request again, and so run the tool that the user has just stopped.
+ */
+export function stopChunks(sdk: SdkFeatures, messageId: string | null): string[] {
+  if (sdk.hasInterruptedFinish) return [JSON.stringify({ type: "finish", finishReason: "interrupted" })];
+  // The SDK's conditions for sending look only at the last step, so an empty one holds them back. The page applies it at the `start`.
+  const emptyStep = messageId ? [{ type: "start-step" }, { type: "start", messageId }] : [];
+  return [...emptyStep, { type: "abort" }].map((chunk) => JSON.stringify(chunk));
 }
 
 export function errorChunk(errorText: string): string {

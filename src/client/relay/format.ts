@@ -41,6 +41,10 @@ export function beginningAfterMessage(runId: string, messageId: string): RelayRe
   return { ...beginningRecord(runId, false), headers: [{ name: AFTER_HEADER, value: JSON.stringify(messageId) }] };
 }
 
+export function beginsChatRun({ headers }: PicoRecord): boolean {
+  return headers.some(({ name }) => name === AFTER_HEADER);
+}
+
 export function beginsAfterMessage({ headers }: PicoRecord, messageId: string): boolean {
   return headers.some(({ name, value }) => name === AFTER_HEADER && value !== null && decodeUtf8(value) === JSON.stringify(messageId));
 }

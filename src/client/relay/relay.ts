@@ -6,17 +6,7 @@ import type { CallOptions } from "../core/options.ts";
 import { acceptSignals } from "../core/signal-arguments.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
-import { isDenialChunk, isErrorChunk } from "./ai-sdk.ts";
-import {
-  beginningAfterMessage,
-  beginningBody,
-  beginningRecord,
-  beginsAfterMessage,
-  isFinalEnd,
-  kindOf,
-  type RelayRecord,
-  valueRecord,
-} from "./format.ts";
+import { beginningAfterMessage, beginningBody, beginningRecord, isFinalEnd, kindOf, type RelayRecord, valueRecord } from "./format.ts";
 import { chunksOfMessage, type RelayMessage } from "./message-chunks.ts";
 import {
   checkResume,
@@ -27,12 +17,12 @@ import {
   type RelayStartOptions,
   toRelaySettings,
 } from "./options.ts";
+import { findReplay } from "./replay.ts";
 import { type RelayProduce, Run } from "./run.ts";
 import { type ReaderDeps, RunReader } from "./run-reader.ts";
 import { respondWithMissingAnswer, respondWithRun } from "./run-response.ts";
 import { type StopDeps, stopAndWait } from "./stopping.ts";
 import { type RunPlace, readLastRecord, surveyStream } from "./survey.ts";
-import { REPLAY_MS } from "./timing.ts";
 
 const CONTENT_TYPE = "application/json";
 
@@ -58,7 +48,7 @@ export class PicoRelay {
   readonly #stream: PicoStream;
   readonly #seams: ClientSeams;
   readonly #settings: RelaySettings;
-  readonly #stopDeps: StopDeps;
+  readonly #deps: StopDeps;
 
   /**
    * Use `PicoClient.relay` instead of calling this constructor.
@@ -69,7 +59,7 @@ export class PicoRelay {
     this.#settings = toRelaySettings(options);
     this.#stream = stream;
     this.#seams = seams;
-    this.#stopDeps = { stream, clock: seams.clock, randomId: () => this.#randomId() };
+    this.#deps = { stream, clock: seams.clock, randomId: () => this.#randomId() };
   }
 
   /** The name of the stream, with a leading slash. */
@@ -93,11 +83,11 @@ export class PicoRelay {
     const ownFrom = first + beginning.length;
 
     const isChat = typeof continues === "object";
-    const running = new Run({ ...this.#stopDeps, onError }, { id: runId, tail: ownFrom, lingerMs, timeoutMs, isChat }).relay(produce);
-    // A page continues an answer within milliseconds of its end, when another tab may still be reading it.
-    const keepsEarlierRuns = continues === true || isAnswer(continues);
-    // Readers skip earlier runs by themselves, so the answer need not wait for the trim.
-    const trimming = keepsEarlierRuns || first === 0 ? null : this.#stream.trim(first).catch(onError);
+    const running = new Run({ ...this.#deps, onError }, { id: runId, tail: ownFrom, lingerMs, timeoutMs, isChat }).relay(produce);
+    const trim = () => (continues === true || first === 0 ? null : this.#stream.trim(first).catch(onError));
+    // Readers skip earlier runs by themselves, so the answer need not wait for the trim. A page continues an answer within milliseconds
+    // of its end, when another tab may still be reading the previous run.
+    const trimming = isAnswer(continues) ? running.then(trim) : trim();
     try {
       options.waitUntil?.(Promise.all([running, trimming]).then(() => undefined));
     } catch (error) {
@@ -114,9 +104,9 @@ export class PicoRelay {
   async resume(options: RelayResumeOptions = {}): Promise<Response> {
     checkResume(options);
     const unfinished = options.unfinished || null;
-    const place = await this.#findRunToReplay(unfinished, callOptionsOf(options.signal));
-    if (place === null) return unfinished === null ? new Response(null, { status: 204 }) : respondWithMissingAnswer();
-    return this.#respond(place, (value, isEarlier) => this.#isReplayed(value, isEarlier), this.#reporter(undefined));
+    const replay = await findReplay(this.#deps, { unfinished, sdk: this.#settings.sdk }, callOptionsOf(options.signal));
+    if (replay === null) return unfinished === null ? new Response(null, { status: 204 }) : respondWithMissingAnswer();
+    return this.#respond(replay.place, replay.includes, this.#reporter(undefined));
   }
 
   /**
@@ -129,27 +119,8 @@ export class PicoRelay {
     if (last === null || isFinalEnd(last)) return false;
     const survey = await surveyStream(this.#stream, call);
     const wasRunning = survey.isRunning;
-    await stopAndWait(this.#stopDeps, survey, call);
+    await stopAndWait(this.#deps, survey, call);
     return wasRunning;
-  }
-
-  async #findRunToReplay(unfinished: string | null, call: CallOptions): Promise<RunPlace | null> {
-    const last = await readLastRecord(this.#stream, call);
-    if (last === null) return null;
-    const isRecent = kindOf(last) !== "end" || this.#seams.clock.nowMs() - last.timestampMs <= REPLAY_MS;
-    if (!isRecent && unfinished === null) return null;
-    const { latest, beginning, messageId, isRunning, hasOwnRecords } = await surveyStream(this.#stream, call);
-    if (isRunning) return latest;
-    if (beginning === null || hasOwnRecords) return null;
-    if (unfinished === null) return messageId === "" ? null : latest;
-    return messageId === unfinished || beginsAfterMessage(beginning, unfinished) ? latest : null;
-  }
-
-  #isReplayed(value: string, isOfEarlierRun: boolean): boolean {
-    // A later run has gone on after that error.
-    if (isOfEarlierRun && isErrorChunk(value)) return false;
-    // For such a version, `chunksOfMessage` has put an error in the place of the denial.
-    return this.#settings.sdk.hasApprovalResponses || !isDenialChunk(value);
   }
 
   /** The records are appended together, so that no replay finds a run without the answer that it continues. */
@@ -191,7 +162,7 @@ export class PicoRelay {
     for (let ended: RunPlace | null = null; survey.latest !== ended; ) {
       // Another run may begin during the wait.
       ended = survey.latest;
-      await stopAndWait(this.#stopDeps, survey, call);
+      await stopAndWait(this.#deps, survey, call);
     }
     return survey.tail;
   }

@@ -3,6 +3,7 @@ import type { ClientClock } from "../core/environment.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoPage } from "../pico/page.ts";
 import type { PicoStream } from "../pico/stream.ts";
+import { startedMessageId } from "./ai-sdk.ts";
 import { type Ending, endingOf, isBeginning, kindOf } from "./format.ts";
 import { waitOutSilence } from "./silence.ts";
 import type { RunPlace } from "./survey.ts";
@@ -40,6 +41,8 @@ interface Following {
 }
 
 export class RunReader {
+  /** The id of the AI SDK's message that the values so far belong to, if they have one. */
+  messageId: string | null = null;
   readonly #deps: ReaderDeps;
   readonly #place: RunPlace;
   #next: number;
@@ -129,6 +132,7 @@ export class RunReader {
       const isOfEarlierRun = record.seq < ownFrom;
       if (kind === "value") {
         const text = record.text() || "null";
+        this.messageId = startedMessageId(text) || this.messageId;
         if (this.#deps.includes(text, isOfEarlierRun)) values.push(text);
       } else if (isOfEarlierRun) continue;
       else if (kind === "end") return { values, ending: endingOf(record) };

@@ -6,8 +6,8 @@
  */
 import { utf8Encoder } from "../../lib/bytes.ts";
 import type { ClientClock, ClientTimer } from "../core/environment.ts";
-import { errorChunk, type SdkFeatures } from "./ai-sdk.ts";
-import type { ReadEnding, RunPart, RunReader } from "./run-reader.ts";
+import { errorChunk, type SdkFeatures, stopChunks } from "./ai-sdk.ts";
+import type { ReadEnding, RunReader } from "./run-reader.ts";
 
 /** Servers and proxies cut a silent response, Bun after 10 s. It is silent during a tool, in an outage, and until a dead run is noticed. */
 export const COMMENT_MS = 3000;
@@ -61,7 +61,8 @@ class RunEvents {
     const part = await this.reader.read();
     this.#isWaitingForRun = false;
     if (this.#isOver) return;
-    controller.enqueue(utf8Encoder.encode(eventsOf(part, this.sdk)));
+    const lastEvents = part.ending === null ? [] : lastEventsOf(part.ending, this.sdk, this.reader.messageId);
+    controller.enqueue(utf8Encoder.encode([...part.values, ...lastEvents].map(eventOf).join("")));
     if (part.ending === null) return;
     this.end();
     controller.close();
@@ -94,18 +95,13 @@ class RunEvents {
   }
 }
 
-function eventsOf({ values, ending }: RunPart, sdk: SdkFeatures): string {
-  // A run writes no line breaks, but a record from another program may have some between its tokens. They would end the event.
-  const lines = values.map((value) => value.replace(/[\r\n]/g, " "));
-  return [...lines, ...(ending === null ? [] : lastEventsOf(ending, sdk))].map(eventOf).join("");
-}
-
-function lastEventsOf(ending: ReadEnding, sdk: SdkFeatures): string[] {
+function lastEventsOf(ending: ReadEnding, sdk: SdkFeatures, messageId: string | null): string[] {
   if (ending === "done") return [DONE];
-  if (ending === "stopped" || ending === "replaced") return [sdk.stopChunk, DONE];
+  if (ending === "stopped" || ending === "replaced") return [...stopChunks(sdk, messageId), DONE];
   return [errorChunk(ERROR_TEXTS[ending])];
 }
 
 function eventOf(data: string): string {
-  return `data: ${data}\n\n`;
+  // A run writes no line breaks, but a record from another program may have some between its tokens. They would end the event.
+  return `data: ${data.replace(/[\r\n]/g, " ")}\n\n`;
 }

@@ -35,9 +35,8 @@ export async function stopAndWait({ stream, clock, randomId }: StopDeps, survey:
       addToSurvey(survey, records);
       if (survey.latest !== stopped || (!survey.isRunning && survey.unconfirmedStopAtMs === null)) return;
     }
-  } catch (error) {
-    // The stop is stored, so only the caller's own abort fails the call.
-    if (call.signal?.aborted) throw error;
+  } catch {
+    // The stop is stored, so an error or the caller's abort only ends the wait.
   } finally {
     timer.cancel();
   }

@@ -23,11 +23,13 @@ describe("continues", () => {
     const continues = { id: "answer", role: "assistant", parts: [{ type: "step-start" }] };
     const own = new Page(await backend.start(name, source, { continues }));
     const replay = new Page(await backend.client.relay(name).resume());
-    source.push(2).end();
+    const recordsDuringRun = await storedRecords(node, name);
+    await source.push(2).end().finished.promise;
     const chunks = ['{"type":"start","messageId":"answer"}', '{"type":"start-step"}'];
     expect(await own.ended).toEqual(["2", "[DONE]"]);
     expect(await replay.ended).toEqual([...chunks, "2", "[DONE]"]);
-    expect(await storedRecords(node, name)).toEqual(["start", "1", 'end "done"', "start", ...chunks, "2", 'end "done"']);
+    expect(recordsDuringRun).toEqual(["start", "1", 'end "done"', "start", ...chunks]);
+    expect(await storedRecords(node, name)).toEqual(["start", ...chunks, "2", 'end "done"']);
   });
 
   test("stores only the id of a question, and removes the earlier runs", async () => {

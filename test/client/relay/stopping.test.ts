@@ -69,13 +69,13 @@ describe("stop", () => {
     expect(await storedRecords(node, name)).toEqual(["start", "1", 'end "done"', 'end "stopped"']);
   });
 
-  test("rejects if its signal aborts during the wait", async () => {
+  test("succeeds without waiting further if its signal aborts after the stop is stored", async () => {
     const { other, relay } = await setUp();
     const controller = new AbortController();
-    const stopping = relay.stop({ signal: controller.signal }).catch((error) => error);
+    const stopping = relay.stop({ signal: controller.signal });
     await eventually(() => other.liveReads === 1);
     controller.abort();
-    expect(await stopping).toBe(controller.signal.reason);
+    expect(await stopping).toBe(true);
   });
 
   test.each([

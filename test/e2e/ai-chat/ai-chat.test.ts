@@ -129,6 +129,35 @@ describeInBrowser("the AI chat example", () => {
       else await new ChatTab(page).shows([QUESTION, ANSWER]);
     });
 
+    test("Reconnect gets the whole answer when other pages no longer get a replay", async () => {
+      const first = await askUpTo(route, "Lisbon,");
+      const page = await context.newPage();
+      const resuming = page.waitForRequest("**/stream");
+      // The page's first replay breaks off after its first part.
+      await page.addInitScript(() => {
+        const realFetch = fetch;
+        globalThis.fetch = async (url, init) => {
+          const response = await realFetch(url, init);
+          if (!String(url).endsWith("/stream")) return response;
+          globalThis.fetch = realFetch;
+          const start = (controller) => {
+            globalThis.cutConnection = () => controller.error(new TypeError("network error"));
+          };
+          return new Response(response.body.pipeThrough(new TransformStream({ start })), response);
+        };
+      });
+      await page.goto(first.page.url());
+      const tab = new ChatTab(page);
+      await tab.shows([QUESTION, answerBefore("Lisbon,")], ANSWERING);
+      await page.evaluate(() => globalThis.cutConnection());
+      application.gate.open();
+      await first.shows([QUESTION, ANSWER]);
+      const resumeUrl = (await resuming).url();
+      await eventually(async () => (await context.request.get(resumeUrl)).status() === 204, 60_000, 500);
+      await tab.press("Reconnect");
+      await tab.shows([QUESTION, ANSWER]);
+    });
+
     test("a killed node shows as an outage, and the answer goes on after its restart", async () => {
       const { gate } = application;
       const tab = await askUpTo(route, "Lisbon,");

@@ -71,13 +71,14 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
   }, 480_000);
   afterAll(() => folder[Symbol.asyncDispose]());
 
-  async function decide(stage: ChatStage, decision: object, meanwhile = async () => {}): Promise<void> {
+  async function decide(stage: ChatStage, decision: object, meanwhile = async () => {}) {
     const chat = stage.open();
     const asking = chat.sendMessage({ text: "Pay." });
     (await stage.model.next()).says("May I?").calls("pay");
     await asking;
     await meanwhile();
     await chat.addToolApprovalResponse({ id: chat.lastMessage.parts.at(-1).approval.id, ...decision });
+    return chat;
   }
 
   describe.each(["during", "after"])("a reload %s an answer", (moment) => {
@@ -158,6 +159,24 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
       await expectToKeep(stage, chat, ["Count.", "One, two."]);
     });
 
+    test("gets the whole answer before it sends the next question", async () => {
+      using stage = new ChatStage(node, project);
+      const asking = project.page.ask(await loseSecondHalf(stage), "More.");
+      (await stage.model.next()).says("Three.").ends();
+      await asking;
+      expect(linesOf(stage.saved)).toEqual(["Count.", "One, two.", "More.", "Three."]);
+    });
+
+    test("is told to reload if another device is getting a later answer", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = await loseSecondHalf(stage);
+      void stage.open().sendMessage({ text: "More." });
+      (await stage.model.next()).says("Three");
+      void chat.resumeStream();
+      await eventually(() => chat.messages.length > 2 || /Reload/.test(chat.error?.message));
+      expect(linesOf(chat.messages)).toEqual(["Count.", "One"]);
+    });
+
     test("gets an answer of which it has seen nothing", async () => {
       using stage = new ChatStage(node, project);
       const chat = stage.open();
@@ -223,6 +242,35 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
       expect(linesOf(stage.saved)).toEqual(["Count.", "Again.", "One."]);
     });
 
+    test("after a tool's output does not make the page send its request again", async () => {
+      using stage = new ChatStage(node, project);
+      const chat = stage.open();
+      void chat.sendMessage({ text: "Search." });
+      stage.search.resolve("found");
+      (await stage.model.next()).calls("search");
+      await stage.model.next();
+      await shows(chat, "found");
+      await stage.backend.passUntil(stage.stop(chat));
+      await eventually(() => chat.status === "ready" || stage.startCount > 1);
+      expect(stage.startCount).toBe(1);
+      await expectToKeep(stage, chat, ["Search.", "tool-search: found"]);
+    });
+
+    if (major > 5) {
+      test("during an approved tool does not run it again, and the chat can go on", async () => {
+        using stage = new ChatStage(node, project);
+        stage.paymentDelay = new Promise(() => {});
+        const chat = await decide(stage, { approved: true });
+        await eventually(() => stage.paymentCount === 1);
+        await stage.backend.passUntil(stage.stop(chat));
+        await eventually(() => chat.status === "ready" || stage.startCount > 2);
+        expect(stage.startCount).toBe(2);
+        const lines = ["Pay.", "May I? | tool-pay: approval-responded (approved)"];
+        expect(await stage.backend.passUntil(expectToKeep(stage, chat, lines))).toContain("may or may not");
+        expect(stage.paymentCount).toBe(1);
+      });
+    }
+
     test("during a tool that ignores its signal loses no later question", async () => {
       using stage = new ChatStage(node, project);
       const chat = stage.open();
@@ -230,6 +278,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
       (await stage.model.next()).calls("search");
       await shows(chat, "tool-search");
       await stage.backend.passUntil(Promise.all([asking, stage.stop(chat)]));
+      expect(linesOf(stage.saved)).toEqual(["Search.", "tool-search: input-available"]);
       await stage.backend.passUntil(expectToKeep(stage, chat, ["Search.", "tool-search: input-available"]));
       const before = stage.saved;
       stage.search.resolve("found");

@@ -14,8 +14,10 @@ export class ChatStage {
   saved = [];
   /** A save waits for the promise that is here when it begins. */
   saveDelay: Promise<unknown> = Promise.resolve();
+  paymentDelay: Promise<unknown> = Promise.resolve();
   /** Requests still arrive while this is true. */
   losesResponses = false;
+  startCount = 0;
   pendingSaveCount = 0;
   pageToolCount = 0;
   paymentCount = 0;
@@ -31,7 +33,7 @@ export class ChatStage {
     const tools = {
       locate: { inputSchema },
       search: { inputSchema, execute: () => this.search.promise },
-      pay: { inputSchema, needsApproval: true, execute: () => `payment ${++this.paymentCount}` },
+      pay: { inputSchema, needsApproval: true, execute: () => this.#pay() },
     };
     project.use({ model: this.model, pico: this.backend.client, tools, saveChat: (_id, messages) => this.#save(messages) });
     const realFetch = fetch;
@@ -86,6 +88,12 @@ export class ChatStage {
     this.#fetchSpy.mockRestore();
   }
 
+  async #pay(): Promise<string> {
+    const payment = `payment ${++this.paymentCount}`;
+    await this.paymentDelay;
+    return payment;
+  }
+
   async #save(messages): Promise<void> {
     const text = JSON.stringify(messages);
     this.pendingSaveCount += 1;
@@ -97,6 +105,7 @@ export class ChatStage {
   async #serve(path: string, init?: RequestInit): Promise<Response> {
     const { startAnswer, resumeAnswer, stopAnswer } = this.project.routes;
     const route = { chat: startAnswer, stream: resumeAnswer, stop: stopAnswer }[path.split("/").at(-1)];
+    if (route === startAnswer) this.startCount += 1;
     const response = await route(new Request(`http://127.0.0.1${path}`, init), this.id);
     if (this.losesResponses) throw new TypeError("Failed to fetch");
     const connection = new TransformStream({ start: (controller) => void this.#connections.push(controller) });

@@ -29,7 +29,9 @@ export async function resumeAgent(request: Request, chatId: string): Promise<Res
   const rejection = await checkAccess(request, chatId);
   if (rejection !== null) return rejection;
   const job = await findLatestJob(chatId);
-  return job === null || (await hasEndedLongAgo(job)) ? new Response(null, { status: 204 }) : respondWithJob(job, request.signal);
+  const isPageUnfinished = Boolean(request.headers.get("x-unfinished"));
+  if (job === null || (!isPageUnfinished && (await hasEndedLongAgo(job)))) return new Response(null, { status: 204 });
+  return respondWithJob(job, request.signal);
 }
 
 export async function stopAgent(request: Request, chatId: string): Promise<Response> {
