@@ -260,9 +260,10 @@ def expose_receipts():
     """A `Job` does not show its receipt, which the test needs to take a lease away."""
     initialize = Job.__init__
 
-    def initialize_with_receipt(job, transport, message, *others):
-        initialize(job, transport, message, *others)
-        job.receipt = message["receipt"]
+    def initialize_with_receipt(job, *arguments):
+        initialize(job, *arguments)
+        # The position of the message differs between releases.
+        job.receipt = inspect.signature(initialize).bind(job, *arguments).arguments["message"]["receipt"]
 
     Job.__init__ = initialize_with_receipt
 
