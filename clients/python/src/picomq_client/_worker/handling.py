@@ -113,7 +113,7 @@ class Handling:
         reason = self._abandoned_for
         assert reason is not None
         if (ending := self._invocation.ending_inside_hook()) is not None:
-            self._lease.warn(f"around is stuck after the handler of job {self._lease.ref}, which does not affect the job")
+            self._lease.warn(f"around has not ended in time after the handler of job {self._lease.ref}, which does not affect the job")
             return self._with_steps(ending.unwrap)
         # The handler's thread gets a copy, because raising an exception changes its traceback.
         overruling = type(reason)(*reason.args)
