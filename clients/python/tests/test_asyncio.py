@@ -13,7 +13,17 @@ from support.proxy import DROP, HANG
 from support.waiting import wait_until
 
 #: These send no request. `read` returns an iterator that `async for` takes too.
-NEVER_WAITING = {"Client.queue", "Client.stream", "Client.close", "Queue.job", "Stream.read", "Cancellation.is_set", "Job.json"}
+NEVER_WAITING = {
+    "Client.queue",
+    "Client.stream",
+    "Client.close",
+    "Queue.job",
+    "Queue.outbox_statement",
+    "Queue.outbox_batch_statement",
+    "Stream.read",
+    "Cancellation.is_set",
+    "Job.json",
+}
 #: These return a `Listing`, which `async for` takes too.
 LISTINGS = {"Client.list_queues", "Queue.dead_letters", "Queue.jobs", "Queue.schedules"}
 
