@@ -1,5 +1,5 @@
 /**
- * Runs Ruff on all the Python code of the client, and mypy on its source.
+ * Runs Ruff on all the Python code of the client, and mypy on its source and on the programs in `tests/typed_programs`.
  *
  *   bun test/e2e/python/lint.ts
  */

@@ -18,6 +18,7 @@ from ._paths import QUEUES_PATH
 from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
+from ._value_types import Body
 from ._worker.options import Handler, WorkOptions, WorkSettings
 from ._worker.running import run_worker, run_worker_async
 
@@ -76,8 +77,8 @@ class Client:
     def __repr__(self) -> str:
         return f"<Client {self._transport.url}>"
 
-    def queue(self, name: str) -> Queue:
-        """Returns the handle of a queue, without a request."""
+    def queue(self, name: str) -> Queue[Body]:
+        """Returns the handle of a queue, without a request. To type its jobs, write `emails: Queue[Email] = client.queue("emails")`."""
         return Queue(self._transport, self._sender, name, self._inject)
 
     def list_queues(self, *, prefix: str = "", page_size: int | None = None) -> Listing[str]:

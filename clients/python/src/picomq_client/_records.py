@@ -9,9 +9,10 @@ from typing import Any
 from ._http.transport import Transport
 from ._json import Document
 from ._payload import Payload
+from ._value_types import Body_co, HasBody, returns_body
 
 
-class Record:
+class Record(HasBody[Body_co]):
     """One record of a stream or a topic.
 
     Attributes:
@@ -41,6 +42,7 @@ class Record:
         """The body as text, with U+FFFD in place of bytes that are not UTF-8. It is empty for a tombstone."""
         return (self.body or b"").decode("utf-8", "replace")
 
+    @returns_body
     def json(self) -> Any:
         """Parses the body as JSON. Integers keep all their digits. Raises `ValueError` if the body is not JSON."""
         return json.loads(self.body or b"")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Generic, Literal
 
 from .._concurrency.loops import awaitable
 from .._http.messages import JSON_HEADERS, Request
@@ -13,22 +13,23 @@ from .._job_handle import JobStatus, read_job_status
 from .._json import Document
 from .._listing import Listing, checked_page_size
 from .._records import Record
+from .._value_types import Body, Body_co
 from .base import QueueBase
 
 UNFINISHED_STATES = ("ready", "leased", "delayed", "dead")
 
 
 @dataclass(frozen=True, kw_only=True)
-class ListedJob(JobStatus):
+class ListedJob(JobStatus, Generic[Body_co]):
     """The status of a job, with its reference and what was sent. Its `waits` has only the wait that `waiting_for` names."""
 
     #: Identifies the job in `Queue.job`.
     ref: str
     #: Has `json()`, `text`, `body`, `key`, `headers` and `payload`. It is None if the job is done.
-    message: Record | None = field(compare=False)
+    message: Record[Body_co] | None = field(compare=False)
 
 
-class DeadLetter(Record):
+class DeadLetter(Record[Body_co]):
     """A job that has failed for good. It is a `Record`, so `json()`, `text`, `body`, `key`, `headers` and `payload` have what was sent.
 
     Attributes:
@@ -49,10 +50,10 @@ class DeadLetter(Record):
         return f"<DeadLetter {self.ref}: {self.error[:60]!r}>"
 
 
-class JobMethods(QueueBase):
+class JobMethods(QueueBase, Generic[Body]):
     def jobs(
         self, *, state: Literal["ready", "leased", "delayed", "dead", "done"] | None = None, page_size: int | None = None
-    ) -> Listing[ListedJob]:
+    ) -> Listing[ListedJob[Body]]:
         """Lists jobs without leasing them. Use the result with `for`, or with `async for`.
 
         Args:
@@ -66,7 +67,7 @@ class JobMethods(QueueBase):
         read = functools.partial(_read_listed_job, self._transport)
         return Listing(self._transport, f"{self._path}/messages", [{"state": each, "limit": limit} for each in states], "messages", read)
 
-    def dead_letters(self, *, page_size: int | None = None) -> Listing[DeadLetter]:
+    def dead_letters(self, *, page_size: int | None = None) -> Listing[DeadLetter[Body]]:
         """Lists the dead letters, oldest first. Use the result with `for`, or with `async for`.
 
         Args:

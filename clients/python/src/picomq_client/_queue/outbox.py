@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
+from typing import Generic
 
 from .._durations import Seconds
 from .._new_jobs import NewJob, with_options
 from .._new_records import Headers, checked_items
 from .._outbox import OutboxStatement, checked_source, to_row, to_statement
+from .._value_types import Body
 from .base import QueueBase
 
 
-class OutboxMethods(QueueBase):
+class OutboxMethods(QueueBase, Generic[Body]):
     def outbox_statement(
         self,
-        value: object,
+        value: Body | NewJob[Body],
         *,
         key: str | None = None,
         id: str | None = None,
@@ -62,7 +64,7 @@ class OutboxMethods(QueueBase):
 
     def outbox_batch_statement(
         self,
-        values: Iterable[object],
+        values: Iterable[Body | NewJob[Body]],
         *,
         key: str | None = None,
         delay: Seconds | None = None,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from .._job_handle import JobHandle
+from .._value_types import Body
 from .jobs import JobMethods
 from .managing import ManagingMethods
 from .outbox import OutboxMethods
@@ -12,8 +13,18 @@ from .sending import SendingMethods
 from .working import WorkingMethods
 
 
-class Queue(ManagingMethods, OutboxMethods, SendingMethods, WorkingMethods, SchedulingMethods, JobMethods, RemovingMethods):
+class Queue(
+    ManagingMethods,
+    OutboxMethods[Body],
+    SendingMethods[Body],
+    WorkingMethods[Body],
+    SchedulingMethods[Body],
+    JobMethods[Body],
+    RemovingMethods,
+):
     """A handle to one queue, which `Client.queue` returns.
+
+    With an annotation such as `Queue[Email]`, a type checker checks the values that are sent, and the handler.
 
     Its methods raise `PicoError`: with the code `not_found` if the queue does not exist, and with `transport` or `unavailable` if an outage
     outlasts the client's retries.

@@ -13,6 +13,7 @@ from .._json import Document
 from .._new_jobs import NewJob, job_body, job_headers
 from .._new_records import Binary
 from .._records import read_body, read_headers, text_or_bytes
+from .._value_types import Body_co, HasBody, returns_body
 
 EVERY_SECONDS_MIN = 0.1
 EVERY_SECONDS_MAX = 366 * DAY
@@ -30,7 +31,7 @@ class ScheduleRun:
 
 
 @dataclass(frozen=True, kw_only=True)
-class QueueSchedule:
+class QueueSchedule(HasBody[Body_co]):
     """A schedule, with its ticks and the job that it sends. It has either `cron` and `time_zone`, or `every`."""
 
     name: str
@@ -48,6 +49,7 @@ class QueueSchedule:
     key: str | bytes | None
     headers: dict[str, str | bytes | None] = field(hash=False)
 
+    @returns_body
     def json(self) -> Any:
         """Parses the job's body as JSON. Raises `ValueError` if it is not JSON."""
         return json.loads(self.body or b"")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import tzinfo
+from typing import Generic
 
 from .._concurrency.loops import awaitable
 from .._durations import Seconds
@@ -13,15 +14,16 @@ from .._listing import Listing
 from .._new_jobs import NewJob
 from .._new_records import Headers
 from .._paths import schedule_path
+from .._value_types import Body
 from .base import QueueBase
 from .schedules import QueueSchedule, job_members, read_schedule, timing_members
 
 
-class SchedulingMethods(QueueBase):
+class SchedulingMethods(QueueBase, Generic[Body]):
     def schedule(
         self,
         name: str,
-        value: object,
+        value: Body,
         *,
         cron: str | None = None,
         time_zone: str | tzinfo | None = None,
@@ -31,7 +33,7 @@ class SchedulingMethods(QueueBase):
         headers: Headers | None = None,
         attempts_max: int | None = None,
         output: bool = False,
-    ) -> QueueSchedule:
+    ) -> QueueSchedule[Body]:
         """Creates or replaces a schedule, by which the server sends a job once at each tick.
 
         If the timing is unchanged, the next tick stays where it was. So every process can call it at its start.
@@ -53,7 +55,7 @@ class SchedulingMethods(QueueBase):
         request = Request("PUT", schedule_path(self.name, name), body, JSON_HEADERS)
         return read_schedule(self._transport.call(request, lambda response: response.document("name", "nextTimesMs")))
 
-    def schedules(self) -> Listing[QueueSchedule]:
+    def schedules(self) -> Listing[QueueSchedule[Body]]:
         """Lists the schedules in the order of their names. Use the result with `for`, or with `async for`."""
         return Listing(self._transport, f"{self._path}/schedules", [{}], "schedules", read_schedule)
 

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
+from typing import Generic
 
 from .._concurrency.loops import awaitable
 from .._durations import Seconds
 from .._new_jobs import NewJob, encode_job
 from .._new_records import Headers, checked_items
+from .._value_types import Body
 from .base import QueueBase
 
 
-class SendingMethods(QueueBase):
+class SendingMethods(QueueBase, Generic[Body]):
     def send(
         self,
-        value: object,
+        value: Body | NewJob[Body],
         *,
         key: str | bytes | None = None,
         id: str | None = None,
@@ -62,7 +64,7 @@ class SendingMethods(QueueBase):
 
     def send_many(
         self,
-        values: Iterable[object],
+        values: Iterable[Body | NewJob[Body]],
         *,
         key: str | bytes | None = None,
         delay: Seconds | None = None,

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Generic
 
-from .._worker.options import Handler, WorkOptions, WorkSettings
+from .._value_types import Body
+from .._worker.job import Job
+from .._worker.options import WorkOptions, WorkSettings
 from .._worker.running import run_worker, run_worker_async
 from .base import QueueBase
 
@@ -12,8 +15,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class WorkingMethods(QueueBase):
-    def work(self, handler: Handler, **options: Unpack[WorkOptions]) -> None:
+class WorkingMethods(QueueBase, Generic[Body]):
+    def work(self, handler: Callable[[Job[Body]], object], **options: Unpack[WorkOptions]) -> None:
         """Calls `handler` for each job, until it is stopped. It keeps the leases of running jobs, and retries through any outage.
 
         A job succeeds if its handler returns, and is retried after a backoff if that raises. `PermanentError`, `RetryLater` and `Snooze`
@@ -48,7 +51,7 @@ class WorkingMethods(QueueBase):
         """
         run_worker(self._transport, WorkSettings({self.name: handler}, options))
 
-    async def work_async(self, handler: Handler, **options: Unpack[WorkOptions]) -> None:
+    async def work_async(self, handler: Callable[[Job[Body]], object], **options: Unpack[WorkOptions]) -> None:
         """Like `work`, but does not block the event loop, and runs the handler's coroutines on that loop.
 
         Cancelling it stops the worker: the running handlers finish first. If it is cancelled again, it no longer waits for them.

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from typing import Any, ParamSpec
+from collections.abc import Callable, Coroutine
+from typing import Any, ParamSpec, overload
 
 from .._concurrency.loops import in_thread
 from .._durations import Seconds
@@ -13,6 +13,7 @@ from .._http.transport import Transport
 from .._json import Document
 from .._paths import REF
 from .._records import Record
+from .._value_types import Body_co, JsonValue, Value
 from .cancellation import Cancellation
 from .output import Output
 from .steps import calling
@@ -21,7 +22,7 @@ from .steps.delivery import Delivery
 P = ParamSpec("P")
 
 
-class Job(Record):
+class Job(Record[Body_co]):
     """One delivery of a job. It is a `Record`, so `json()`, `text`, `body`, `key`, `headers` and `payload` have what was sent.
 
     Attributes:
@@ -83,6 +84,12 @@ class Job(Record):
         is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
         return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
+    @overload
+    def step(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
+
+    @overload
+    def step(self, name: str, function: Callable[P, Value], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
+
     def step(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
         """Calls the function with these arguments and stores its value as JSON, unless an earlier delivery of the job has.
 
@@ -95,9 +102,21 @@ class Job(Record):
             function: Returns a value of up to 1 MiB that JSON can represent.
 
         Returns:
-            The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text.
+            The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text. Its static type
+            is the function's if JSON preserves that, and otherwise `Any`.
         """
         return calling.step(self._open_steps(), name, function, args, kwargs)
+
+    @overload
+    async def step_async(
+        self, name: str, function: Callable[P, Coroutine[Any, Any, JsonValue]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> JsonValue: ...
+
+    @overload
+    async def step_async(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
+
+    @overload
+    async def step_async(self, name: str, function: Callable[P, Value], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
 
     async def step_async(self, name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any:
         """Like `step`, for an `async def` handler. The function runs on the event loop, and may be an `async def` too.
