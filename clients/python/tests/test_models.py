@@ -25,6 +25,18 @@ class Login(BaseModel, frozen=True):
     password: SecretStr = SECRET
 
 
+class RenamedInJson(Login, frozen=True):
+    @pydantic.model_serializer(when_used="json")
+    def serialize(self):
+        return {"other": self.password}
+
+
+class OmittedInJson(Login, frozen=True):
+    @pydantic.model_serializer(when_used="json")
+    def serialize(self):
+        return {}
+
+
 class Extras(BaseModel, extra="allow"):
     pass
 
@@ -123,6 +135,8 @@ def test_a_loss_is_rejected_with_its_path(wrap, path, part, problem):
         (set[Login], {Login()}, "a[0].password"),
         (dict[SecretStr, int], {PASSWORD: 1}, "a.keys()"),
         (Iterable[SecretStr], [PASSWORD], "a"),
+        (Iterable[Login], [Login()], "a"),
+        (RenamedInJson, RenamedInJson(), "a.password"),
     ],
 )
 def test_every_kind_of_secret_is_rejected(annotation, value, path):
@@ -134,10 +148,32 @@ def test_a_secret_outside_a_model_is_rejected(value, subject):
     assert f"{subject} is a secret" in refusal_of(value, TypeError)
 
 
+def test_the_remedy_for_a_pydantic_dataclass_names_no_serializer_because_none_is_applied():
+    @pydantic.dataclasses.dataclass
+    class Account:
+        password: SecretStr
+
+    assert refusal_of(Account(SECRET), TypeError).endswith("; leave it out, or pass its get_secret_value()")
+
+
+@pytest.mark.parametrize(("value", "error_type"), [(Login(), ValueError), ({"password": SECRET}, TypeError)])
+def test_a_secret_is_rejected_in_a_schedule_and_in_an_outbox_statement(queue, value, error_type):
+    calls = [
+        lambda: queue.schedule("login", value, every=3600),
+        lambda: queue.outbox_statement(value),
+        lambda: queue.outbox_batch_statement([1, value]),
+    ]
+    for call in calls:
+        with pytest.raises(error_type, match="the field password is a secret"):
+            call()
+    assert list(queue.schedules()) == []
+
+
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
         (model(str, STARS), {"a": STARS}),
+        (model(tuple[OmittedInJson, str], (OmittedInJson(), STARS)), {"a": [{}, STARS]}),
         (model(SecretStr, ""), {"a": ""}),
         (model(SecretBytes, b""), {"a": ""}),
         (model(SecretStr | None, None), {"a": None}),
@@ -176,7 +212,9 @@ def test_a_call_with_a_loss_stores_nothing(pico, queue, name, value):
     assert bodies == ["first"]
 
 
-@pytest.mark.parametrize(("value", "stored"), [(model(SecretStr, PASSWORD), STARS), (model(Any, nan), None), (model(float, inf), None)])
+@pytest.mark.parametrize(
+    ("value", "stored"), [(model(SecretStr, PASSWORD), STARS), ({"a": SECRET}, STARS), (model(Any, nan), None), (model(float, inf), None)]
+)
 def test_a_step_a_report_and_a_result_are_stored_with_a_warning(queue, value, stored):
     def handler(job):
         values.append(job.step("fetch", lambda: value))

@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ._model_losses import SECRET_REMEDY, first_loss, is_secret, with_nulls
+from ._model_losses import MASK, first_loss, is_secret, with_nulls
 from ._value_paths import Path, describe, find
 
 #: A JSON object from the server.
@@ -25,9 +25,9 @@ def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None) 
     """Returns the value as JSON in UTF-8. Raises `TypeError` or `ValueError` if JSON cannot represent it.
 
     A Pydantic model that would lose a secret, NaN or an infinity is rejected too. That would come too late for a value whose effect has
-    happened. With `on_loss`, such a model is encoded, and the function gets a description of the first loss.
+    happened. With `on_loss`, such a model is encoded, any secret is masked, and the function gets a description of the first loss.
     """
-    converter = _Converter(value)
+    converter = _Converter(value, masks_secrets=on_loss is not None)
     try:
         text = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=converter.convert).encode(value)
     except RecursionError:
@@ -50,10 +50,11 @@ def json_object(members: Mapping[str, bytes]) -> bytes:
 class _Converter:
     """Converts the parts of one value."""
 
-    def __init__(self, root: object) -> None:
-        #: Describes the first field that a model has lost.
+    def __init__(self, root: object, *, masks_secrets: bool) -> None:
+        #: Describes the first field that was lost.
         self.loss: str | None = None
         self._root = root
+        self._masks_secrets = masks_secrets
 
     def convert(self, value: object) -> object:
         """Converts the common types that the `json` module does not know. They are read back as the plain value."""
@@ -75,11 +76,20 @@ class _Converter:
         if callable(getattr(value, "model_dump", None)):
             return self._dump_model(value)
         if is_secret(value):
-            raise TypeError(f"{describe(self._path_of(value))} is a secret, and cannot be encoded as JSON; {SECRET_REMEDY}")
+            return self._mask(value)
         if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):
             return _array_to_list(value)
         remedy = "convert it to a dict, a list, a str or a number"
         raise TypeError(f"a value of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
+
+    def _mask(self, secret: object) -> str:
+        """No serializer applies to a secret outside a model, even in a Pydantic dataclass."""
+        remedy = "leave it out, or pass its get_secret_value()"
+        if not self._masks_secrets:
+            raise TypeError(f"{describe(self._path_of(secret))} is a secret, and cannot be encoded as JSON; {remedy}")
+        if self.loss is None:
+            self.loss = f"{describe(self._path_of(secret))} is a secret, which is replaced with a mask; {remedy}"
+        return MASK
 
     def _dump_model(self, model: Any) -> object:
         # A Pydantic model reads its fields by their aliases, so it must write them that way too.

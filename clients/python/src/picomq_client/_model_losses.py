@@ -42,11 +42,12 @@ def first_loss(model: Any, dumped: object) -> Loss | None:
         return None
     nulls = _Nulls(model)
     for path, original in find(_dump_objects(model), _may_be_lost):
+        if not is_not_finite(original):
+            if _is_masked(original, dumped, path):
+                return Loss(path, f"is a secret, which Pydantic replaces with a mask; {SECRET_REMEDY}")
+            continue
         for written in follow(dumped, path):
-            if not is_not_finite(original):
-                if _is_masked(original, written):
-                    return Loss(path, f"is a secret, which Pydantic replaces with a mask; {SECRET_REMEDY}")
-            elif is_not_finite(written) or (written is None and not nulls.is_meant(path)):
+            if is_not_finite(written) or (written is None and not nulls.is_meant(path)):
                 return Loss(path, f"is {original}, for which JSON has only null; {NUMBER_REMEDY}")
     return None
 
@@ -72,10 +73,27 @@ def _may_be_lost(value: object) -> bool:
     return type(value) not in (dict, list) and (is_not_finite(value) or is_secret(value) or isinstance(value, Iterator))
 
 
-def _is_masked(original: Any, written: object) -> bool:
-    # The first dump has used up an `Iterable` field, so only its JSON is left to judge by.
-    if isinstance(original, Iterator):
-        return isinstance(written, list) and MASK in written
+def _is_masked(original: object, dumped: object, path: Path) -> bool:
+    written = follow(dumped, path)
+    if written and not isinstance(original, Iterator):
+        return any(_is_mask_of(original, each) for each in written)
+    # The first dump has used up an `Iterable` field, or a serializer that runs only for JSON has moved the secret. So only the nearest
+    # part of the JSON is left to judge by.
+    while not written:
+        path = path[:-1]
+        written = follow(dumped, path)
+    return _contains_mask(written)
+
+
+def _contains_mask(written: object) -> bool:
+    if isinstance(written, dict):
+        return any(map(_contains_mask, written.values()))
+    if isinstance(written, list):
+        return any(map(_contains_mask, written))
+    return written == MASK
+
+
+def _is_mask_of(original: Any, written: object) -> bool:
     if not isinstance(written, str) or written not in (MASK, str(original)):
         return False
     return original.get_secret_value() not in (written, written.encode())
