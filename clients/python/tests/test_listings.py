@@ -100,3 +100,9 @@ def test_invalid_arguments_are_rejected_at_the_call(pico, queue):
     for method in [queue.jobs, queue.dead_letters, pico.list_queues]:
         with pytest.raises(ValueError, match="page_size is 0; pass an int from 1 to 1000"):
             method(page_size=0)
+
+
+def test_a_listing_cannot_be_used_as_a_condition(pico, queue):
+    for listing in [queue.jobs(), queue.dead_letters(), queue.schedules(), pico.list_queues()]:
+        with pytest.raises(TypeError, match=r"list\(listing\)"):
+            bool(listing)

@@ -35,6 +35,10 @@ class Listing(Generic[T]):
         self._cursor: str | None = None
         self._items: deque[T] = deque()
 
+    def __bool__(self) -> bool:
+        """By default, even an empty listing would be true. Fetching a page here would block an event loop."""
+        raise TypeError("a listing is an iterator, and cannot tell whether it is empty; test list(listing) or next(listing, None)")
+
     def __iter__(self) -> Listing[T]:
         return self
 
