@@ -135,16 +135,25 @@ def test_the_size_limit_is_exactly_that_of_the_table(db, queue, headers):
 
 
 @pytest.mark.parametrize("method", ["create", "ensure", "update_settings", "describe"])
-def test_a_source_with_another_name_must_be_given(db, pico, name, method):
+def test_a_source_with_another_name_must_be_given(db, node, pico, name, method):
     source = f"/{name}-source"
-    pico.queue(name).create(source=source)
+    Client(node.url).queue(name).create(source=source)
+    getattr(pico.queue(name), method)()
     queue = pico.queue(name)
-    getattr(queue, method)()
     with pytest.raises(ValueError, match=f"pass source='{source}'"):
         queue.outbox_statement(1)
     db.execute(*queue.outbox_statement(1, source=source))
     db.execute(*queue.outbox_batch_statement([2], source=source.lstrip("/")))
     assert [job.json() for job in relayed_jobs(db, queue)] == [1, 2]
+
+
+def test_a_source_that_a_send_has_seen_must_be_given_until_the_queue_is_deleted(db, node, pico, name):
+    Client(node.url).queue(name).create(source=f"/{name}-source")
+    pico.queue(name).send(1)
+    with pytest.raises(ValueError, match=f"pass source='/{name}-source'.*prefix"):
+        pico.queue(name).outbox_statement(2)
+    pico.queue(name).delete()
+    assert inserted_rows(db.cursor(), *pico.queue(name).outbox_statement(2)) == [(f"/{name}", None, "2", None)]
 
 
 def test_the_default_source_comes_from_the_name_without_a_request(db, start_proxy):

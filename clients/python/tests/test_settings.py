@@ -66,20 +66,31 @@ def test_ensure_changes_only_the_given_settings_even_if_a_response_is_lost(queue
 
 
 @pytest.mark.parametrize("method", [Queue.ensure, Queue.update_settings])
-@pytest.mark.parametrize("no_limit", [None, math.inf])
-def test_limits_and_labels_can_be_removed(queue, method, no_limit):
+def test_limits_and_labels_can_be_removed(queue, method):
     limits = ["attempts_max", "concurrency_max", "key_concurrency_max", "rate_max"]
     before = queue.describe().settings
-    method(queue, **dict.fromkeys(limits, 2), dead_letters=f"{queue.name}-failed", labels={"a": "1", "b": "2"})
-    method(queue, **dict.fromkeys(limits, no_limit), dead_letters=None, labels={"a": None})
+    method(queue, **dict.fromkeys(limits, 2), labels={"a": "1", "b": "2"})
+    method(queue, **dict.fromkeys(limits, math.inf), labels={"a": None})
     assert queue.describe().settings == dataclasses.replace(before, attempts_max=None, labels={"b": "2"})
 
 
-def test_create_takes_none_as_not_given(pico, name):
+def test_update_settings_removes_a_setting_that_is_none_but_never_makes_retries_endless(queue):
+    limits = ["concurrency_max", "key_concurrency_max", "rate_max"]
+    before = queue.describe().settings
+    queue.update_settings(**dict.fromkeys(limits, 2), dead_letters=f"{queue.name}-failed")
+    queue.update_settings(**dict.fromkeys(limits), dead_letters=None)
+    with pytest.raises(ValueError, match=r"attempts_max is None; .*math\.inf"):
+        queue.update_settings(attempts_max=None, paused=True)
+    assert queue.describe().settings == before
+
+
+@pytest.mark.parametrize("method", [Queue.create, Queue.ensure])
+def test_create_and_ensure_take_none_as_not_given(pico, name, method):
     queue = pico.queue(name)
-    queue.create(attempts_max=None, rate_max=7)
-    assert not queue.create(**dict.fromkeys(SETTINGS))
-    assert queue.describe().settings.attempts_max == 5
+    method(queue, attempts_max=None, rate_max=7)
+    assert not method(queue, **dict.fromkeys(SETTINGS))
+    settings = queue.describe().settings
+    assert (settings.attempts_max, settings.rate_max) == (5, 7)
 
 
 def test_a_status_has_the_totals_and_can_be_hashed_and_served_as_json(queue):

@@ -33,6 +33,7 @@ class Sender:
         self._transport = transport
         self._appender = appender
         self._sources: dict[str, _Source] = {}
+        self._reported_sources: dict[str, str | None] = {}
 
     def send(self, queue: str, records: Sequence[bytes]) -> list[str]:
         """Returns the references of the jobs, in order, once all of them are durable."""
@@ -49,6 +50,16 @@ class Sender:
     def forget_source(self, queue: str) -> None:
         """Makes the next send look the source up, because a new queue of this name may have another, or other partitions."""
         self._sources.pop(queue, None)
+
+    def note_source(self, queue: str, source: str | None) -> None:
+        """Records the source that the server has named, or None for a deleted queue."""
+        if len(self._reported_sources) >= QUEUES_MAX:
+            self._reported_sources.clear()
+        self._reported_sources[queue] = source
+
+    def reported_source(self, queue: str) -> str | None:
+        """It only serves to catch a missing `source` of an outbox statement."""
+        return self._reported_sources.get(queue)
 
     def _send_batch(self, queue: str, batch: Sequence[bytes]) -> list[str]:
         remembered = self._sources.get(queue)
@@ -74,6 +85,7 @@ class Sender:
 
     def _look_up_source(self, queue: str) -> _Source:
         status = self._transport.call(Request("GET", queue_path(queue)), lambda response: response.document("source", "refPrefix"))
+        self.note_source(queue, status["source"])
         path = stream_path(status["source"]) + query({"queue": queue})
         source = _Source(path, status["refPrefix"], KnownPartitions(status.get("partitions", 1)))
         if len(self._sources) >= QUEUES_MAX:

@@ -15,5 +15,3 @@ class QueueBase:
         self._sender = sender
         self._inject = inject
         self._path = queue_path(name)
-        #: The source that the server has last named to this handle.
-        self._reported_source: str | None = None

@@ -51,20 +51,22 @@ class ManagingMethods(QueueBase):
         return self._create(self._path, encode_settings(settings, none_removes=False))
 
     def ensure(self, **settings: Unpack[QueueSettingsInput]) -> bool:
-        """Creates the queue, or changes the given settings as `update_settings` does. Returns whether the queue is new.
+        """Creates the queue, or changes the given settings. Returns whether the queue is new.
 
         It takes the settings of `create`, and keeps those that are not given. So a deploy does not resume a queue that was paused.
+        As in `create`, a setting that is None counts as not given. To remove a limit, pass `math.inf`.
         """
-        return self._create(f"{self._path}?update=true", encode_settings(settings, none_removes=True))
+        return self._create(f"{self._path}?update=true", encode_settings(settings, none_removes=False))
 
     def update_settings(self, **settings: Unpack[QueueSettingsInput]) -> QueueStatus:
         """Changes the given settings, which `create` explains, and keeps the others. Returns what `describe` does.
 
-        None removes the limit `attempts_max`, `concurrency_max`, `key_concurrency_max` or `rate_max`, and restores the default of
+        None removes the limit `concurrency_max`, `key_concurrency_max` or `rate_max`, and restores the default of
         `dead_letters`. Any other setting that is None stays as it is. `labels` changes only the labels that it names, and None removes one.
 
         Raises:
             PicoError: With the code `conflict` for a change of `source`, `start` or `ordered`, which are fixed.
+            ValueError: `attempts_max` is None. For endless retries, pass `math.inf`.
         """
         return self._read_status(self._send_settings("PATCH", self._path, encode_settings(settings, none_removes=True)))
 
@@ -88,7 +90,7 @@ class ManagingMethods(QueueBase):
         return read_status(response)
 
     def _note_source(self, response: Response) -> None:
-        self._reported_source = response.document("source")["source"]
+        self._sender.note_source(self.name, response.document("source")["source"])
 
     def _send_settings(self, method: str, path: str, settings: Document) -> Response:
         try:

@@ -92,7 +92,8 @@ class OutboxMethods(QueueBase, Generic[Body]):
         if source is not None:
             return checked_source(source)
         assumed = "/" + self.name.removeprefix("/")
-        if self._reported_source not in (None, assumed):
-            remedy = f"pass source={self._reported_source!r}"
+        reported = self._sender.reported_source(self.name)
+        if reported not in (None, assumed):
+            remedy = f"pass source={reported!r}, with the token's automatic prefix if it has one"
             raise ValueError(f"the source of the queue {self.name!r} is not {assumed}, and the outbox cannot look it up; {remedy}")
         return checked_source(assumed)

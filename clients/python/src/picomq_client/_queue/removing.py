@@ -69,13 +69,15 @@ class RemovingMethods(QueueBase):
 
         try:
             self._transport.repeat(attempt)
+            existed = True
         except PicoError as error:
             if error.code != "not_found":
                 raise
-            return error.outcome_unknown
+            existed = error.outcome_unknown
         finally:
             self._sender.forget_source(self.name)
-        return True
+        self._sender.note_source(self.name, None)
+        return existed
 
     purge_async = awaitable(purge)
     delete_async = awaitable(delete)

@@ -56,9 +56,9 @@ class QueueSettingsInput(TypedDict, total=False):
     delay: Seconds | None
     deduplication: Seconds | None
     ordered: bool | None
-    concurrency_max: int | None
-    key_concurrency_max: int | None
-    rate_max: int | None
+    concurrency_max: int | float | None
+    key_concurrency_max: int | float | None
+    rate_max: int | float | None
     rate_period: Seconds | None
     history_max: int | None
     source: str | None
@@ -107,6 +107,8 @@ def encode_settings(given: Mapping[str, object], *, none_removes: bool) -> Docum
         setting = SETTINGS.get(name)
         if setting is None:
             raise TypeError(f"a queue has no setting {name!r}; pass any of {', '.join(SETTINGS)}")
+        if value is None and none_removes and name == "attempts_max":
+            raise ValueError("attempts_max is None; leave it out to keep the limit, or pass math.inf for endless retries")
         if value is not None or (none_removes and setting.is_removable):
             document[setting.server_name] = setting.encode(value)
     return document
