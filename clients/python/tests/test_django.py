@@ -56,6 +56,8 @@ def manage(project, database_url):
 
     def run(*arguments, **options):
         environment = {**os.environ, **django_environment(database_url, **options)}
+        # The project's default is the test's node, and the variable may name the developer's own.
+        environment.pop("PICO_ENDPOINT", None)
         return subprocess.check_output([sys.executable, "-m", "django", *arguments], cwd=project, env=environment, text=True)
 
     return run

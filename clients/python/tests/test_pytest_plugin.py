@@ -14,7 +14,20 @@ DJANGO_SETTINGS = """
 import os
 PICO_ENDPOINT = os.environ["PICO_ENDPOINT"]
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
+from psycopg.conninfo import conninfo_to_dict
+options = conninfo_to_dict(os.environ["DATABASE_URL"])
+DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": options.pop("dbname"), "OPTIONS": options}}
+"""
+
+# The fixture stands in for the application's migration.
+DJANGO_CONFTEST = """
+import os, subprocess, pytest, mail
+from django.db import connection
+
+@pytest.fixture(scope="session")
+def django_db_setup(django_db_setup, django_db_blocker):
+    with django_db_blocker.unblock(), connection.cursor() as cursor:
+        cursor.execute(subprocess.check_output([os.environ["PICO_EXECUTABLE"], "outbox", "sql"], text=True))
 """
 
 ISOLATION_TESTS = """
@@ -41,19 +54,20 @@ def project(tmp_path):
     return tmp_path
 
 
-def run_pytest(directory, *arguments, executable=PICO, exit_code=pytest.ExitCode.OK):
+def run_pytest(directory, *arguments, executable=PICO, launcher=(), exit_code=pytest.ExitCode.OK):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PICO_", "PYTEST_", "DJANGO_"))}
     environment.update(PICO_EXECUTABLE=executable, TMPDIR=str(directory))
-    command = [sys.executable, "-m", "pytest", "-W", "error", *arguments]
+    command = [sys.executable, "-m", *launcher, "pytest", "-W", "error", *arguments]
     ended = subprocess.run(command, cwd=directory, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert ended.returncode == exit_code, ended.stdout
     return ended.stdout
 
 
-def test_the_tests_of_the_guide_pass_and_leave_no_node(project):
+def test_the_tests_of_the_guide_pass_and_leave_no_node(project, postgres, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", postgres.create_database())
     (project / "settings.py").write_text(DJANGO_SETTINGS)
-    (project / "conftest.py").write_text("import mail")
-    assert " 6 passed in " in run_pytest(project, "--ds=settings")
+    (project / "conftest.py").write_text(DJANGO_CONFTEST)
+    assert " 7 passed in " in run_pytest(project, "--ds=settings")
     assert not list(project.glob("pico-testing-*"))
 
 
@@ -89,3 +103,79 @@ def test_loading_the_plugin_from_a_conftest_is_refused_with_the_remedy(tmp_path)
 def test_no_test_runs_if_the_suite_overrides_the_variable(project):
     (project / "conftest.py").write_text('import os; os.environ["PICO_ENDPOINT"] = "another"')
     assert "PICO_ENDPOINT was changed to 'another'" in run_pytest(project, exit_code=pytest.ExitCode.USAGE_ERROR)
+
+
+def test_a_client_of_another_server_reaches_it_only_if_that_is_allowed(project, node, queue):
+    queue.send("real")
+    (project / "test_it.py").write_text(f"""
+from picomq_client import Client
+queue = Client("{node.url}").queue("{queue.name}")
+def test_send():
+    queue.send("from a test")
+def test_work(picomq):
+    queue.work(print, until_empty=True)
+""")
+    output = run_pytest(project, "test_it.py", exit_code=pytest.ExitCode.TESTS_FAILED)
+    assert " 2 failed in " in output
+    assert f"{node.url} is not a test node; create the Client with os.environ['PICO_ENDPOINT']" in output
+    assert [(job.state, job.message.json()) for job in queue.jobs()] == [("ready", "real")]
+    assert " 2 passed in " in run_pytest(project, "test_it.py", "-o", "picomq_allowed_urls=http://127.0.0.1:*")
+
+
+def test_a_variable_that_is_overridden_during_collection_leads_to_no_request(project, start_proxy):
+    proxy = start_proxy()
+    (project / "test_it.py").write_text(f'import os; os.environ["PICO_ENDPOINT"] = "{proxy.url}"; import mail')
+    assert "is not a test node" in run_pytest(project, "test_it.py", exit_code=pytest.ExitCode.INTERRUPTED)
+    assert proxy.requests == []
+
+
+def test_settings_and_schedules_do_not_reach_the_next_test(project):
+    (project / "test_it.py").write_text("""
+import math, pytest
+from mail import emails, pico
+declared = emails.update_settings(attempts_max=math.inf, labels={"a": "1"}).settings
+emails.schedule("declared", {}, every=0.1)
+pico.queue("replaced").create()
+pico.queue("deleted").create()
+
+@pytest.mark.parametrize("run", range(2))
+def test_changes(picomq, run):
+    status = emails.describe()
+    assert (status.settings, status.ready, list(emails.schedules())) == (declared, 0, [])
+    emails.update_settings(paused=True, protected=True, backoff=0, attempts_max=1, rate_max=1, labels={"a": None, "b": "2"})
+    emails.schedule("added", {}, every=0.1)
+
+def test_deletes(picomq):
+    pico.queue("deleted").delete()
+    pico.queue("replaced").delete()
+    pico.queue("replaced").create(ordered=True)
+""")
+    assert " 3 passed in " in run_pytest(project, "test_it.py")
+
+
+def test_the_fixture_can_have_a_token(project):
+    token = subprocess.check_output([PICO, "auth", "generate"], text=True).strip()
+    (project / "test_it.py").write_text("def test_it(picomq): assert picomq.client.queue('emails').create()")
+    settings = ["-o", f"picomq_flags=--auth required --auth-bootstrap-token {token}", "-o", f"picomq_token={token}"]
+    assert " 1 passed in " in run_pytest(project, "test_it.py", *settings)
+
+
+GEVENT_TEST = """
+import gevent
+from picomq_client._concurrency.scope import pause
+def test_a_pause_lets_other_greenlets_run(picomq):
+    other = gevent.spawn(lambda: None)
+    pause(0.01)
+    assert other.ready()
+"""
+
+
+def test_gevent_can_patch_in_a_conftest(project):
+    (project / "conftest.py").write_text("from gevent import monkey; monkey.patch_all()")
+    (project / "test_it.py").write_text(GEVENT_TEST)
+    assert " 3 passed in " in run_pytest(project, "test_it.py", "test_mail.py", "-W", "ignore:Monkey-patching ssl")
+
+
+def test_gevent_can_patch_before_pytest_starts(project):
+    (project / "test_it.py").write_text(GEVENT_TEST)
+    assert " 3 passed in " in run_pytest(project, "test_it.py", "test_mail.py", launcher=["gevent.monkey", "--module"])

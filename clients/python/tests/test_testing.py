@@ -1,5 +1,6 @@
 """`start_pico` and its node."""
 
+import ast
 import asyncio
 import os
 import signal
@@ -11,10 +12,12 @@ import urllib.parse
 import freezegun
 import pytest
 import time_machine
+import urllib3
 
 from picomq_client import PermanentError, PicoError
 from picomq_client.testing import start_pico, start_pico_async
-from support.node import PICO, is_listening
+from support.dead_letters import send_dead_letters
+from support.node import PICO, ROOT, is_listening
 from support.waiting import wait_until
 
 EDITOR = "echo ' GNU nano, version 7.2'"
@@ -168,6 +171,41 @@ def test_purging_empties_a_protected_queue_and_frees_its_ids(shared, name):
     bodies = []
     queue.work(lambda job: bodies.append(job.json()), until_empty=True)
     assert bodies == ["again"]
+
+
+@pytest.mark.parametrize("has_own_queue", [True, False])
+def test_purging_empties_protected_dead_letters_and_protects_them_again(shared, name, has_own_queue):
+    failed = f"{name}-failed"
+    if has_own_queue:
+        shared.client.queue(failed).create()
+    queue = shared.client.queue(name)
+    queue.create(dead_letters=failed, protected=True)
+    send_dead_letters(queue, [1])
+    settings_url = f"{shared.url}/_streams/{failed}"
+    urllib3.request("PATCH", settings_url, json={"protected": True})
+    shared.purge_queues()
+
+    status = queue.describe()
+    assert (status.dead, status.settings.protected) == (0, True)
+    assert urllib3.request("GET", settings_url).json()["protected"]
+
+
+def test_the_package_reads_the_clock_only_through_the_global_name_that_a_node_replaces():
+    violations = []
+    paths = list(ROOT.glob("clients/python/src/**/*.py"))
+    assert paths
+    for path in paths:
+        module = ast.parse(path.read_text())
+        violations += [f"{path}:{node.lineno}" for node in ast.walk(module) if bypasses_real_time(node, module)]
+    assert violations == [], "use a plain `import time` at the top of the module; see testing/_real_time.py"
+
+
+def bypasses_real_time(node, module):
+    if isinstance(node, ast.ImportFrom):
+        return node.module == "time"
+    if isinstance(node, ast.Import):
+        return any(each.name == "time" and (each.asname or node not in module.body) for each in node.names)
+    return isinstance(node, ast.Attribute) and ast.unparse(node).endswith(("datetime.now", ".utcnow", ".today"))
 
 
 @pytest.mark.parametrize("day", ["2001-01-01", "2101-01-01"])

@@ -12,7 +12,11 @@ from .._concurrency.loops import awaitable
 from .._durations import DAY, Seconds, checked_seconds
 from ._executable import find_executable
 from ._process import NodeProcess
+from ._queues import empty_queues
 from ._real_time import release_real_time, use_real_time
+
+#: The nodes that this process has started. A stopped one stays here, because a test may use it as an outage.
+started_urls: set[str] = set()
 
 
 class TestPico:
@@ -38,29 +42,22 @@ class TestPico:
         self.kafka_address = addresses.get("kafka", "")
         self.sqs_url = addresses["sqs"]
         self._process = process
+        started_urls.add(self.url)
         use_real_time(self)
 
     def __repr__(self) -> str:
         return f"<TestPico {self.url}>"
 
     def purge_queues(self) -> None:
-        """Discards the jobs, dead letters and remembered ids of every queue, even a protected one.
+        """Discards the jobs, dead letters, schedules and remembered ids of every queue, even a protected one.
 
-        The queues stay, with their settings and schedules, because an application may create them only once, when it is imported.
+        The queues stay, with their settings, because an application may create them only once, when it is imported.
 
         Raises:
             RuntimeError: The node has failed. The message has its log.
         """
         self._process.raise_if_failed()
-        for name in self.client.list_queues():
-            queue = self.client.queue(name)
-            status = queue.describe()
-            if status.settings.protected:
-                queue.update_settings(protected=False)
-            queue.purge()
-            queue.purge(dead=True)
-            if status.settings.protected:
-                queue.update_settings(protected=True)
+        empty_queues(self.client)
 
     def stop(self) -> None:
         """Ends the node and removes its data. It may be called again.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import contextlib
 import os
 import re
@@ -52,8 +53,11 @@ class NodeProcess:
             # The launcher must survive a signal to the test runner's whole process group.
             start_new_session=True,
         )
-        self._reader = threading.Thread(target=self._read_output, name="picomq-test-node", daemon=True)
-        self._reader.start()
+        self._reading = threading.Lock()
+        self._reading.acquire()
+        # `threading` must not know this thread. Otherwise gevent leaves the existing locks unpatched, and the import of a conftest.py
+        # that patches fails with "cannot release un-acquired lock".
+        _thread.start_new_thread(self._read_output, ())
 
     def wait_until_ready(self, timeout: float) -> dict[str, str]:
         """Returns the addresses, by the words before "on" in their announcements."""
@@ -72,22 +76,29 @@ class NodeProcess:
             with pipe, contextlib.suppress(OSError):
                 pipe.write(b"\n")
         self._launcher.wait()
-        self._reader.join()
+        self._wait_for_reader()
 
     def raise_if_failed(self) -> None:
         if self._launcher.poll() not in (None, 0):
-            self._reader.join()
+            self._wait_for_reader()
             raise RuntimeError(self._with_log("the PicoMQ node failed before it was stopped"))
 
     def _with_log(self, summary: str) -> str:
         return f"{summary}\n{self._log}".strip()
 
+    def _wait_for_reader(self) -> None:
+        with self._reading:
+            pass
+
     def _read_output(self) -> None:
         assert self._launcher.stdout is not None
-        with self._launcher.stdout as output:
-            for line in output:
-                self._read_line(line.decode(errors="replace"))
-        self._is_ready_or_ended.set()
+        try:
+            with self._launcher.stdout as output:
+                for line in output:
+                    self._read_line(line.decode(errors="replace"))
+            self._is_ready_or_ended.set()
+        finally:
+            self._reading.release()
 
     def _read_line(self, line: str) -> None:
         announcement = ANNOUNCEMENT.match(line)

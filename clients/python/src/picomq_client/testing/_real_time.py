@@ -14,12 +14,11 @@ PACKAGE_PREFIX = "picomq_client."
 
 
 class _RealTime:
-    """Stands in for the module `time`, as it was when this file was imported."""
+    """Stands in for the module `time`, with its real clocks. The rest is looked up at each use, since gevent may patch `sleep` later."""
 
     def __init__(self) -> None:
         # freezegun replaces the attributes of modules, but not those of other objects.
         self.monotonic = time.monotonic
-        self.sleep = time.sleep
         self._offset = time.time() - time.monotonic()
 
     def time(self) -> float:
