@@ -30,7 +30,7 @@ import { PicoTopic } from "./pico/topic.ts";
 import type { QueueMessage } from "./queue/core/message.ts";
 import { QUEUES_PATH, QueueRoutes } from "./queue/core/routes.ts";
 import { checkTracing, type Tracing } from "./queue/core/tracing.ts";
-import { PicoQueue, type QueueSenders } from "./queue/queue.ts";
+import { PicoQueue, type QueueSenders, type ReportedSources } from "./queue/queue.ts";
 import { PriorityRoutes } from "./queue/working/priority-routes.ts";
 import { toWorkSettings, type WorkOptions } from "./queue/working/work-options.ts";
 import { QueueWorker } from "./queue/working/worker.ts";
@@ -88,6 +88,7 @@ export class PicoClient {
   readonly #relayTransport: Transport;
   readonly #tracing: Tracing;
   readonly #queueSenders: QueueSenders = new Map();
+  readonly #reportedSources: ReportedSources = new Map();
 
   /** Throws `bad_request` if `url` or `tracing` is invalid. Warns once about an unknown option. */
   constructor(options: PicoClientOptions) {
@@ -159,7 +160,7 @@ export class PicoClient {
    * is invalid.
    */
   queue<Value = unknown>(name: string): PicoQueue<Value> {
-    return new PicoQueue(this.#transport, name, this.#queueSenders, this.#tracing);
+    return new PicoQueue(this.#transport, name, this.#queueSenders, this.#reportedSources, this.#tracing);
   }
 
   /** Like `PicoQueue.work`, for several queues in order of priority: a free slot goes to the first that has a message ready. */

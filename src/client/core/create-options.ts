@@ -30,12 +30,16 @@ export function checkCreateOptions(handle: Handle, options: object): void {
   throw invalidInput(`create does not take ${name} for ${subject}; ${remedy}`);
 }
 
-/** Throws `bad_request` for a setting of a stream or topic. The server rejects the names that it does not know. */
+/** Throws `bad_request` for NaN, and for a setting of a stream or topic. The server rejects the names that it does not know. */
 export function checkQueueSettings(method: string, settings: object): void {
   for (const name of namesGiven(method, settings)) {
     if (name === "signal" || Object.hasOwn(QUEUE_SETTINGS, name) || !isSourceSetting(name)) continue;
     const handle = isTopicSetting(name) ? "topic" : "stream";
     throw invalidInput(`${method} does not take ${name} for a queue; set it with client.${handle}(name), and pass that name as source`);
+  }
+  for (const [name, value] of Object.entries(settings)) {
+    // JSON would turn it into null, which removes a limit.
+    if (Number.isNaN(value)) throw invalidInput(`${name} is NaN; pass a number, or leave it out`);
   }
 }
 

@@ -45,6 +45,8 @@ export interface HttpRequest {
   readonly body?: Uint8Array<ArrayBuffer> | undefined;
   /** True if the request is idempotent, and so safe to retry. */
   readonly isRepeatable: boolean;
+  /** Keeps Bun from resending a `PUT` or `DELETE` by itself, for a caller that makes a check before each retry. @default false */
+  readonly needsNewConnection?: boolean;
   /** A redirect leads to the object store, which must not get the token. @default false */
   readonly mayLeaveCluster?: boolean;
   /** Replaces the client's timeout in `attempt`. */
@@ -313,14 +315,14 @@ export class Transport {
     const { method, body } = request;
     // Bun resends these methods only on a kept-alive connection. On a new one, a refusal shows that nothing was sent.
     const isResendable = method === "PUT" || method === "DELETE";
-    trail.mayBeResent = isResendable && this.#isConnected;
+    trail.mayBeResent = isResendable && this.#isConnected && request.needsNewConnection !== true;
     trail.isSent = true;
     const init = {
       method,
       headers,
       signal,
       ...(body === undefined ? {} : { body }),
-      ...(isResendable && !this.#isConnected && { keepalive: false as const }),
+      ...(isResendable && !trail.mayBeResent && { keepalive: false as const }),
       ...(request.isUrgent === true && { priority: "high" as const }),
     };
     const response = await this.#fetch(url, { ...init, redirect: "manual" });

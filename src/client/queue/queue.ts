@@ -17,6 +17,7 @@ import { type OutboxStatement, toStatement } from "../pico/outbox-statement.ts";
 import type { DeadLetter, QueueMessage } from "./core/message.ts";
 import { QueueRoutes, type QueueSettlement, type QueueStatus } from "./core/routes.ts";
 import type { Tracing } from "./core/tracing.ts";
+import { deleteQueue } from "./delete-queue.ts";
 import { type JobStatus, PicoJob, readJob } from "./job.ts";
 import {
   type OutboxJob,
@@ -52,6 +53,10 @@ export interface ReceiveOptions extends CallOptions {
 /** A client's senders, by queue name. They outlive the handles, so that calls of `client.queue(name).send(…)` share requests too. */
 export type QueueSenders = Map<string, MessageSender>;
 const SENDERS_MAX = 1000;
+
+/** The sources that the server last reported to a client, by queue name. They only catch a missing `source` of an outbox statement. */
+export type ReportedSources = Map<string, string>;
+const REPORTED_SOURCES_MAX = 10_000;
 
 /**
  * A handle to one queue, returned by `PicoClient.queue`.
@@ -95,18 +100,19 @@ export class PicoQueue<Value = unknown> {
   readonly #routes: QueueRoutes;
   readonly #senders: QueueSenders;
   readonly #tracing: Tracing;
-  /** The source that the server last reported to this handle. It only serves to catch a missing `source` of an outbox statement. */
-  #reportedSource: string | null = null;
+  readonly #reportedSources: ReportedSources;
 
   /** Use `PicoClient.queue` instead of calling this constructor. @internal */
   constructor(
     transport: Transport,
     readonly name: string,
     senders: QueueSenders,
+    reportedSources: ReportedSources,
     tracing: Tracing = {},
   ) {
     this.#transport = transport;
-    this.#routes = new QueueRoutes(transport, name);
+    this.#routes = new QueueRoutes(transport, name, ({ source }) => this.#noteSource(source));
+    this.#reportedSources = reportedSources;
     this.#senders = senders;
     this.#tracing = tracing;
   }
@@ -119,14 +125,14 @@ export class PicoQueue<Value = unknown> {
   async create({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
     checkQueueSettings("create", settings);
     this.#senders.get(this.name)?.forgetSource();
-    return this.#noteSource(await this.#transport.repeat(() => this.#routes.create(settings, signal), signal));
+    return this.#transport.repeat(() => this.#routes.create(settings, signal), signal);
   }
 
   /** Like `create`, but changes the settings named if the queue exists with others. */
   async ensure({ signal, ...settings }: QueueSettingsInput & CallOptions = {}): Promise<QueueCreateResult> {
     checkQueueSettings("ensure", settings);
     this.#senders.get(this.name)?.forgetSource();
-    return this.#noteSource(await this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal));
+    return this.#transport.repeat(() => this.#routes.create(settings, signal, "?update=true"), signal);
   }
 
   /**
@@ -141,7 +147,7 @@ export class PicoQueue<Value = unknown> {
 
   /** Returns the settings, and the number of messages in each state. */
   describe({ signal }: CallOptions = {}): Promise<QueueStatus> {
-    return this.#transport.repeat(() => this.#routes.describe(signal), signal).then((status) => this.#noteSource(status));
+    return this.#transport.repeat(() => this.#routes.describe(signal), signal);
   }
 
   /**
@@ -287,25 +293,24 @@ export class PicoQueue<Value = unknown> {
 
   /**
    * Deletes the queue. If it created its source and trims it, the source and the dead letters go too, unless `keepSource` is set.
-   * Returns false if the queue did not exist, and true if it is missing after an attempt whose response was lost.
+   * Returns false if the queue did not exist, and true if it is missing after an attempt whose response was lost. If another process
+   * has created the queue again by then, the new queue stays.
    */
   async delete(options: CallOptions & { readonly keepSource?: boolean } = {}): Promise<boolean> {
     checkOptionNames("delete", options, ["keepSource", "signal"]);
     const { keepSource = false, signal } = options;
     try {
-      await this.#transport.repeat(() => this.#routes.delete(keepSource ? "?keepSource=true" : "", signal), signal);
-      return true;
-    } catch (error) {
-      if (isStreamError(error, "not_found")) return error.isOutcomeUnknown;
-      throw error;
+      const hasExisted = await deleteQueue(this.#transport, this.#routes, keepSource, signal);
+      this.#reportedSources.delete(this.name);
+      return hasExisted;
     } finally {
       this.#senders.get(this.name)?.forgetSource();
     }
   }
 
-  #noteSource<Status extends QueueStatus>(status: Status): Status {
-    this.#reportedSource = status.source;
-    return status;
+  #noteSource(source: string): void {
+    if (this.#reportedSources.size >= REPORTED_SOURCES_MAX) this.#reportedSources.clear();
+    this.#reportedSources.set(this.name, source);
   }
 
   /**
@@ -316,8 +321,9 @@ export class PicoQueue<Value = unknown> {
   #outboxSource({ source }: OutboxSourceOptions): string {
     if (source !== undefined) return toSourceName(source);
     const assumed = defaultSource(this.name);
-    if (this.#reportedSource === null || this.#reportedSource === assumed) return toSourceName(assumed);
-    const remedy = `pass { source: ${JSON.stringify(this.#reportedSource)} }`;
+    const reported = this.#reportedSources.get(this.name) ?? assumed;
+    if (reported === assumed) return toSourceName(assumed);
+    const remedy = `pass { source: ${JSON.stringify(reported)} }, with the token's automatic prefix if it has one`;
     throw invalidInput(
       `the source of the queue ${JSON.stringify(this.name)} is not ${assumed}, and the outbox cannot look it up; ${remedy}`,
     );

@@ -147,11 +147,13 @@ export interface StepExchange extends StepPage {
 export class QueueRoutes {
   readonly #transport: Transport;
   readonly #path: string;
+  readonly #onStatus: ((status: QueueStatus) => void) | undefined;
 
-  /** Throws `bad_request` if the name is invalid. */
+  /** Throws `bad_request` if the name is invalid. `onStatus` gets each status that the server returns. */
   constructor(
     transport: Transport,
     readonly queue: string,
+    onStatus?: (status: QueueStatus) => void,
   ) {
     // A URL cannot have "." or ".." as a path segment.
     if (typeof queue !== "string" || /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(queue) || utf8Encoder.encode(queue).length > QUEUE_NAME_BYTES_MAX) {
@@ -159,20 +161,21 @@ export class QueueRoutes {
       throw new StreamError("bad_request", `invalid queue name ${JSON.stringify(queue)}: expected ${expected}`);
     }
     this.#transport = transport;
+    this.#onStatus = onStatus;
     this.#path = `${QUEUES_PATH}/${encodeURIComponent(queue)}`;
   }
 
   async create(settings: QueueSettingsInput, signal: Signal, query = ""): Promise<QueueStatus & { readonly isNew: boolean }> {
     const request = this.#request("PUT", query, signal, withSlashes(settings));
-    return this.#transport.exchange(request, ({ status, body }) => ({ ...readStatus(readDocument(body)), isNew: status === 201 }));
+    return this.#transport.exchange(request, ({ status, body }) => ({ ...this.#readStatus(readDocument(body)), isNew: status === 201 }));
   }
 
   async update(changes: QueueSettingsInput, signal: Signal): Promise<QueueStatus> {
-    return this.#call(this.#request("PATCH", "", signal, withSlashes(changes)), readStatus);
+    return this.#call(this.#request("PATCH", "", signal, withSlashes(changes)), (document) => this.#readStatus(document));
   }
 
   async describe(signal: Signal): Promise<QueueStatus> {
-    return this.#call(this.#request("GET", "", signal), readStatus);
+    return this.#call(this.#request("GET", "", signal), (document) => this.#readStatus(document));
   }
 
   /** If the response is lost, its messages are delivered again once their leases expire. */
@@ -214,6 +217,10 @@ export class QueueRoutes {
       purged: readInteger(document, "purged"),
       readers: document.readers === undefined ? [] : (readObjects(document, "readers") as ReaderName[]),
     }));
+  }
+
+  async deleteQueue(keepSource: boolean, signal: Signal): Promise<void> {
+    await this.#transport.attempt({ ...this.#request("DELETE", keepSource ? "?keepSource=true" : "", signal), needsNewConnection: true });
   }
 
   async delete(route: string, signal: Signal): Promise<void> {
@@ -275,6 +282,12 @@ export class QueueRoutes {
     const request = { ...this.#request(method, route, signal), ...(json !== undefined && jsonContent(json)) };
     const attempt = () => this.#transport.exchange(request, requireDocument);
     return this.repeatThroughFailover(attempt, signal);
+  }
+
+  #readStatus(document: JsonObject): QueueStatus {
+    const status = readStatus(document);
+    this.#onStatus?.(status);
+    return status;
   }
 
   get #exchangeMs(): number {
