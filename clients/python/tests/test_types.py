@@ -6,18 +6,13 @@ from typing import get_args, get_origin
 
 import pytest
 
-from picomq_client import Client, DeadLetter, Job, ListedJob, NewJob, Queue, QueueSchedule, Record
+from picomq_client import DeadLetter, Job, ListedJob, Queue, QueueSchedule, Record
 
 
-@pytest.mark.parametrize("generic", [DeadLetter, Job, ListedJob, NewJob, Queue, QueueSchedule, Record])
+@pytest.mark.parametrize("generic", [DeadLetter, Job, ListedJob, Queue, QueueSchedule, Record])
 def test_a_class_takes_the_type_of_its_body(generic):
     assert get_origin(generic[int]) is generic
     assert get_args(generic[int]) == (int,)
-
-
-def test_a_type_argument_does_not_change_a_new_job():
-    queue = Client().queue("numbers")
-    assert queue.outbox_statement(NewJob[int](1, id="a")) == queue.outbox_statement(1, id="a")
 
 
 def test_the_package_does_not_need_typing_extensions():

@@ -7,12 +7,11 @@ import time
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, replace
 from datetime import datetime
-from typing import Any, Generic
+from typing import Any
 
 from ._durations import DELAY_MAX, Seconds, checked_seconds, to_milliseconds
 from ._json import encode_json
 from ._new_records import Binary, Headers, encode_record, header_list
-from ._value_types import Body_co
 
 #: Adds the headers of the current trace to a dict.
 Inject = Callable[[dict[str, str]], object]
@@ -22,10 +21,10 @@ ATTEMPTS_MAX = 1_000_000
 
 
 @dataclass(frozen=True)
-class NewJob(Generic[Body_co]):
+class NewJob:
     """A value with options of its own, for `Queue.send_many` and `Queue.outbox_batch_statement`. The options are those of `Queue.send`."""
 
-    value: Body_co
+    value: object
     _: KW_ONLY
     key: str | bytes | None = None
     id: str | None = None

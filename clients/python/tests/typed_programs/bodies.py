@@ -37,7 +37,7 @@ def handle_anything(job: Job) -> None:
     assert_type(job.json(), Any)
 
 
-async def right_values_are_accepted(email: Email, new_jobs: list[NewJob[Email]]) -> None:
+async def right_values_are_accepted(email: Email, new_jobs: list[NewJob]) -> None:
     emails.send({"to": "ada"})
     emails.send_many([email, {"to": "ada"}, NewJob({"to": "ada"}, id="1")])
     emails.send_many(NewJob({"to": name}, id=name) for name in ["ada"])
@@ -53,10 +53,9 @@ async def right_values_are_accepted(email: Email, new_jobs: list[NewJob[Email]])
 async def wrong_values_are_rejected() -> None:
     emails.send({"to": 1})  # type: ignore[arg-type]
     emails.send_many([1])  # type: ignore[list-item]
-    emails.send_many([NewJob(1)])  # type: ignore[arg-type]
     emails.schedule("digest", 1, every=60)  # type: ignore[arg-type]
     emails.outbox_statement(1)  # type: ignore[arg-type]
-    emails.outbox_batch_statement([NewJob(1)])  # type: ignore[arg-type]
+    emails.outbox_batch_statement([1])  # type: ignore[list-item]
     await emails.send_async(1)  # type: ignore[arg-type]
     await emails.send_many_async([1])  # type: ignore[list-item]
     await emails.schedule_async("digest", 1, every=60)  # type: ignore[arg-type]
@@ -101,6 +100,8 @@ async def type_arguments_are_optional(bare: Queue, new_job: NewJob, record: Reco
     assert_type(queue, Queue[Any])
     assert_type(record.json(), Any)
     queue.send_many([1, b"bytes", new_job, NewJob(Order(cents=1)), NewJob([])])
+    new_jobs = [NewJob(1)]
+    new_jobs.append(NewJob({}))
     queue.work(send_email)
     client.queue("anything").send({})
     await queue.send_async(datetime.now())

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, IntEnum
-from typing import Any, Generic, Literal, TypedDict, TypeVar
+from typing import Any, Generic, Literal, TypedDict, TypeVar, cast
 
 from pydantic import BaseModel
 from typing_extensions import assert_type
@@ -60,7 +60,7 @@ async def charge_async(cents: int) -> Receipt:
     return {"cents": cents}
 
 
-def types_that_json_preserves_are_kept(job: Job) -> None:
+def types_that_json_preserves_are_kept(job: Job[Receipt]) -> None:
     assert_type(job.step("a", Returns[str]().plain), str)
     assert_type(job.step("a", Returns[int]().plain), int)
     assert_type(job.step("a", Returns[float]().plain), float)
@@ -79,7 +79,7 @@ def types_that_json_preserves_are_kept(job: Job) -> None:
     assert_type(job.step("a", Returns[dict[str, Receipt]]().plain), dict[str, Receipt])
 
 
-def other_types_become_any(job: Job) -> None:
+def other_types_become_any(job: Job[Receipt]) -> None:
     assert_type(job.step("a", Returns[Any]().plain), Any)
     assert_type(job.step("a", Returns[object]().plain), Any)
     assert_type(job.step("a", Returns[datetime]().plain), Any)
@@ -101,7 +101,7 @@ def other_types_become_any(job: Job) -> None:
     assert_type(job.step("a", Returns[Sequence[int]]().plain), Any)
 
 
-async def async_steps_have_the_same_rule(job: Job) -> None:
+async def async_steps_have_the_same_rule(job: Job[Receipt]) -> None:
     assert_type(await job.step_async("a", Returns[int]().plain), int)
     assert_type(await job.step_async("a", Returns[None]().plain), None)
     assert_type(await job.step_async("a", Returns[dict[str, Any]]().plain), dict[str, Any])
@@ -120,15 +120,15 @@ async def async_steps_have_the_same_rule(job: Job) -> None:
     assert_type(await job.step_async("a", Returns[tuple[int, int]]().awaited), Any)
 
 
-async def arguments_are_checked(job: Job) -> None:
+async def arguments_are_checked(job: Job[dict[str, Any]]) -> None:
     assert_type(job.step("a", charge, 1, note="gift"), Receipt)
-    assert_type(job.step("a", charge, job.json()), Receipt)
-    assert_type(await job.step_async("a", charge_async, job.json()), Receipt)
+    assert_type(job.step("a", charge, job.json()["cents"]), Receipt)
+    assert_type(await job.step_async("a", charge_async, job.json()["cents"]), Receipt)
     job.step("a", charge, "1")  # type: ignore[call-overload]
     await job.step_async("a", charge_async)  # type: ignore[call-overload]
 
 
-async def other_callables_are_accepted(job: Job, fetch: Callable[[], Awaitable[int]]) -> None:
+async def other_callables_are_accepted(job: Job[object], fetch: Callable[[], Awaitable[int]]) -> None:
     assert_type(job.step("a", lambda: charge(1)), Receipt)
     assert_type(job.step("a", lambda: {"cents": 1}), dict[str, int])
     assert_type(job.step("a", lambda: datetime.now()), Any)
@@ -141,8 +141,15 @@ async def other_callables_are_accepted(job: Job, fetch: Callable[[], Awaitable[i
     job.step("a", lambda: {"cents": 1, "items": ["book"]})["items"].append("pen")
 
 
-def annotations_are_checked(job: Job) -> None:
+def annotations_are_checked(job: Job[Receipt]) -> None:
     time: str = job.step("a", datetime.now)
     receipt: Receipt = job.step("a", lambda: Receipt(cents=1))
     wrong: str = job.step("a", charge, 1)  # type: ignore[assignment]
     print(time, receipt, wrong)
+
+
+async def a_job_without_a_type_keeps_the_types_of_the_first_release(job: Job) -> None:
+    receipt: Receipt = job.step("a", lambda: {"cents": 1})
+    items = job.step("a", list)
+    print(receipt, items, job.step("a", Returns[str | None]().plain).upper())
+    print(cast(Receipt, job.step("a", charge, 1)), cast(Receipt, await job.step_async("a", charge_async, 1)))

@@ -17,7 +17,7 @@ from .base import QueueBase
 class OutboxMethods(QueueBase, Generic[Body]):
     def outbox_statement(
         self,
-        value: Body | NewJob[Body],
+        value: Body | NewJob,
         *,
         key: str | None = None,
         id: str | None = None,
@@ -64,7 +64,7 @@ class OutboxMethods(QueueBase, Generic[Body]):
 
     def outbox_batch_statement(
         self,
-        values: Iterable[Body | NewJob[Body]],
+        values: Iterable[Body | NewJob],
         *,
         key: str | None = None,
         delay: Seconds | None = None,

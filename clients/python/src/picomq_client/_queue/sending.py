@@ -17,7 +17,7 @@ from .base import QueueBase
 class SendingMethods(QueueBase, Generic[Body]):
     def send(
         self,
-        value: Body | NewJob[Body],
+        value: Body | NewJob,
         *,
         key: str | bytes | None = None,
         id: str | None = None,
@@ -64,7 +64,7 @@ class SendingMethods(QueueBase, Generic[Body]):
 
     def send_many(
         self,
-        values: Iterable[Body | NewJob[Body]],
+        values: Iterable[Body | NewJob],
         *,
         key: str | bytes | None = None,
         delay: Seconds | None = None,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec, overload
+from typing import Any, NoReturn, ParamSpec, overload
 
 from .._concurrency.loops import in_thread
 from .._durations import Seconds
@@ -84,6 +84,11 @@ class Job(Record[Body_co]):
         is_in_plain_step = step is not None and step.phase == "running" and not step.inner_names
         return contextlib.nullcontext() if is_in_plain_step else self._open_steps().reporting()
 
+    # Only a job without a type argument matches the first overload. Its steps stay `Any`, because `mypy --strict` would otherwise
+    # reject the casts in programs for 0.6.0.
+    @overload
+    def step(self: Job[NoReturn], name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
+
     @overload
     def step(self, name: str, function: Callable[P, JsonValue], /, *args: P.args, **kwargs: P.kwargs) -> JsonValue: ...
 
@@ -103,9 +108,12 @@ class Job(Record[Body_co]):
 
         Returns:
             The stored value, as parsed JSON even in the first run. So a tuple comes back as a list, and a date as text. Its static type
-            is the function's if JSON preserves that, and otherwise `Any`.
+            is the function's if JSON preserves that and the job has a type, as in `Job[Email]`. Otherwise it is `Any`.
         """
         return calling.step(self._open_steps(), name, function, args, kwargs)
+
+    @overload
+    async def step_async(self: Job[NoReturn], name: str, function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
 
     @overload
     async def step_async(
