@@ -34,6 +34,10 @@ export function stopChunks(sdk: SdkFeatures, messageId: string | null): string[]
   return [...emptyStep, { type: "abort" }].map((chunk) => JSON.stringify(chunk));
 }
 
+export function startChunk(messageId: string): string {
+  return JSON.stringify({ type: "start", messageId });
+}
+
 export function errorChunk(errorText: string): string {
   return JSON.stringify({ type: "error", errorText });
 }

@@ -94,7 +94,7 @@ export class PicoRelay {
       onError(error);
     }
     // The page that has sent the request has the message that the run continues.
-    return this.#respond({ first, firstBody: beginningBody(runId), ownFrom }, (_value, isEarlier) => !isEarlier, onError);
+    return this.#respond({ first, firstBody: beginningBody(runId), ownFrom }, (value, isEarlier) => (isEarlier ? [] : [value]), onError);
   }
 
   /**
@@ -106,7 +106,7 @@ export class PicoRelay {
     const unfinished = options.unfinished || null;
     const replay = await findReplay(this.#deps, { unfinished, sdk: this.#settings.sdk }, callOptionsOf(options.signal));
     if (replay === null) return unfinished === null ? new Response(null, { status: 204 }) : respondWithMissingAnswer();
-    return this.#respond(replay.place, replay.includes, this.#reporter(undefined));
+    return this.#respond(replay.place, replay.rewrite, this.#reporter(undefined));
   }
 
   /**
@@ -179,9 +179,9 @@ export class PicoRelay {
     return new StreamError("conflict", `${problem}; give the relay a name of its own`);
   }
 
-  #respond(place: RunPlace, includes: ReaderDeps["includes"], onError: (error: unknown) => void): Response {
+  #respond(place: RunPlace, rewrite: ReaderDeps["rewrite"], onError: (error: unknown) => void): Response {
     const { clock } = this.#seams;
-    return respondWithRun(new RunReader({ stream: this.#stream, clock, includes, onError }, place), clock, this.#settings.sdk);
+    return respondWithRun(new RunReader({ stream: this.#stream, clock, rewrite, onError }, place), clock, this.#settings.sdk);
   }
 
   /** Returns a function that never throws. */

@@ -1,6 +1,6 @@
 /** Decides whether `resume` replays the latest run, and with which of its values. */
 import type { CallOptions } from "../core/options.ts";
-import { isDenialChunk, isErrorChunk, type SdkFeatures } from "./ai-sdk.ts";
+import { isDenialChunk, isErrorChunk, type SdkFeatures, startChunk, startedMessageId } from "./ai-sdk.ts";
 import { beginsAfterMessage, beginsChatRun, kindOf } from "./format.ts";
 import type { ReaderDeps } from "./run-reader.ts";
 import { type RunPlace, readLastRecord, type Survey, surveyStream } from "./survey.ts";
@@ -14,7 +14,7 @@ export interface ResumingPage {
 
 export interface Replay {
   readonly place: RunPlace;
-  readonly includes: ReaderDeps["includes"];
+  readonly rewrite: ReaderDeps["rewrite"];
 }
 
 /** Returns null if there is nothing to replay for this page. */
@@ -33,15 +33,23 @@ export async function findReplay(
   if (latest === null || beginning === null || (survey.hasOwnRecords && !isRunning)) return null;
   const isPresent = isRunning || (isRecent && survey.messageId !== "");
   if (!(belongsTo(survey, unfinished) ?? isPresent)) return null;
+  return { place: latest, rewrite: beginsChatRun(beginning) ? chatRewriter(survey.messageId, sdk) : withoutEarlierErrors };
+}
 
-  // For such a version, `chunksOfMessage` has put an error in the place of each denial.
-  const omitsDenials = !sdk.hasApprovalResponses && beginsChatRun(beginning);
-  function includes(value: string, isOfEarlierRun: boolean): boolean {
-    // A later run has gone on after that error.
-    if (isOfEarlierRun && isErrorChunk(value)) return false;
-    return !(omitsDenials && isDenialChunk(value));
-  }
-  return { place: latest, includes };
+/** A later run has gone on after such an error. */
+function withoutEarlierErrors(value: string, isOfEarlierRun: boolean): string[] {
+  return isOfEarlierRun && isErrorChunk(value) ? [] : [value];
+}
+
+function chatRewriter(messageId: string | null, sdk: SdkFeatures): ReaderDeps["rewrite"] {
+  let count = 0;
+  return (value) => {
+    count += 1;
+    // A page discards what a replay has before its first `start`, such as data that the backend wrote before it called the model.
+    if (count === 1 && messageId && startedMessageId(value) === null) return [startChunk(messageId), value];
+    // For such a version, `chunksOfMessage` has put an error in the place of each denial.
+    return !sdk.hasApprovalResponses && isDenialChunk(value) ? [] : [value];
+  };
 }
 
 /** Returns whether the latest run is that message or its answer, or null if the run lacks one of the two ids to tell. */

@@ -29,8 +29,8 @@ export interface RunPart {
 export interface ReaderDeps {
   readonly stream: PicoStream;
   readonly clock: ClientClock;
-  /** Chooses the values to read. `isEarlier` is true for one before `RunPlace.ownFrom`. */
-  readonly includes: (value: string, isEarlier: boolean) => boolean;
+  /** Returns the values to send in place of a stored one. `isEarlier` is true for one before `RunPlace.ownFrom`. */
+  readonly rewrite: (value: string, isEarlier: boolean) => readonly string[];
   /** Must not throw. */
   readonly onError: (error: unknown) => void;
 }
@@ -133,7 +133,7 @@ export class RunReader {
       if (kind === "value") {
         const text = record.text() || "null";
         this.messageId = startedMessageId(text) || this.messageId;
-        if (this.#deps.includes(text, isOfEarlierRun)) values.push(text);
+        values.push(...this.#deps.rewrite(text, isOfEarlierRun));
       } else if (isOfEarlierRun) continue;
       else if (kind === "end") return { values, ending: endingOf(record) };
       else if (isBeginning(kind)) return { values, ending: "replaced" };

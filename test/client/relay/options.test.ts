@@ -45,7 +45,8 @@ describe("continues", () => {
 
 describe("unfinished", () => {
   const values = [{ type: "data-notice", data: 1 }, { type: "start" }, { type: "start", messageId: "answer" }];
-  const replay = [...values.map((value) => JSON.stringify(value)), "[DONE]"];
+  // A replay must begin with a start.
+  const replay = [...[values[2], ...values].map((value) => JSON.stringify(value)), "[DONE]"];
 
   test.each([
     ["the answer", "answer", replay],

@@ -23,8 +23,8 @@ beforeAll(async () => {
 });
 afterAll(() => node[Symbol.asyncDispose]());
 
-/** The next question saves the page's list, so it would make any loss permanent. Returns the prompt that the model got. */
-async function expectToKeep(stage: ChatStage, chat, lines: string[]): Promise<string> {
+/** Checks the page, and the list that its next question saves. Returns the prompt that the model got. */
+async function expectToKeep(stage: ChatStage, chat, lines: string[], databaseLines = lines): Promise<string> {
   expect(chat.error).toBeUndefined();
   expect(linesOf(chat.messages)).toEqual(lines);
   const asking = chat.sendMessage({ text: "And then?" });
@@ -32,7 +32,7 @@ async function expectToKeep(stage: ChatStage, chat, lines: string[]): Promise<st
   turn.says("That is all.").ends();
   await asking;
   expect(chat.error).toBeUndefined();
-  expect(linesOf(stage.saved)).toEqual([...lines, "And then?", "That is all."]);
+  expect(linesOf(stage.saved)).toEqual([...(stage.history === "page" ? lines : databaseLines), "And then?", "That is all."]);
   return turn.prompt;
 }
 
@@ -60,7 +60,12 @@ async function beginAnswer(stage: ChatStage) {
   return { chat, asking, turn };
 }
 
-describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
+const SETUPS = VERSIONS.flatMap((version) => [
+  [version, "page"],
+  [version, "database"],
+]);
+
+describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %s", (version, history) => {
   const major = Number.parseInt(version, 10);
   let folder: Awaited<ReturnType<typeof makeTemporaryFolder>>;
   let project: Awaited<ReturnType<typeof loadProject>>;
@@ -83,13 +88,13 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
 
   describe.each(["during", "after"])("a reload %s an answer", (moment) => {
     test("keeps the question and the answer", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       void stage.open().sendMessage({ text: "Ready?" });
       await expectToKeep(stage, await reload(stage, moment), ["Ready?", "Almost done."]);
     });
 
     test("keeps the outputs of the page's tools, and does not run them again", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       void stage.open().sendMessage({ text: "Where?" });
       (await stage.model.next()).calls("locate");
       (await stage.model.next()).calls("locate");
@@ -101,29 +106,30 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
 
     // Version 5 has no approvals.
     if (major === 5) return;
+    const linesWith = (call: string) => ["Pay.", `May I? | tool-pay: ${call} | Almost done.`];
 
     test.each(["is still there", "has expired"])("keeps an approval, if the stream %s when the user decides", async (state) => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       await decide(stage, { approved: true }, async () => {
         if (state === "has expired") await stage.stream.delete();
       });
       const call = major === 6 ? "payment 1" : "payment 1 (approved)";
-      await expectToKeep(stage, await reload(stage, moment), ["Pay.", `May I? | tool-pay: ${call} | Almost done.`]);
+      await expectToKeep(stage, await reload(stage, moment), linesWith(call), linesWith("payment 1 (approved)"));
       expect(stage.paymentCount).toBe(1);
     });
 
     test("keeps a denial and its reason", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       await decide(stage, { approved: false, reason: "too much" });
       const call = major === 6 ? "too much" : "output-denied (too much)";
-      const prompt = await expectToKeep(stage, await reload(stage, moment), ["Pay.", `May I? | tool-pay: ${call} | Almost done.`]);
+      const prompt = await expectToKeep(stage, await reload(stage, moment), linesWith(call), linesWith("output-denied (too much)"));
       expect(prompt).toContain("too much");
       expect(stage.paymentCount).toBe(0);
     });
   });
 
   test("the replay of a continued answer rebuilds every kind of part", async () => {
-    using stage = new ChatStage(node, project);
+    using stage = new ChatStage(node, project, history);
     const relay = stage.backend.client.relay(stage.stream.name, { aiSdkVersion: version });
     async function replayedMessage(values: object[], continues?: object) {
       await relay.start(() => values, { continues });
@@ -138,6 +144,30 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     expect(await replayedMessage([], original)).toEqual(original);
   });
 
+  test("a replay keeps the data that the backend has written before the answer's start", async () => {
+    using stage = new ChatStage(node, project, history);
+    const values = [
+      { type: "data-notice", data: 1 },
+      { type: "start", messageId: "answer" },
+    ];
+    await stage.backend.client.relay(stage.stream.name).start(() => values, { continues: { id: "question", role: "user", parts: [] } });
+    await stage.afterEnd(0);
+    const chat = stage.open();
+    await chat.resumeStream();
+    expect(chat.messages).toMatchObject([{ id: "answer", parts: [values[0]] }]);
+  });
+
+  test("a regenerated answer replaces the saved one", async () => {
+    using stage = new ChatStage(node, project, history);
+    const { chat, asking, turn } = await beginAnswer(stage);
+    turn.ends();
+    await asking;
+    const regenerating = chat.regenerate();
+    (await stage.model.next()).says("Zero").ends();
+    await regenerating;
+    await expectToKeep(stage, chat, ["Count.", "Zero"]);
+  });
+
   describe("a page that returns an hour after the answer's end", () => {
     async function loseSecondHalf(stage: ChatStage) {
       const { chat, asking, turn } = await beginAnswer(stage);
@@ -150,7 +180,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     }
 
     test("gets the whole answer, also at its second try", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = await loseSecondHalf(stage);
       stage.losesResponses = true;
       await chat.resumeStream();
@@ -159,16 +189,17 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
       await expectToKeep(stage, chat, ["Count.", "One, two."]);
     });
 
-    test("gets the whole answer before it sends the next question", async () => {
-      using stage = new ChatStage(node, project);
-      const asking = project.page.ask(await loseSecondHalf(stage), "More.");
-      (await stage.model.next()).says("Three.").ends();
-      await asking;
-      expect(linesOf(stage.saved)).toEqual(["Count.", "One, two.", "More.", "Three."]);
-    });
+    if (history === "database") {
+      test("does not save over the answer if it asks without resuming", async () => {
+        using stage = new ChatStage(node, project, history);
+        const chat = await loseSecondHalf(stage);
+        chat.clearError();
+        await expectToKeep(stage, chat, ["Count.", "One"], ["Count.", "One, two."]);
+      });
+    }
 
     test("is told to reload if another device is getting a later answer", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = await loseSecondHalf(stage);
       void stage.open().sendMessage({ text: "More." });
       (await stage.model.next()).says("Three");
@@ -178,7 +209,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     });
 
     test("gets an answer of which it has seen nothing", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = stage.open();
       stage.losesResponses = true;
       await chat.sendMessage({ text: "Count." });
@@ -190,7 +221,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     });
 
     test("keeps an error if the stream has expired, and has the answer after a reload", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = await loseSecondHalf(stage);
       await stage.stream.delete();
       await chat.resumeStream();
@@ -203,17 +234,17 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
 
   describe("Stop", () => {
     test("shows no error, and responds once the partial answer is saved", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const { chat, asking } = await beginAnswer(stage);
-      const stopping = stage.stop(chat).then(async (response) => [linesOf(stage.saved), await response.json()]);
+      const stopping = stage.stop(chat).then(() => linesOf(stage.saved));
       await asking;
       await stage.backend.pass(1000);
-      expect(await stopping).toEqual([["Count.", "One"], { stopped: true }]);
+      expect(await stopping).toEqual(["Count.", "One"]);
       await expectToKeep(stage, chat, ["Count.", "One"]);
     });
 
     test.each(["the backend's route", "the SDK's own stop"])("by %s loses no question that follows immediately", async (way) => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const { chat, asking, turn } = await beginAnswer(stage);
       const slowSave = Promise.withResolvers<void>();
       stage.saveDelay = slowSave.promise;
@@ -230,8 +261,22 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
       await Promise.all([keeping, stopping]);
     });
 
+    test("that overtakes its question still ends the answer", async () => {
+      using stage = new ChatStage(node, project, history);
+      const arrival = Promise.withResolvers<void>();
+      stage.backend.intercept = (line, send) => (line.startsWith("PUT") ? arrival.promise.then(send) : send().finally(arrival.resolve));
+      const chat = stage.open();
+      const asking = chat.sendMessage({ text: "Count." });
+      await eventually(() => stage.startCount === 1);
+      const stopping = stage.stop(chat);
+      const turn = await stage.model.next();
+      await asking;
+      await stage.backend.passUntil(stopping);
+      expect(turn.signal.aborted).toBe(true);
+    });
+
     test("before the first word leaves a chat that can go on", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = stage.open();
       const asking = chat.sendMessage({ text: "Count." });
       await stage.model.next();
@@ -243,7 +288,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     });
 
     test("after a tool's output does not make the page send its request again", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = stage.open();
       void chat.sendMessage({ text: "Search." });
       stage.search.resolve("found");
@@ -258,7 +303,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
 
     if (major > 5) {
       test("during an approved tool does not run it again, and the chat can go on", async () => {
-        using stage = new ChatStage(node, project);
+        using stage = new ChatStage(node, project, history);
         stage.paymentDelay = new Promise(() => {});
         const chat = await decide(stage, { approved: true });
         await eventually(() => stage.paymentCount === 1);
@@ -272,7 +317,7 @@ describe.each(VERSIONS)("with version %s of the AI SDK", (version) => {
     }
 
     test("during a tool that ignores its signal loses no later question", async () => {
-      using stage = new ChatStage(node, project);
+      using stage = new ChatStage(node, project, history);
       const chat = stage.open();
       const asking = chat.sendMessage({ text: "Search." });
       (await stage.model.next()).calls("search");

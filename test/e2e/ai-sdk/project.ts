@@ -9,9 +9,9 @@ const REACT_PACKAGE_VERSIONS = { 5: "2.0.280", 6: "3.0.349", 7: "4.0.192" };
 /** Each test replaces these exports. */
 const APPLICATION = `
 export * as ai from "ai";
-export let model, pico, saveChat, tools;
+export let loadChat, model, pico, saveChat, tools;
 export function use(application) {
-  ({ model, pico, saveChat, tools } = application);
+  ({ loadChat, model, pico, saveChat, tools } = application);
 }`;
 
 export async function loadProject(directory: string, version: string) {

@@ -21,12 +21,15 @@ export class ChatStage {
   pendingSaveCount = 0;
   pageToolCount = 0;
   paymentCount = 0;
+  #sent = [];
   readonly #connections: TransformStreamDefaultController[] = [];
   readonly #fetchSpy;
 
   constructor(
     node: MemoryNode,
     private readonly project,
+    /** Where the backend gets the messages before the last. With `page`, it saves whatever the page has lost. */
+    readonly history: "page" | "database",
   ) {
     this.backend = new Backend(node);
     const inputSchema = project.ai.jsonSchema({ type: "object" });
@@ -35,7 +38,8 @@ export class ChatStage {
       search: { inputSchema, execute: () => this.search.promise },
       pay: { inputSchema, needsApproval: true, execute: () => this.#pay() },
     };
-    project.use({ model: this.model, pico: this.backend.client, tools, saveChat: (_id, messages) => this.#save(messages) });
+    const loadChat = () => structuredClone(history === "page" ? this.#sent : this.saved);
+    project.use({ loadChat, model: this.model, pico: this.backend.client, tools, saveChat: (_id, messages) => this.#save(messages) });
     const realFetch = fetch;
     this.#fetchSpy = spyOn(globalThis, "fetch").mockImplementation((url, init) =>
       String(url).startsWith("/api/chat") ? this.#serve(String(url), init) : realFetch(url, init),
@@ -59,7 +63,7 @@ export class ChatStage {
     return chat;
   }
 
-  stop(chat): Promise<Response> {
+  stop(chat): Promise<void> {
     return this.project.page.stop(chat);
   }
 
@@ -105,7 +109,10 @@ export class ChatStage {
   async #serve(path: string, init?: RequestInit): Promise<Response> {
     const { startAnswer, resumeAnswer, stopAnswer } = this.project.routes;
     const route = { chat: startAnswer, stream: resumeAnswer, stop: stopAnswer }[path.split("/").at(-1)];
-    if (route === startAnswer) this.startCount += 1;
+    if (route === startAnswer) {
+      this.startCount += 1;
+      this.#sent = JSON.parse(init.body).messages;
+    }
     const response = await route(new Request(`http://127.0.0.1${path}`, init), this.id);
     if (this.losesResponses) throw new TypeError("Failed to fetch");
     const connection = new TransformStream({ start: (controller) => void this.#connections.push(controller) });
