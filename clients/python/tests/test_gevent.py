@@ -66,7 +66,7 @@ def test_greenlets_wait_for_results_while_a_worker_starts_and_stops_beside_them(
     post = start_app(*flags)
     results = [post(f"/double/{kind}/{queue.name}/{number}") for number in range(4)]
     wait_until(lambda: queue.describe().ready == 4 or any(result.done() for result in results))
-    worker = post(f"/work/{kind}")
+    worker = post(f"/run/{kind}")
     assert [result.result() for result in results] == [[0], [2], [4], [6]]
 
     # The stop cancels the worker's poll, and must leave alone a call that has begun during that poll.

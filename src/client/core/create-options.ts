@@ -30,17 +30,15 @@ export function checkCreateOptions(handle: Handle, options: object): void {
   throw invalidInput(`create does not take ${name} for ${subject}; ${remedy}`);
 }
 
-/** Throws `bad_request` for NaN, and for a setting of a stream or topic. The server rejects the names that it does not know. */
+/** Throws `bad_request` for a setting of a stream or topic, and for NaN attempts. The server rejects the names that it does not know. */
 export function checkQueueSettings(method: string, settings: object): void {
   for (const name of namesGiven(method, settings)) {
     if (name === "signal" || Object.hasOwn(QUEUE_SETTINGS, name) || !isSourceSetting(name)) continue;
     const handle = isTopicSetting(name) ? "topic" : "stream";
     throw invalidInput(`${method} does not take ${name} for a queue; set it with client.${handle}(name), and pass that name as source`);
   }
-  for (const [name, value] of Object.entries(settings)) {
-    // JSON would turn it into null, which removes a limit.
-    if (Number.isNaN(value)) throw invalidInput(`${name} is NaN; pass a number, or leave it out`);
-  }
+  // JSON turns NaN into null, which means endless retries. For the other limits null is the default, so an unset variable does no harm.
+  if (Number.isNaN(Reflect.get(settings, "attemptsMax"))) throw invalidInput("attemptsMax is NaN; pass a number, or leave it out");
 }
 
 /** Throws `bad_request` for a setting among the options of an append, which creates its stream with `contentType` and the defaults. */

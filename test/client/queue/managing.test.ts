@@ -86,12 +86,13 @@ describe("delete", () => {
   });
 });
 
-test.each(["create", "ensure", "updateSettings"] as const)("%s rejects NaN as a limit, and takes Infinity as none", async (method) => {
+test.each(["create", "ensure", "updateSettings"] as const)("%s rejects NaN only as the limit on attempts", async (method) => {
   await using cluster = new PayloadCluster();
   const { queue } = await start(cluster);
   if (method === "create") await queue.delete();
-  for (const name of ["attemptsMax", "rateMax"]) await expect(queue[method]({ [name]: Number.NaN })).rejects.toThrow(`${name} is NaN`);
-  expect((await queue[method]({ attemptsMax: Number.POSITIVE_INFINITY })).attemptsMax).toBeNull();
+  await expect(queue[method]({ attemptsMax: Number.NaN })).rejects.toThrow("attemptsMax is NaN");
+  const status = await queue[method]({ attemptsMax: Number.POSITIVE_INFINITY, rateMax: Number.NaN });
+  expect(status).toMatchObject({ attemptsMax: null, rateMax: null });
 });
 
 test.each(["create", "ensure", "updateSettings", "describe", "send"] as const)(

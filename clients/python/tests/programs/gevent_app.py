@@ -51,7 +51,7 @@ def double(kind, name, number):
     return [queue.job(queue.send(number, output=True)).result()]
 
 
-@app.post("/work/<kind>")
+@app.post("/run/<kind>")
 def work(kind):
     queues[kind].work(lambda job: job.step("double", lambda: job.json() * 2), concurrency=2, stop=stop)
     return ["stopped"]
