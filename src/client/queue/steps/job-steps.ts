@@ -33,6 +33,7 @@ import { type KnownStep, resultOf, StepRecords, type StepResult } from "./step-r
 import type { StepValues } from "./step-values.ts";
 import {
   failedStepWarning,
+  fallbackWarning,
   interruptedWorkWarning,
   lateCallWarning,
   skippedCallsWarning,
@@ -75,11 +76,14 @@ export class JobSteps implements StepMethods {
   readonly #reservations = new Set<StepCall>();
   /** What the functions of steps have thrown, by their names. */
   readonly #failures = new Map<string, unknown>();
+  /** The steps whose functions have returned in this delivery. */
+  readonly #finishedNames = new Set<string>();
   #loading: Promise<void> | null = null;
   #hasHandlerReturned = false;
   /** Whether two calls were ever open side by side. If not, there is no race that a skip could change, so it needs no warning. */
   #hadConcurrentCalls = false;
   #hasWarnedOfSkip = false;
+  #hasWarnedOfFallback = false;
   #shortWaitCount = 0;
   /** True while the worker waits for quiet, before a sleep or a skip. */
   #isWaiting = false;
@@ -112,6 +116,7 @@ export class JobSteps implements StepMethods {
     const followsOwnWork = this.#order.isIdle;
     const running = followsOwnWork ? [...this.#calls.keys()].filter((other) => other.isRunning) : [];
     return this.#call(name, async (call) => {
+      for (const other of running) if (call.ancestors.length === 0 && other.seen === call.seen) other.fallbackName = name;
       const isConfirmed = this.deps.clock.monotonicMs() - this.#log.respondedAtMs <= CONFIRMED_MS;
       if (!isConfirmed && this.#records.find("value", name) === undefined) await permanentIfRefused(name, this.#log.read());
       if (running.length > call.ancestors.length && this.#records.find("value", name) === undefined) await this.#requireNoneFailed(running);
@@ -227,6 +232,9 @@ export class JobSteps implements StepMethods {
     if (outcome.status === "rejected") throw this.#noteFailure(call, outcome.reason, seenAtStart);
     // A function that has obeyed its signal may have returned early, and half a value would be replayed in every later delivery.
     if (QueueMessage.isInterrupted(this.delivery.message)) throw this.#reasonToStop;
+    this.#finishedNames.add(name);
+    // Until the handler returns without a step's value, a timeout looks like two concurrent steps that are both wanted.
+    if (this.#hasHandlerReturned && call.fallbackName !== null) this.#warnOfFallback(name, call.fallbackName);
     return this.#store(call, { type: "step", name, value: this.deps.stepValues.encode(name, outcome.value, this.delivery) });
   }
 
@@ -359,6 +367,9 @@ export class JobSteps implements StepMethods {
 
   #awaitMissingCalls(): void {
     this.#afterQuiet(Math.max(this.#order.skipQuietMs, this.deps.sleepAfterMs), () => {
+      // A step that has only just run may have been renamed. After concurrent calls, the skip has its own warning.
+      const missing = this.#hadConcurrentCalls ? null : this.#order.missingFallback;
+      if (missing !== null && !this.#finishedNames.has(missing.name)) this.#warnOfFallback(missing.name, missing.fallbackName);
       this.#order.skip({ isStepRunning: this.#reservations.size > 0 });
       const { skippedNames } = this.#order;
       if (skippedNames.length === 0 || !this.#hadConcurrentCalls || this.#hasWarnedOfSkip) return;
@@ -402,6 +413,11 @@ export class JobSteps implements StepMethods {
     this.#warningIfStillWorking = interruptedWorkWarning(parked, this.deps.sleepAfterMs);
     if (isReporting || wasInterrupted) this.#warnIfAsleep();
     else if (delivery.state === "halted") this.#quiet.start(CLEANUP_MS, () => this.#warnIfAsleep());
+  }
+
+  #warnOfFallback(name: string, fallbackName: string): void {
+    if (!this.#hasWarnedOfFallback) this.delivery.warn(fallbackWarning(name, fallbackName));
+    this.#hasWarnedOfFallback = true;
   }
 
   #warnIfAsleep(): void {

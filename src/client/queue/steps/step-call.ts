@@ -29,6 +29,8 @@ export class StepCall {
   hasResult = false;
   /** The handler has got the result of a wait since this call, so the call may have lost a race. */
   isOvertaken = false;
+  /** A step that began while this one ran, and not because of any result. It may be the fallback after a timer of the handler's own. */
+  fallbackName: string | null = null;
   /** Its own function has thrown, which does not halt the delivery. */
   hasThrown = false;
   /** Makes `runFunction` stop waiting for the step's function. It is null unless that function is running. */

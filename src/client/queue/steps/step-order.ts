@@ -91,6 +91,16 @@ export class StepOrder {
     return [...this.#skippedCalls.values()].filter(({ type, seen }) => type !== "step" || seen !== undefined).map(({ name }) => name);
   }
 
+  /** The held step and a missing call that was made from the same point, if the step's value has never led to a call. */
+  get missingFallback(): { readonly name: string; readonly fallbackName: string } | null {
+    const [earliest] = this.#waiting;
+    if (earliest === undefined) return null;
+    const { start, place } = earliest.result;
+    if (start.type !== "step" || start.seen === undefined || this.records.calls.some(({ seen }) => seen === place + 1)) return null;
+    const fallback = this.#missingBefore(earliest.result).find(({ seen }) => seen === start.seen);
+    return fallback === undefined ? null : { name: start.name, fallbackName: fallback.name };
+  }
+
   wasSkipped(name: string): boolean {
     return this.#skippedCalls.has(name);
   }

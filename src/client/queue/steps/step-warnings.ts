@@ -23,6 +23,12 @@ export function skippedCallsWarning(names: readonly string[]): string {
   return `${problem}; if its code has changed within a race, that may have another winner now; to prevent that, store the winner in a step`;
 }
 
+export function fallbackWarning(name: string, fallbackName: string): string {
+  const problem = `the job has run both ${JSON.stringify(name)} and ${JSON.stringify(fallbackName)}`;
+  const remedy = "a timer outside a step does not stop it, so put a timeout inside the step's function, and return a value when it expires";
+  return `${problem}, although its handler has used only one of them; ${remedy}`;
+}
+
 export function unawaitedFailureWarning(name: string, failure: string): string {
   return `the step ${JSON.stringify(name)} has failed after its handler had returned: ${failure}; await each step`;
 }
