@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import importlib
 import sys
 import threading
 from concurrent import futures
@@ -63,6 +64,14 @@ async def timeout(work, due):
             await work
 
 
+async def backported_timeout(work, due):
+    with contextlib.suppress(asyncio.TimeoutError):
+        async with importlib.import_module("async_timeout").timeout(HOUR) as limit:
+            # Only its own task can move its deadline, so this calls what its timer would.
+            call_when(due, limit._on_timeout)
+            await work
+
+
 async def anyio_deadline(work, due):
     with anyio.CancelScope() as scope:
         call_when(due, lambda: setattr(scope, "deadline", asyncio.get_running_loop().time() + 0.001))
@@ -109,7 +118,7 @@ async def cancel_anyio_group(work, due):
         group.cancel_scope.cancel()
 
 
-TIMEOUTS = [wait_for, pytest.param(timeout, marks=needs_3_11), anyio_deadline]
+TIMEOUTS = [wait_for, timeout if sys.version_info >= (3, 11) else backported_timeout, anyio_deadline]
 CANCELS = [
     cancel,
     cancel_and_await,
@@ -203,6 +212,16 @@ def test_no_step_starts_after_a_cancel_that_the_function_swallows(queue, give_up
     assert_ships_without_refund(queue, lambda job, due: give_up(job.step_async("ship", swallow_cancel, due), due))
 
 
+def test_the_next_attempt_gets_the_value_of_a_function_that_has_caught_its_handlers_cancel(queue, job):
+    async def handler(job):
+        if job.attempt == 1:
+            due = asyncio.Event()
+            await cancel_and_await(job.step_async("write", swallow_cancel, due), due)
+        return await job.step_async("write", str, "written again")
+
+    assert result_of(queue, job, handler) == "partial"
+
+
 @needs_3_11
 def test_other_code_can_cancel_a_scope_within_the_function(queue, job):
     async def write(scope, started):
@@ -227,6 +246,30 @@ def test_a_timeout_is_a_failure_even_if_an_unrelated_wait_has_ended(queue, give_
         await job.sleep_async("reminder", 0)
         due.set()
         await shipping
+
+    assert_ships_without_refund(queue, give_up_on_shipping)
+
+
+async def in_task_group(*works):
+    async with asyncio.TaskGroup() as group:
+        for work in works:
+            group.create_task(work)
+
+
+@needs_3_11
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize("give_up", [timeout, anyio_deadline])
+def test_a_timeout_that_passes_through_a_task_group_is_a_failure_even_if_a_wait_has_ended(queue, give_up, is_nested):
+    async def give_up_on_shipping(job, due):
+        started = asyncio.Event()
+
+        async def remind():
+            await started.wait()
+            await job.sleep_async("reminder", 0)
+            due.set()
+
+        shipping = job.step_async("ship", hang, started)
+        await give_up(in_task_group(in_task_group(shipping) if is_nested else shipping, remind()), due)
 
     assert_ships_without_refund(queue, give_up_on_shipping)
 
@@ -304,3 +347,35 @@ def test_a_step_on_a_thread_outlasts_a_timeout_and_does_not_run_again(queue, job
 
     assert result_of(queue, job, handler) == [True, 2]
     assert runs == [1]
+
+
+@pytest.mark.parametrize("is_replayed", [False, True])
+@pytest.mark.parametrize("is_on_thread", [False, True], ids=["asyncio.wait", "wait_for around a thread"])
+def test_the_worker_warns_if_a_timeout_has_not_stopped_its_step(queue, job, caplog, is_on_thread, is_replayed):
+    started = threading.Event()
+    released = threading.Event()
+
+    def ship():
+        started.set()
+        released.wait(WAIT_SECONDS_MAX)
+        if not is_replayed:
+            # The result is stored when the handler has returned, since a wait has overtaken this step.
+            job.result()
+
+    async def handler(job):
+        if started.is_set():
+            return await job.step_async("ship", ship)
+        work = asyncio.to_thread(job.step, "ship", ship) if is_on_thread else job.step_async("ship", asyncio.to_thread, ship)
+        shipping = asyncio.create_task(work)
+        await asyncio.to_thread(started.wait, WAIT_SECONDS_MAX)
+        with contextlib.suppress(asyncio.TimeoutError):
+            await (asyncio.wait_for(shipping, 0.01) if is_on_thread else asyncio.wait([shipping], timeout=0.01))
+        await job.step_async("refund", int)
+        released.set()
+        if is_replayed:
+            raise Snooze(0)
+        return await job.sleep_async("later", 0)
+
+    queue.work(handler, until_empty=True)
+    assert caplog.text.count("has run both 'ship' and 'refund'") == 1
+    assert REMEDY in caplog.text

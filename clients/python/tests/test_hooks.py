@@ -219,3 +219,33 @@ def test_on_error_is_told_of_a_lease_that_has_run_out(start_proxy, queue):
         lambda job: job.cancelled.wait(WAIT_SECONDS_MAX), lease=1, on_error=lambda *report: reported.append(report), until_empty=True
     )
     assert [(type(error), job.ref) for error, job in reported if job is not None] == [(LeaseLost, ref)]
+
+
+@pytest.mark.parametrize("is_async_def", [False, True])
+def test_a_hook_is_left_after_the_steps_that_outlast_their_handler(queue, is_async_def):
+    events = []
+
+    @contextlib.contextmanager
+    def hook(job):
+        try:
+            yield
+        finally:
+            events.append("left")
+
+    async def handler(job):
+        started = asyncio.Event()
+
+        async def query():
+            started.set()
+            await asyncio.sleep(0.2)
+            events.append("queried")
+
+        async def fail():
+            await started.wait()
+            raise ValueError
+
+        await asyncio.gather(job.step_async("query", query), job.step_async("fail", fail))
+
+    queue.send(1, attempts_max=1)
+    queue.work(handler if is_async_def else lambda job: handler(job), around=hook, until_empty=True)
+    assert events == ["queried", "left"]

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import threading
 
+import anyio
 import pytest
 
 from picomq_client import Client, JobWarning, LeaseLost
@@ -71,6 +72,82 @@ def test_a_coroutine_that_blocks_its_loop_times_out(queue, may_end):
     assert "timed out" in job.describe().error
 
 
+@pytest.mark.parametrize(("concurrency", "around"), [(1, None), (3, None), (3, contextlib.nullcontext)])
+def test_a_blocked_loop_costs_the_other_jobs_no_attempt(queue, start_worker, may_end, caplog, concurrency, around):
+    started = []
+
+    async def handler(job):
+        started.append(job.json())
+        may_end.wait()
+
+    queue.send_many(range(5), attempts_max=1)
+    start_worker(queue, handler, timeout=TIMEOUT, concurrency=concurrency, around=around)
+    wait_until(lambda: ("still blocked" in caplog.text and started and queue.describe().leased == 0) or queue.describe().dead > 1)
+    assert queue.describe().dead == 1
+    may_end.set()
+    wait_until(lambda: sorted(started) == list(range(5)))
+
+
+@pytest.mark.parametrize(
+    "run_step",
+    [
+        lambda job, charge: asyncio.shield(job.step_async("charge", asyncio.to_thread, charge)),
+        lambda job, charge: asyncio.to_thread(job.step, "charge", charge),
+    ],
+    ids=["shielded", "on a thread"],
+)
+def test_a_step_that_the_cancel_of_a_timeout_does_not_reach_is_stored(pico, name, run_step):
+    queue = pico.queue(name)
+    queue.create(lease=600, backoff=0.01, attempts_max=SPARE_ATTEMPTS, key_concurrency_max=1)
+    charges = []
+
+    async def handler(job):
+        has_ended = threading.Event()
+
+        def charge():
+            if not charges:
+                has_ended.wait(WAIT_SECONDS_MAX)
+            charges.append(job.attempt)
+
+        try:
+            await run_step(job, charge)
+        finally:
+            has_ended.set()
+
+    queue.send(1, key="customer")
+    queue.work(handler, timeout=TIMEOUT, until_empty=True)
+    assert len(charges) == 1
+
+
+@pytest.mark.parametrize("has_handler_ended", [False, True])
+@pytest.mark.parametrize("options", [{"timeout": TIMEOUT}, {"cancel_coroutines": True}], ids=["timeout", "cancel"])
+def test_a_hung_step_in_another_task_is_cancelled_a_lease_later(queue, start_worker, options, has_handler_ended):
+    was_cancelled = threading.Event()
+
+    async def handler(job):
+        started = asyncio.Event()
+
+        async def write():
+            started.set()
+            try:
+                await asyncio.sleep(3600)
+            finally:
+                was_cancelled.set()
+
+        async def check():
+            await started.wait()
+            if "cancel_coroutines" in options:
+                await queue.job(job.ref).cancel_async()
+            raise ValueError
+
+        steps = [asyncio.create_task(job.step_async(function.__name__, function)) for function in (write, check)]
+        await (asyncio.gather(*steps) if has_handler_ended else asyncio.wait(steps))
+
+    queue.send(1, attempts_max=SPARE_ATTEMPTS)
+    start_worker(queue, handler, lease=1, **options)
+    assert was_cancelled.wait(WAIT_SECONDS_MAX)
+
+
 def test_a_step_that_swallows_the_cancel_of_a_timeout_is_not_stored(pico, name):
     queue = pico.queue(name)
     queue.create(lease=600, attempts_max=1, concurrency_max=1)
@@ -129,15 +206,17 @@ def test_a_hung_thread_does_not_block_a_limited_queue_permanently(pico, name, ma
 @pytest.mark.parametrize("cancels", [False, True])
 def test_a_cancel_of_the_job_cancels_its_coroutine_only_on_request(queue, cancels):
     errors = []
+    returns = []
 
     async def handler(job):
         await queue.job(job.ref).cancel_async()
         await job.cancelled.wait_async()
         await asyncio.sleep(WAIT_SECONDS_MAX if cancels else 0.3)
+        returns.append(job.ref)
 
     queue.send(1, output=not cancels)
     queue.work(handler, around=noting_errors(errors), until_empty=True, **({"cancel_coroutines": True} if cancels else {}))
-    assert errors == ([LeaseLost] if cancels else [])
+    assert (errors, len(returns)) == ([LeaseLost], 0 if cancels else 1)
 
 
 def test_a_coroutine_that_swallows_the_cancel_for_a_lost_lease_does_not_succeed(start_proxy, queue):
@@ -162,3 +241,17 @@ def test_going_to_sleep_does_not_cancel_a_coroutine(queue):
     job = queue.job(queue.send(1))
     queue.work(handler, cancel_coroutines=True, stop=stop)
     assert (cleanups, job.describe().state, job.describe().attempts) == ([True], "delayed", 0)
+
+
+def test_a_worker_that_anyio_cancels_lets_its_handlers_finish(queue):
+    async def main():
+        async def handler(job):
+            group.cancel_scope.cancel()
+            await asyncio.sleep(0.2)
+
+        async with anyio.create_task_group() as group:
+            group.start_soon(queue.work_async, handler)
+
+    job = queue.job(queue.send(1))
+    asyncio.run(main())
+    assert job.describe().outcome == "succeeded"

@@ -9,6 +9,7 @@ const SPARE_ATTEMPTS = { attemptsMax: 30 };
 const ONE_AT_A_TIME = { concurrencyMax: 1 };
 
 const CHARGE = { do: "step", name: "charge" } as const;
+const REFUND: Action = { do: "step", name: "refund" };
 const SLEEP: Action = { do: "sleep", name: "night", ms: 3_600_000 };
 const HANG: Action = { do: "pause", ms: 3_600_000 };
 const STOP: Action = { do: "stop the worker" };
@@ -83,6 +84,26 @@ const HOOKS: readonly Scenario[] = [
     expected: { job: "succeeded", deliveries: 2, notes: "the hook saw an error", reported: "" },
   },
   {
+    name: "hook: it sees a sleep that the handler has swallowed",
+    options: { hook: "swallows" },
+    handler: [{ do: "swallow", body: [SLEEP] }],
+    expected: { job: "succeeded", deliveries: 2, notes: "the hook saw an error" },
+  },
+  {
+    name: "hook: it lasts until the steps that the handler has left have ended",
+    options: { hook: "swallows" },
+    settings: { attemptsMax: 1 },
+    handler: [
+      {
+        do: "time out",
+        name: "ship",
+        body: [{ do: "await a note" }, { do: "pause", ms: 200 }, note("shipped")],
+        fallback: [note("gave up"), { do: "throw" }],
+      },
+    ],
+    expected: { notes: "gave up, shipped, the hook saw an error" },
+  },
+  {
     name: "hook: its error after a success is only a warning",
     options: { hook: "throws after" },
     handler: [],
@@ -124,6 +145,21 @@ const ERRORS: readonly Scenario[] = [
     name: "onError: a result that cannot be stored is a warning",
     handler: [{ do: "set the result", value: { kind: "cycle" } }],
     expected: { job: "succeeded", reported: "warning" },
+  },
+  {
+    name: "onError: a step that ends after the handler has returned with its fallback is a warning",
+    // After a wait, the result is stored as soon as the handler returns.
+    handler: [
+      { do: "time out", name: "ship", body: [{ do: "await the result" }], fallback: [REFUND, { do: "sleep", name: "nap", ms: 0 }] },
+    ],
+    expected: { job: "succeeded", deliveries: 1, effects: 2, reported: "warning" },
+  },
+  {
+    name: "onError: a replay that uses a step in place of its fallback is a warning",
+    handler: [
+      { do: "time out", name: "ship", body: [{ do: "await a note" }], fallback: [REFUND, note("refunded"), { do: "snooze once" }] },
+    ],
+    expected: { job: "succeeded", deliveries: 2, effects: 2, reported: "warning" },
   },
   {
     name: "onError: a handler that throws after a cancel has not failed",

@@ -19,6 +19,10 @@ export type Value =
 export type Action =
   /** Its function has an effect, then runs `body`, and returns `value` or else 1. */
   | { readonly do: "step"; readonly name: string; readonly body?: readonly Action[]; readonly value?: Value }
+  /** In the first delivery, a timer of the handler's own wins a race against the running step. Later ones get the step's value in time. */
+  | { readonly do: "time out"; readonly name: string; readonly body: readonly Action[]; readonly fallback: readonly Action[] }
+  /** Waits until the job's result is stored. */
+  | { readonly do: "await the result" }
   | { readonly do: "concurrent steps"; readonly count: number }
   | { readonly do: "sleep"; readonly name: string; readonly ms: number }
   | { readonly do: "report"; readonly value?: Value }

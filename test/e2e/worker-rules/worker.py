@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import uuid
+from concurrent import futures
 
 import urllib3
 
@@ -94,6 +95,10 @@ class ScenarioWorker:
         match action["do"]:
             case "step":
                 job.step(action["name"], self.run_step, job, action)
+            case "time out":
+                self.time_out(job, action)
+            case "await the result":
+                self.queue.job(job.ref).result()
             case "concurrent steps":
                 asyncio.run(self.gather_steps(job, action["count"]))
             case "sleep":
@@ -144,6 +149,17 @@ class ScenarioWorker:
         self.effects += 1
         self.perform_all(job, action.get("body", []))
         return build(action.get("value"))
+
+    def time_out(self, job, action):
+        pool = futures.ThreadPoolExecutor()
+        step = pool.submit(job.step, action["name"], self.run_step, job, action)
+        pool.shutdown(wait=False)
+        while self.effects == 0:
+            time.sleep(0.01)
+        try:
+            step.result(0.01 if self.deliveries == 1 else None)
+        except futures.TimeoutError:
+            self.perform_all(job, action["fallback"])
 
     async def gather_steps(self, job, count):
         steps = [job.step_async(f"item {index}", self.run_step, job, {}) for index in range(count)]

@@ -72,6 +72,15 @@ class ScenarioWorker {
           await this.#performAll(job, action.body ?? []);
           return build(action.value);
         });
+      case "time out": {
+        const step = this.#perform(job, { ...action, do: "step" });
+        if (this.#deliveries > 1) return step;
+        while (this.#effects === 0) await delay(10);
+        await Promise.race([step, delay(10)]);
+        return this.#performAll(job, action.fallback);
+      }
+      case "await the result":
+        return this.#queue.job(job.ref).result();
       case "concurrent steps":
         return Promise.all(Array.from({ length: action.count }, (_, index) => this.#perform(job, { do: "step", name: `item ${index}` })));
       case "sleep":

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from .._concurrency.background_loop import LoopUnavailable
 from .._errors import LeaseLost, PermanentError, RetryLater, Snooze
 from .._json import Document
-from .handling import Abandoned, AttemptDeps, Handling
+from .handling import Abandoned, AttemptDeps, Handling, NeverStarted
 from .invocation import UnusableHook
 from .job import Job
 from .leases import Lease
@@ -101,6 +101,8 @@ class Attempt:
             outcome = succeed(job)
         except Abandoned:
             raise
+        except NeverStarted:
+            outcome = Outcome("release", self.lease)
         except (UnusableHook, LoopUnavailable) as error:
             self._deps.on_exit(error)
             outcome = Outcome("release", self.lease)

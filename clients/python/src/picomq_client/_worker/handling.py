@@ -6,7 +6,7 @@ Invariants:
 - Either `run` or `take_over` gives the result, never both.
 - A handler that has seen its job cancelled has not succeeded, even if it returns. One that never saw it cannot have obeyed it.
 - It lasts until the steps that are running are stored, and they may overrule the handler's outcome (`Delivery.drain`).
-- An abandoned handler starts no step and stores no result. The value of a step that is running is still stored.
+- An abandoned handler starts no step and stores no result. The value of a step that is running is still stored, unless it was cancelled.
 """
 
 from __future__ import annotations
@@ -51,6 +51,10 @@ class Abandoned(BaseException):
     """Raised by `Handling.run` if another thread has taken the attempt over."""
 
 
+class NeverStarted(Exception):
+    """The event loop has not started the handler's task within the timeout, which is not this job's fault."""
+
+
 class Handling:
     def __init__(self, deps: AttemptDeps, lease: Lease, output: Output | None) -> None:
         self.has_ended = False
@@ -59,7 +63,7 @@ class Handling:
         self._lease = lease
         self._output = output
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
-        self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get)
+        self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get, self._with_steps)
         self._started_at = math.inf
         self._lock = threading.Lock()
         self._steps: Delivery | None = None
@@ -80,7 +84,7 @@ class Handling:
         """Returns the job's result, or raises what decides its outcome."""
         self._started_at = time.monotonic()
         try:
-            return self._with_steps(lambda: self._invocation.run(job, self._note_hook_error))
+            return self._invocation.run(job, self._note_hook_error)
         finally:
             with self._lock:
                 self.has_ended = True
@@ -91,7 +95,10 @@ class Handling:
         """This does not follow `job.cancelled`, which also becomes true when the job goes to sleep."""
         if self._lease.loss is not None:
             reason = LeaseLost(f"job {self._lease.ref} was cancelled, or its lease has run out")
-            self._invocation.cancel(reason, self._note_task_cancelled)
+            self._invocation.cancel(reason, self._interrupt)
+            # The handler's task has ended then, but those of its steps have not.
+            if self.uses_loop() and self._steps is not None and self._steps.is_draining():
+                self._interrupt(reason)
 
     def abandon_if_stuck(self) -> bool:
         """Returns True, at most once, if the caller must call `take_over`."""
@@ -112,14 +119,19 @@ class Handling:
         """Like `run`, for a handler that is abandoned."""
         reason = self._abandoned_for
         assert reason is not None
+        if self.uses_loop():
+            self._deps.loop.probe()
         if (ending := self._invocation.ending_inside_hook()) is not None:
             self._lease.warn(f"around has not ended in time after the handler of job {self._lease.ref}, which does not affect the job")
-            return self._with_steps(ending.unwrap)
+            return ending.unwrap()
         # The handler's thread gets a copy, because raising an exception changes its traceback.
         overruling = type(reason)(*reason.args)
         self._invocation.overrule(overruling)
-        self._invocation.cancel(overruling, self._note_task_cancelled)
+        is_waiting_for_loop = self.uses_loop() and not self._invocation.has_task_started
+        self._invocation.cancel(overruling, self._interrupt)
         self._interrupt(reason)
+        if is_waiting_for_loop:
+            raise NeverStarted
         raise reason
 
     def _has_lost_loop(self) -> bool:
@@ -140,14 +152,11 @@ class Handling:
                 self._steps.interrupt(self._halt)
         self._lease.stop_handler.set()
 
-    def _note_task_cancelled(self, reason: BaseException) -> None:
-        self._interrupt(reason)
-        # A step's function may catch the cancel, and return half a value.
-        self._cancellation.was_seen = True
-
     def _with_steps(self, get_result: Callable[[], object]) -> object:
         try:
             result = get_result()
+            if self._steps is not None:
+                self._steps.note_return()
             self._store_result_before_losers_end(result)
         except BaseException as error:
             # A halt would take this exception's place.

@@ -11,6 +11,7 @@ A plain function always runs on its slot's thread, and a coroutine in a task. Th
 Invariants:
 - If the hook cannot be entered, the handler does not run, since it may depend on what the hook sets up.
 - Once the handler has run, its result or error counts, whatever the hook swallows or raises.
+- The hook is left only after the handler's steps have ended, since they too may depend on it.
 - A task is cancelled at most once, and not while it leaves the hook. The handler then fails, even if it catches that.
 """
 
@@ -28,6 +29,7 @@ from .callbacks import HOOK_REMEDY, is_async
 from .job import Job
 from .options import ContextManager, Handler, Hook
 from .outcomes import only_error_of
+from .steps import task_cancels
 
 
 class UnusableHook(TypeError):
@@ -35,12 +37,21 @@ class UnusableHook(TypeError):
 
 
 class Invocation:
-    def __init__(self, handler: Handler, around: Hook | None, get_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
+    def __init__(
+        self,
+        handler: Handler,
+        around: Hook | None,
+        get_loop: Callable[[], asyncio.AbstractEventLoop],
+        conclude: Callable[[Callable[[], object]], object],
+    ) -> None:
+        """`conclude` gets a function that gives the handler's result. It blocks until the steps have ended, and gives the job's result."""
+        self.has_task_started = False
         #: It is None until the call has a task.
         self.loop: asyncio.AbstractEventLoop | None = None
         self._handler = handler
         self._around = around
         self._get_loop = get_loop
+        self._conclude = conclude
         #: How the handler has ended, until the hook has been left.
         self._ending: Ending[object] | None = None
         #: The task, while it may be cancelled. Only the loop's thread uses it.
@@ -51,13 +62,12 @@ class Invocation:
     def run(self, job: Job, on_hook_error: Callable[[BaseException], None]) -> object:
         """Returns the handler's result, or raises its error. `on_hook_error` gets what the hook raises after that."""
         if self._around is None:
-            return self._call(job)
-        try:
-            self._call_in_hook(job)
-        except BaseException as error:
+            return self._conclude(lambda: self._call(job))
+        hook_ending = Ending.of(lambda: self._call_in_hook(job))
+        if (error := hook_ending.error) is not None:
             if self._ending is None:
                 self._raise_if_overruled()
-                raise
+                return self._conclude(hook_ending.unwrap)
             if self._ending.error is None or only_error_of(error) is not only_error_of(self._ending.error):
                 on_hook_error(error)
         ending = self._ending
@@ -105,10 +115,12 @@ class Invocation:
         return _checked_result(returned)
 
     async def _await(self, returned: object) -> object:
+        self.has_task_started = True
         self._task = asyncio.current_task()
         try:
-            while inspect.isawaitable(returned) and self._overruling is None:
-                returned = await returned
+            with task_cancels.watching_handler(self._task):
+                while inspect.isawaitable(returned) and self._overruling is None:
+                    returned = await returned
             return _checked_result(returned)
         finally:
             self._task = None
@@ -119,7 +131,9 @@ class Invocation:
 
     def _call_in_hook(self, job: Job) -> None:
         if is_async(self._handler):
-            call_on_loop(self._use_loop(), lambda: self._await_in_hook(self._open_hook(job), lambda: self._await(self._call_function(job))))
+            loop_call = LoopCall(self._use_loop())
+            open_hook = functools.partial(self._open_hook, job)
+            loop_call.run(lambda: self._await_in_hook(loop_call, open_hook, lambda: self._await(self._call_function(job))))
             return
 
         manager = self._open_hook(job)
@@ -135,16 +149,25 @@ class Invocation:
             self._task = None
             return await self._await(await loop_call.on_waiting_thread(functools.partial(self._call_function, job)))
 
-        loop_call.run(lambda: self._await_in_hook(manager, call_on_thread))
+        loop_call.run(lambda: self._await_in_hook(loop_call, lambda: manager, call_on_thread))
 
-    async def _await_in_hook(self, manager: ContextManager, start: Callable[[], Awaitable[object]]) -> None:
+    async def _await_in_hook(
+        self, loop_call: LoopCall, open_hook: Callable[[], ContextManager], start: Callable[[], Awaitable[object]]
+    ) -> None:
+        async def run_to_end() -> None:
+            ending = await Ending.of_awaited(start)
+            await loop_call.on_waiting_thread(lambda: self._end(ending))
+
+        self.has_task_started = True
+        self._raise_if_overruled()
         self._task = asyncio.current_task()
+        manager = open_hook()
         if isinstance(manager, AbstractAsyncContextManager):
             async with manager:
-                self._end(await Ending.of_awaited(start))
+                await run_to_end()
         else:
             with manager:
-                self._end(await Ending.of_awaited(start))
+                await run_to_end()
 
     def _open_hook(self, job: Job) -> ContextManager:
         assert self._around is not None
@@ -155,8 +178,9 @@ class Invocation:
             manager.close()
         raise UnusableHook(f"around has returned {manager!r}; {HOOK_REMEDY}, such as contextlib.nullcontext()")
 
-    def _end(self, ending: Ending[object]) -> None:
-        """Raises the handler's error, so that the hook sees it."""
+    def _end(self, handler_ending: Ending[object]) -> None:
+        """Call it on the slot's thread. It raises the error that decides the outcome, so that the hook sees it."""
+        ending = Ending.of(lambda: self._conclude(handler_ending.unwrap))
         if self._overruling is not None:
             ending.error = self._overruling
         self._ending = ending

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import sys
 
 from .._concurrency.loops import in_thread, schedule_unless_closed
 from .._http.transport import Transport
@@ -38,5 +40,12 @@ async def run_worker_async(transport: Transport, settings: WorkSettings) -> None
             await in_thread(run)
         except asyncio.CancelledError:
             worker.request_stop()
-            await has_ended.wait()
+            with _shielded_from_anyio():
+                await has_ended.wait()
             raise
+
+
+def _shielded_from_anyio() -> contextlib.AbstractContextManager[object]:
+    """AnyIO repeats a cancel at every `await`, which would count as the second cancel that ends the wait for the handlers."""
+    anyio = sys.modules.get("anyio")
+    return contextlib.nullcontext() if anyio is None else anyio.CancelScope(shield=True)

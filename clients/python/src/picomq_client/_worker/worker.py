@@ -148,6 +148,7 @@ class Worker:
         while not self._has_ended.is_set():
             if self._loop.is_closed() and not self._is_stop_requested:
                 self._fail(RuntimeError(LOOP_CLOSED))
+            self._loop.warn_if_blocked()
             with self._lock:
                 self._advance()
                 attempts = list(self._attempts)
@@ -188,7 +189,7 @@ class Worker:
         return self._poll is None and self._is_idle() and self._reporter.is_idle() and not is_cleaning_up
 
     def _takes_jobs(self) -> bool:
-        return not self._is_stopping() and self._loop.is_running()
+        return not self._is_stopping() and self._loop.is_running() and not self._loop.is_blocked()
 
     def _wanted_slots(self) -> int:
         return min(self._free_slots, RECEIVE_MAX) if self._takes_jobs() and not self._isolation.is_paused() else 0
@@ -208,6 +209,10 @@ class Worker:
             self._start_task(self._exchange)
         if self._poll is None and not self._outcomes and not self._is_interrupting and self._wanted_slots() > 0:
             self._poll = _Poll(self._take_slots())
+            self._start_task(functools.partial(self._run_poll, self._poll))
+        if self._poll is None and self._settings.until_empty and self._loop.is_blocked() and not self._is_stopping():
+            # This one only checks whether the queues are empty, so the server has nothing to interrupt.
+            self._poll = _Poll(slots=0, is_interrupted=True)
             self._start_task(functools.partial(self._run_poll, self._poll))
         if self._is_stopping() and self._is_finished():
             self._end()
@@ -268,7 +273,10 @@ class Worker:
                 self._queues.poll(request, start_jobs)
 
         with entered(poll.scope):
-            self._receiving(lambda: self._retries.repeat_until_stop(attempt))
+            if poll.slots > 0:
+                self._receiving(lambda: self._retries.repeat_until_stop(attempt))
+            else:
+                time.sleep(wait_ms / 1000)
             if self._settings.until_empty and not poll.has_received:
                 self._receiving(self._stop_if_empty)
 
@@ -337,7 +345,7 @@ class Worker:
         with self._lock:
             self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
             self._free_slot(attempt)
-            if not attempt.must_hold_lease():
+            if outcome.kind == "release" or not attempt.must_hold_lease():
                 self._end_attempt(attempt, outcome)
                 return
             self._advance()

@@ -53,12 +53,14 @@ class Call:
         self.ancestors: tuple[Call, ...] = ()
         #: The names of the calls within its own function.
         self.inner_names: list[str] = []
-        #: A call within its function has been halted. If the function catches that, what it returns is only a part of its value.
+        #: The worker has cancelled its function, or halted a call within it. A function that catches that returns only a part of its value.
         self.is_cut_short = False
         #: What `Order.seen` was when the call was made.
         self.seen = 0
         #: It may have lost a race: the handler has got a wait's result since the call, or any result since its function ended.
         self.is_overtaken = False
+        #: A step that began while this one ran, and not because of any result. It may be the fallback after a timer of the handler's own.
+        self.fallback_name: str | None = None
         #: What the cancel of a step counts as. It is set when the cancel is requested, so the function may still be running.
         self.cancelled_as: Literal["loser", "failure"] | None = None
         #: It waits for the end of its own task's turn, like the calls of other tasks.
@@ -77,6 +79,12 @@ class Call:
     def is_abandoned(self) -> bool:
         """Whether the handler seems to have no use for the result anymore."""
         return self.is_overtaken or any(call.cancelled_as is not None for call in (self, *self.ancestors))
+
+    def cancel_task(self) -> None:
+        """It does nothing for a thread."""
+        task = self.caller
+        if self.loop is not None and isinstance(task, asyncio.Task):
+            schedule_unless_closed(self.loop, lambda: task.cancel())
 
     def reply(self, reply: Reply) -> None:
         if self.loop is None:

@@ -85,6 +85,8 @@ class Delivery:
         self._failures: dict[str, BaseException] = {}
         #: Whether a task, or a thread other than the handler's own, has used the job.
         self._has_branches = False
+        #: Whether the worker has told the handler to stop, at a timeout or through `cancel_coroutines`.
+        self._is_interrupted = False
         self._short_wait_count = 0
         self._waited_until = -math.inf
 
@@ -113,6 +115,9 @@ class Delivery:
             if len(self._calls) > len(call.ancestors):
                 self._warnings.note_concurrent_calls()
             call.seen = self._order.seen
+            # The threads of a pool reach their steps one after another, even if they have started together.
+            if follows_own_work and (call.loop is not None or call.caller is self._deps.handler_thread):
+                self._warnings.note_possible_fallback(call, self._calls.that_are("running"))
             # No record may show that a task which this caller has just created comes first, to take a signal without a start.
             call.yields_to_new_tasks = self._records.early_signal_count > 0
             self._order.note_call(call.name)
@@ -152,6 +157,7 @@ class Delivery:
             elif isinstance(encoded, PermanentError):
                 self._refuse(call, encoded)
             else:
+                self._warnings.note_value(call)
                 self._store(call, "step", value=encoded)
 
     def fail(self, call: Call, error: BaseException) -> None:
@@ -172,6 +178,8 @@ class Delivery:
     def note_cancel(self, call: Call, *, is_timeout: bool = False) -> None:
         """Call it as soon as a call is cancelled. A race's loser loses in every delivery, but a slow step may be in time in the next."""
         with self._changed:
+            if self._is_interrupted:
+                call.is_cut_short = True
             if call.type != "step" or call.cancelled_as is not None:
                 return
             has_lost = not is_timeout and (call.is_overtaken or self._turns.explains_cancel_of(call))
@@ -205,6 +213,10 @@ class Delivery:
             with self._changed:
                 self._quiet.end_report()
 
+    def note_return(self) -> None:
+        with self._changed:
+            self._warnings.note_return()
+
     def end_if_only_losers_run(self) -> bool:
         """Call it when the handler has returned. If steps still run, and a wait has ended since each began, no other can start anymore."""
         with self._changed:
@@ -221,9 +233,8 @@ class Delivery:
             self._state = "draining"
             self._warnings.note_handler_end()
             self._advance()
-            # The next delivery needs the values of the steps that are running, unless they have lost a race or were cancelled.
             if was_halted or self._failures:
-                self._changed.wait_for(lambda: not self._log.writes and all(map(Call.is_abandoned, self._calls.that_are("running"))))
+                self._wait_for_needed_values()
             # A handler that has given up on a step, for example after a timeout of its own, must not keep its job while that hangs.
             timeout = self._lease.milliseconds / 1000
             if not self._changed.wait_for(lambda: not self._calls and not self._log.writes, timeout):
@@ -231,10 +242,27 @@ class Delivery:
             # A step that has had its effect and cannot be stored must not run again, whatever else has failed.
             return self.halt if was_halted or isinstance(self.halt, PermanentError) else None
 
+    def _wait_for_needed_values(self) -> None:
+        """The next delivery needs the values of the steps that are running, unless they have lost a race or were cancelled."""
+
+        def has_values() -> bool:
+            return not self._log.writes and all(map(Call.is_abandoned, self._calls.that_are("running")))
+
+        self._changed.wait_for(lambda: has_values() or self._is_interrupted)
+        # The worker's cancel has not reached these steps. They may be shielded on purpose, so they get time to end.
+        if not self._changed.wait_for(has_values, self._lease.milliseconds / 1000):
+            for call in self._calls.that_are("running"):
+                call.cancel_task()
+            self._changed.wait_for(has_values)
+
     # What the worker's timeout needs.
+
+    def is_draining(self) -> bool:
+        return self._state == "draining"
 
     def interrupt(self, reason: BaseException) -> None:
         with self._event():
+            self._is_interrupted = True
             self._halt_with(reason)
 
     def seconds_since_waiting(self) -> float:
@@ -417,6 +445,8 @@ class Delivery:
             elif self._quiet.has_lasted(max(self._order.skip_quiet_seconds(), self._deps.sleep_after or 0)):
                 self._quiet.note_activity()
                 self._note_end_of_waiting()
+                if (fallback_name := self._order.missing_fallback_of(call)) is not None:
+                    self._warnings.skipped_fallback(call.name, fallback_name)
                 if (released := self._order.skip(held, is_step_running)) is not None:
                     self._give(released)
                 self._warnings.skipped_calls(self._order.skipped_names())

@@ -74,6 +74,12 @@ class Order:
         self._skipped.update((missing.name, missing) for missing in self._missing_before(held[0]))
         return held[0]
 
+    def missing_fallback_of(self, call: Call) -> str | None:
+        """Returns a missing call that was made from the same point as this step, if the step's value has never led to a call."""
+        if call.type != "step" or "seen" not in call.start or any(other.seen == call.place + 1 for other in self._records.calls):
+            return None
+        return next((other.name for other in self._missing_before(call) if other.seen == call.start["seen"]), None)
+
     def _missing_before(self, call: Call) -> list[RecordedCall]:
         """The calls within a step's function matter only to each other. Once the step is stored, they are never made again."""
         outers = (None, call.start.get("outer"))

@@ -11,15 +11,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import sys
+import weakref
 from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Any
 
 #: The functions that cancel a task when its time is up, by package. `wait_for` does so itself only before Python 3.12.
-TIMEOUT_FUNCTIONS = {"asyncio": ("_on_timeout", "wait_for"), "anyio": ("_timeout",)}
+TIMEOUT_FUNCTIONS = {"asyncio": ("_on_timeout", "wait_for"), "anyio": ("_timeout",), "async_timeout": ("_on_timeout",)}
 #: A cancel takes one or two rounds of the event loop to pass each task group or `wait_for` on its way to a step.
 LOOP_ROUNDS = 8
+
+#: Tells the handler's task, and those that it creates, whether a timeout has cancelled the handler's task and has yet to raise its error.
+_is_handler_timing_out: contextvars.ContextVar[Callable[[], bool]] = contextvars.ContextVar("picomq_timing_out", default=lambda: False)
 
 
 @contextlib.contextmanager
@@ -50,6 +55,23 @@ def watching(task: object, on_cancel: Callable[[bool], None]) -> Iterator[None]:
             del task.cancel
 
 
+def watching_handler(task: object) -> contextlib.AbstractContextManager[None]:
+    """A task group or a `finally` block passes a timeout on to its steps only later, when the stack no longer shows that timeout."""
+    has_timed_out = False
+
+    def on_cancel(is_timeout: bool) -> None:
+        nonlocal has_timed_out
+        # AnyIO repeats the cancel of a timeout until its scope is left.
+        has_timed_out = is_timeout or (has_timed_out and not is_withdrawn(task))
+
+    if not hasattr(task, "cancelling"):
+        return contextlib.nullcontext()
+    # The task owns its context. Without a cycle between them, the job's body is freed immediately.
+    get_task = weakref.ref(task)
+    _is_handler_timing_out.set(lambda: has_timed_out and not is_withdrawn(get_task()))
+    return watching(task, on_cancel)
+
+
 def is_withdrawn(task: object) -> bool:
     """Whether a cancel scope has ended every cancel of the task. Python 3.10 cannot tell."""
     count_cancels = getattr(task, "cancelling", None)
@@ -63,9 +85,9 @@ async def let_cancels_arrive() -> None:
 
 def _is_timeout(frame: FrameType | None) -> bool:
     """A cancel carries no reason, so only its callers show a timeout. The search ends at the first caller outside the known packages."""
-    # `wait_for` also passes on the cancel of its own task.
+    # The caller is passing on the cancel of its own task, as `wait_for` also does.
     if isinstance(sys.exc_info()[1], asyncio.CancelledError):
-        return False
+        return _is_handler_timing_out.get()()
     while frame is not None:
         module = frame.f_globals.get("__name__", "")
         functions = () if module == __name__ else TIMEOUT_FUNCTIONS.get(module.partition(".")[0])

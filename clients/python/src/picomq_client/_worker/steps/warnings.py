@@ -24,6 +24,10 @@ class Warnings:
         self._had_branches = False
         self._had_concurrent_calls = False
         self._has_warned_of_skip = False
+        self._has_returned = False
+        self._has_warned_of_fallback = False
+        #: The steps whose functions have returned in this delivery.
+        self._finished_names: set[str] = set()
 
     def failed_step(self, name: str) -> None:
         remedy = "to go on after a failure, catch the error inside the step's function, and return a value"
@@ -46,6 +50,32 @@ class Warnings:
         self._has_warned_of_skip = True
         risk = "if its code has changed within a race, that may have another winner now; to prevent that, store the winner in a step"
         self._warn(f"goes on without {_list_of(names)}, which an earlier delivery had called by this point; {risk}")
+
+    def note_possible_fallback(self, call: Call, running: list[Call]) -> None:
+        for step in running:
+            if call.type == "step" and step.seen == call.seen:
+                step.fallback_name = call.name
+
+    def note_return(self) -> None:
+        self._has_returned = True
+
+    def note_value(self, step: Call) -> None:
+        """Until the handler returns without a step's value, a timeout looks like two concurrent steps that are both wanted."""
+        self._finished_names.add(step.name)
+        if self._has_returned and step.fallback_name is not None and step.cancelled_as is None:
+            self._ran_with_fallback(step.name, step.fallback_name)
+
+    def skipped_fallback(self, name: str, fallback_name: str) -> None:
+        """A step that has only just run may have been renamed. After concurrent calls, `skipped_calls` gives the warning."""
+        if name not in self._finished_names and not self._had_concurrent_calls:
+            self._ran_with_fallback(name, fallback_name)
+
+    def _ran_with_fallback(self, name: str, fallback_name: str) -> None:
+        if self._has_warned_of_fallback:
+            return
+        self._has_warned_of_fallback = True
+        remedy = "a timer outside a step does not stop it, so put a timeout inside the step's function, and return a value when it expires"
+        self._warn(f"has run both {name!r} and {fallback_name!r}, although its handler has used only one of them; {remedy}")
 
     def note_sleep(self, waits: list[Call], has_branches: bool) -> None:
         self._had_branches = has_branches
