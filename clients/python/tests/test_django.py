@@ -118,11 +118,11 @@ def kill_connection(db, pid):
     wait_until(lambda: db.execute("SELECT 1 FROM pg_stat_activity WHERE pid = %s", [pid]).fetchone() is None)
 
 
-def start_iterators(worker, queue, count):
+def start_iterators(worker, queue, count, total):
     """Each job starts while all earlier ones are in the middle of their rows."""
     jobs = []
     for _ in range(count):
-        jobs.append(send(queue, {"iterators": count}))
+        jobs.append(send(queue, {"iterators": total}))
         assert worker.stdout.readline() == "iterating\n"
     return jobs
 
@@ -182,13 +182,17 @@ def test_the_migration_can_be_reversed_and_applied_again(manage):
     assert "Applying shop.0002_outbox... OK" in manage("migrate", "--no-color", driver="psycopg2")
 
 
-def test_20_jobs_iterate_over_rows_at_the_same_time(queue, start_command):
-    jobs = start_iterators(start_command("scenarios", "async", 20), queue, 20)
+@pytest.mark.parametrize("kind", ["async", "async_to_sync"])
+def test_20_jobs_iterate_over_rows_at_the_same_time_while_another_ends(queue, start_command, kind):
+    worker = start_command("scenarios", kind, 20)
+    jobs = start_iterators(worker, queue, 19, total=20)
+    result(send(queue, "succeed"))
+    jobs += start_iterators(worker, queue, 1, total=20)
     assert [result(job) for job in jobs] == [SEED_ORDERS] * 20
 
 
 def test_without_a_thread_sensitive_context_each_job_closes_the_connection_of_the_others(queue, start_command):
-    *earlier, last = start_iterators(start_command("scenarios", "shared connection", 20), queue, 20)
+    *earlier, last = start_iterators(start_command("scenarios", "shared connection", 20), queue, 20, total=20)
     for job in earlier:
         with pytest.raises(JobError, match="closed"):
             result(job)
@@ -219,6 +223,25 @@ def test_a_job_leaves_no_connection_open_however_it_ends(db, queue, start_comman
     end_jobs_in_every_way(queue)
     wait_until(lambda: wait_events(db, queue) == [])
     assert worker.poll() is None
+
+
+def test_both_kinds_of_handler_share_a_worker_and_a_pool(pico, queue, start_command):
+    plain = pico.queue(f"{queue.name}-plain")
+    plain.create(lease=600)
+    start_command("scenarios", "mixed", 4, settings=pool_of(1))
+    jobs = [send(each, "succeed") for each in [queue, plain] * 4]
+    assert len({result(job)["pid"] for job in jobs}) == 1
+
+
+@pytest.mark.parametrize("kind", ["async", "on_error"])
+def test_the_queries_of_a_step_or_of_on_error_after_a_failure_return_their_connection(queue, start_command, kind):
+    worker = start_command("scenarios", kind, 4, settings=pool_of(1))
+    pid = result(send(queue, "succeed"))["pid"]
+    with pytest.raises(JobError, match="declined"):
+        result(send(queue, "fail beside a step"))
+    assert result(send(queue, "succeed"))["pid"] == pid
+    if kind == "on_error":
+        assert worker.stdout.readline() == f"{SEED_ORDERS}\n"
 
 
 def test_a_coroutine_that_is_cancelled_in_a_query_returns_its_connection_after_that_query(db, queue, start_command):

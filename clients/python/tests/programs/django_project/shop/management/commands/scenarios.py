@@ -1,15 +1,14 @@
-"""A worker with the guide's hooks. The value of each job says what its handler does."""
+"""A worker with the guide's hook. The value of each job says what its handler does."""
 
 import asyncio
 import contextlib
 import gc
 import os
 
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
 from django import db
 from django.core.management.base import BaseCommand
-from shop.async_hooks import django_job_async
-from shop.hooks import django_job
+from shop.hooks import DjangoJob
 from shop.models import Order
 from shop.queues import pico
 
@@ -60,9 +59,26 @@ async def handle_async(job):
             except asyncio.CancelledError:
                 print("cancelled")
                 raise
+        case "fail beside a step":
+            await fail_beside_step(job)
         case {"iterators": count}:
             return await count_orders_together(count)
     return description
+
+
+async def fail_beside_step(job):
+    started = asyncio.Event()
+
+    async def count_later():
+        started.set()
+        await asyncio.sleep(0.2)
+        return await Order.objects.acount()
+
+    async def fail():
+        await started.wait()
+        raise ValueError("declined")
+
+    await asyncio.gather(job.step_async("count", count_later), job.step_async("fail", fail))
 
 
 async def report_forever(job):
@@ -94,20 +110,27 @@ async def close_shared_connection(job):
     yield
 
 
-WORKERS = {
-    "plain": (handle_plain, django_job),
-    "async": (handle_async, django_job_async),
-    "shared connection": (handle_async, close_shared_connection),
-}
+def count_orders(error, job):
+    with DjangoJob(job):
+        print(Order.objects.filter(email="seed@example.com").count())
+
+
+KINDS = ["plain", "async", "mixed", "async_to_sync", "on_error", "shared connection"]
 
 
 class Command(BaseCommand):
     def add_arguments(self, parser):
-        parser.add_argument("kind", choices=WORKERS)
+        parser.add_argument("kind", choices=KINDS)
         parser.add_argument("concurrency", type=int)
 
     def handle(self, kind, concurrency, **options):
         # The collector would close a leaked connection, and so hide the leak.
         gc.disable()
-        handler, hook = WORKERS[kind]
-        pico.queue(os.environ["QUEUE"]).work(handler, concurrency=concurrency, around=hook, cancel_coroutines=True)
+        hook = close_shared_connection if kind == "shared connection" else DjangoJob
+        name = os.environ["QUEUE"]
+        handlers = {name: handle_plain if kind == "plain" else handle_async}
+        if kind == "mixed":
+            handlers[f"{name}-plain"] = handle_plain
+        work = async_to_sync(pico.work_async) if kind == "async_to_sync" else pico.work
+        on_error = count_orders if kind == "on_error" else None
+        work(handlers, concurrency=concurrency, around=hook, on_error=on_error, cancel_coroutines=True)
