@@ -18,7 +18,7 @@ export interface RelayMessage {
   /** The application's own data about the message. */
   readonly metadata?: unknown;
   /** Its texts, tool calls, files and so on, in order. */
-  readonly parts: readonly { readonly type: string }[];
+  readonly parts: readonly object[];
 }
 
 type Part = JsonObject & { readonly type: string; readonly approval?: JsonObject };
@@ -28,7 +28,7 @@ const DENIAL_TEXT = "Tool call execution denied.";
 
 export function chunksOfMessage({ id, metadata, parts }: RelayMessage, sdk: SdkFeatures): object[] {
   const start = { type: "start", messageId: id, messageMetadata: metadata };
-  return [start, ...parts.flatMap((part, index) => chunksOfPart(part, index, sdk))];
+  return [start, ...parts.flatMap((part, index) => chunksOfPart(part as Part, index, sdk))];
 }
 
 function chunksOfPart(part: Part, index: number, sdk: SdkFeatures): object[] {

@@ -8,7 +8,7 @@
 import { endsWithin } from "../core/ends-within.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import { isStreamError, StreamError } from "../core/stream-error.ts";
-import { ALIVE_RECORD, type Ending, endingOf, endRecord, kindOf, valueRecord } from "./format.ts";
+import { ALIVE_RECORD, type Ending, endingOf, endRecord, isBeginning, kindOf, valueRecord } from "./format.ts";
 import { OutgoingRecords } from "./outgoing-records.ts";
 import { isReadableStream, SourceCanceller } from "./source-canceller.ts";
 import { confirmStop, type StopDeps } from "./stopping.ts";
@@ -116,21 +116,32 @@ export class Run {
 
   /** Another writer has stored a record where the run's next batch belonged. */
   async #respondToEnd(reading: Promise<void>): Promise<void> {
-    const page = await this.#deps.stream.read({ from: this.#tail, recordsMax: 1 }).catch(() => null);
-    const record = page?.records[0];
-    const ending = record !== undefined && kindOf(record) === "end" ? endingOf(record) : null;
+    const ending = await this.#readEnding();
     if (ending === "lost") this.#reportLoss();
+    // The next run has not waited, because of an outage, or because its client is of 0.6.0.
+    if (ending === "replaced" && this.#canceller !== null) this.#reportLateEnd("check the chat's last question");
     if (ending !== "stopped") return;
     await reading;
     if (this.#canceller?.hasCancelled) return;
     // If the confirmation cannot be stored, the next run only waits longer.
     const isInTime = await confirmStop(this.#deps, this.#tail).catch(() => true);
-    if (!isInTime) this.#reportLateEnd();
+    if (!isInTime) this.#reportLateEnd("pass the run's signal to the model and to its tools");
   }
 
-  #reportLateEnd(): void {
+  async #readEnding(): Promise<Ending | "replaced" | null> {
+    try {
+      const [record] = (await this.#deps.stream.read({ from: this.#tail, recordsMax: 1 })).records;
+      if (record === undefined) return null;
+      if (isBeginning(kindOf(record))) return "replaced";
+      return kindOf(record) === "end" ? endingOf(record) : null;
+    } catch (error) {
+      return isStreamError(error, "offset_gone") ? "replaced" : null;
+    }
+  }
+
+  #reportLateEnd(remedy: string): void {
     const problem = `a stopped source of ${this.#deps.stream.name} ended after the next run had begun, so it may have saved an outdated chat`;
-    this.#deps.onError(new StreamError("conflict", `${problem}; pass the run's signal to the model and to its tools`));
+    this.#deps.onError(new StreamError("conflict", `${problem}; ${remedy}`));
   }
 
   /** Nobody else can tell the application that its living run was taken for dead. */

@@ -1,11 +1,11 @@
 /**
- * Cancels a chat's source that goes on after its abort.
+ * Reads a chat's source, cancels it if it goes on after its abort, and gives it time to save.
  *
  * The AI SDK saves the chat when its stream ends or is cancelled. If the model or a tool ignores the signal, that end could come after the
  * next answer, and the outdated chat would replace the newer one.
  */
 import { type ClientClock, type ClientTimer, pause } from "../core/environment.ts";
-import { CANCEL_AFTER_MS } from "./timing.ts";
+import { CANCEL_AFTER_MS, UNAWAITED_SAVE_MS } from "./timing.ts";
 
 export class SourceCanceller {
   /** Once this is true, the end of `read` no longer shows that the source has saved its chat. */
@@ -38,6 +38,7 @@ export class SourceCanceller {
     }
     // A cancel does not wait for the callbacks of a piped stream, and a serverless platform must not freeze them.
     if (this.hasCancelled) await pause(this.clock, CANCEL_AFTER_MS);
+    else if (this.signal.aborted) await pause(this.clock, UNAWAITED_SAVE_MS);
   }
 }
 

@@ -122,6 +122,39 @@ describe("start", () => {
   });
 });
 
+describe("a chat's source", () => {
+  test("has time for a save that it does not await", async () => {
+    const backend = new Backend(node);
+    const relay = backend.client.relay(newName());
+    const events: string[] = [];
+    const produce = (signal: AbortSignal) =>
+      new ReadableStream({
+        start(controller) {
+          signal.addEventListener("abort", () => {
+            backend.clock.schedule(500, () => events.push("saved"));
+            controller.close();
+          });
+        },
+      });
+    await relay.start(produce, { continues: QUESTION });
+    backend.intercept = (line, send, headers) => {
+      if (line.startsWith("POST") && headers.has("pico-match-seq") && headers.get("pico-producer-seq") === "0") events.push("confirmed");
+      return send();
+    };
+    await backend.passUntil(relay.stop());
+    expect(events).toEqual(["saved", "confirmed"]);
+  });
+
+  test("is reported if it learns of its stop only after the next run has begun", async () => {
+    const [name, backend, other, source, later] = [newName(), new Backend(node), new Backend(node), new Source(), new Source().end()];
+    await backend.start(name, source, { continues: QUESTION });
+    await other.passUntil(other.start(name, later));
+    await later.finished.promise;
+    await backend.passUntil(source.finished.promise);
+    expect(backend.errors.map(String)).toEqual([expect.stringContaining("may have saved an outdated chat")]);
+  });
+});
+
 describe("a source that ignores its signal", () => {
   test.each(["before", "while"])("does not end a run that begins %s it confirms, and is reported", async (moment) => {
     const { name, backend, other, source, page, relay } = await setUp();

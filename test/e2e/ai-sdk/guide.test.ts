@@ -238,8 +238,7 @@ describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %
       const { chat, asking } = await beginAnswer(stage);
       const stopping = stage.stop(chat).then(() => linesOf(stage.saved));
       await asking;
-      await stage.backend.pass(1000);
-      expect(await stopping).toEqual(["Count.", "One"]);
+      expect(await stage.backend.passUntil(stopping)).toEqual(["Count.", "One"]);
       await expectToKeep(stage, chat, ["Count.", "One"]);
     });
 
@@ -258,7 +257,7 @@ describe.each(SETUPS)("with version %s of the AI SDK, and the history from the %
       await stage.backend.pass(1000);
       expect(stage.model.turns).toHaveLength(1);
       slowSave.resolve();
-      await Promise.all([keeping, stopping]);
+      await stage.backend.passUntil(Promise.all([keeping, stopping]));
     });
 
     test("that overtakes its question still ends the answer", async () => {
