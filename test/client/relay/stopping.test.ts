@@ -1,4 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { PicoRecord } from "../../../src/client/pico/records.ts";
+import { addToSurvey, surveyStream } from "../../../src/client/relay/survey.ts";
 import { eventually } from "../../support/eventually.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
 import { Backend, newName, Page, Source, storedRecords } from "./stage.ts";
@@ -30,6 +32,7 @@ describe("stop", () => {
     const { name, backend, other, source, page, relay } = await setUp();
     const first = relay.stop();
     await page.ended;
+    await setClockAfterLastRecord(other, name, 0);
     const second = relay.stop();
     await eventually(() => other.liveReads === 2);
     await backend.pass(1000);
@@ -67,6 +70,16 @@ describe("stop", () => {
     other.intercept = (line, send) => (line.startsWith("POST") ? source.end().finished.promise.then(send) : send());
     await relay.stop();
     expect(await storedRecords(node, name)).toEqual(["start", "1", 'end "done"', 'end "stopped"']);
+  });
+
+  test.each([
+    [11_999, true],
+    [12_000, false],
+  ])("of a run that has been silent for %d ms expects a confirmation: %p", async (silentMs, isExpected) => {
+    const { name, other } = await setUp();
+    const survey = await surveyStream(other.client.stream(name), {});
+    addToSurvey(survey, [new PicoRecord(survey.tail, survey.activeAtMs + silentMs, Buffer.from("end"), [], Buffer.from('"stopped"'))]);
+    expect(survey.unconfirmedStopAtMs !== null).toBe(isExpected);
   });
 
   test("succeeds without waiting further if its signal aborts after the stop is stored", async () => {
