@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from picomq_client import Client, JobError, PermanentError, _job_handle
+from picomq_client import Client, JobError, PermanentError, PicoError, _job_handle
 from support.proxy import DROP, HANG, LOSE_RESPONSE, PASS, first
 from support.waiting import WAIT_SECONDS_MAX
 
@@ -126,3 +126,8 @@ def test_result_outlasts_the_clients_retries(start_proxy, queue):
     faults = [DROP] * 3
     client = Client(start_proxy(lambda request: faults.pop() if faults else PASS).url, retry_for=0)
     assert client.queue(queue.name).job(job).result() == "kept"
+
+
+def test_the_remedy_for_a_job_without_output_is_in_python(queue):
+    with pytest.raises(PicoError, match="send it with output=True"):
+        queue.job(queue.send(1)).result()

@@ -84,6 +84,15 @@ def test_an_invalid_job_is_rejected_with_its_remedy(queue, value, options, messa
     assert queue.describe().ready == 0
 
 
+@pytest.mark.parametrize(
+    ("part", "error_type"),
+    [(object(), TypeError), ({uuid.UUID(int=1): 1}, TypeError), (math.nan, ValueError), (numpy.datetime64("NaT", "s"), ValueError)],
+)
+def test_a_part_that_json_cannot_encode_is_named(queue, part, error_type):
+    with pytest.raises(error_type, match=r"the field users\[1\]\.name "):
+        queue.send({"at": datetime.date(2026, 1, 1), "users": [User(), {"name": part}]})
+
+
 class User(pydantic.BaseModel):
     user_id: int = pydantic.Field(0, alias="userId")
 

@@ -204,6 +204,8 @@ class JobHandle:
         except PicoError as error:
             if error.is_temporary:
                 raise TimeoutError(f"the result of job {self.ref} could not be read in time: {error}") from error
+            # The server spells its remedy as in TypeScript.
+            error.args = (error.args[0].replace("output: true", "output=True"),)
             raise
 
 

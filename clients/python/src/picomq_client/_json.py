@@ -7,6 +7,7 @@ import datetime
 import decimal
 import enum
 import json
+import math
 import os
 import uuid
 from collections.abc import Callable, Mapping
@@ -33,7 +34,13 @@ def encode_json(value: object, *, on_loss: Callable[[str], None] | None = None) 
     except RecursionError:
         raise ValueError("the value is nested too deeply for JSON; flatten it") from None
     except ValueError as error:
-        raise ValueError(f"the value cannot be encoded as JSON: {error}; replace NaN, NaT, an infinity or a cycle in it") from None
+        place = converter.place_of(_is_not_finite)
+        raise ValueError(f"{place} cannot be encoded as JSON: {error}; replace NaN, NaT, an infinity or a cycle in it") from None
+    except TypeError as error:
+        if converter.converting is not None:
+            raise
+        place = converter.place_of(_has_invalid_key)
+        raise TypeError(f"{place} cannot be encoded as JSON: {error}; convert its keys to str") from None
     if converter.loss is not None:
         if on_loss is None:
             raise ValueError(f"the value cannot be encoded as JSON: {converter.loss}")
@@ -53,10 +60,24 @@ class _Converter:
     def __init__(self, root: object, *, masks_secrets: bool) -> None:
         #: Describes the first field that was lost.
         self.loss: str | None = None
+        #: After an error, this is the part that has caused it, or None if the `json` module has raised it.
+        self.converting: object = None
         self._root = root
         self._masks_secrets = masks_secrets
 
+    def place_of(self, is_invalid: Callable[[object], bool]) -> str:
+        """Names the part whose conversion has failed, or else the first invalid one."""
+        if self.converting is not None:
+            return describe(self._path_of(self.converting))
+        return describe(self._first_path(is_invalid))
+
     def convert(self, value: object) -> object:
+        self.converting = value
+        converted = self._to_plain(value)
+        self.converting = None
+        return converted
+
+    def _to_plain(self, value: object) -> object:
         """Converts the common types that the `json` module does not know. They are read back as the plain value."""
         if isinstance(value, datetime.date | datetime.time):
             # The missing date of pandas is a `datetime`, and like NaN differs from itself.
@@ -73,14 +94,14 @@ class _Converter:
             return dict(value)
         if dataclasses.is_dataclass(value) and not isinstance(value, type):
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        if callable(getattr(value, "model_dump", None)):
+        if _is_model(value):
             return self._dump_model(value)
         if is_secret(value):
             return self._mask(value)
         if type(value).__module__.partition(".")[0] in ARRAY_PACKAGES and hasattr(value, "tolist"):
             return _array_to_list(value)
         remedy = "convert it to a dict, a list, a str or a number"
-        raise TypeError(f"a value of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
+        raise TypeError(f"{describe(self._path_of(value))} of type {type(value).__name__} cannot be encoded as JSON; {remedy}")
 
     def _mask(self, secret: object) -> str:
         """No serializer applies to a secret outside a model, even in a Pydantic dataclass."""
@@ -99,7 +120,27 @@ class _Converter:
         return dumped if self.loss is None else with_nulls(dumped)
 
     def _path_of(self, part: object) -> Path:
-        return next((path for path, _ in find(self._root, lambda each: each is part)), ())
+        return self._first_path(lambda each: each is part)
+
+    def _first_path(self, is_wanted: Callable[[object], bool]) -> Path:
+        """It does not look inside models, which convert their own fields."""
+        found = find(self._root, lambda each: is_wanted(each) or _is_model(each))
+        try:
+            return next((path for path, part in found if is_wanted(part)), ())
+        except RecursionError:
+            return ()
+
+
+def _is_model(value: object) -> bool:
+    return callable(getattr(value, "model_dump", None))
+
+
+def _is_not_finite(value: object) -> bool:
+    return isinstance(value, float) and not math.isfinite(value)
+
+
+def _has_invalid_key(value: object) -> bool:
+    return isinstance(value, Mapping) and not all(isinstance(key, str | int | float | None) for key in value)
 
 
 def _array_to_list(array: Any) -> object:
