@@ -228,3 +228,14 @@ def test_the_only_error_of_a_group_chooses_the_outcome(queue):
     job = queue.job(queue.send(1))
     queue.work(handler, until_empty=True)
     assert (job.describe().attempts, job.describe().error) == (1, "no such user")
+
+
+def test_a_worker_task_that_cannot_start_is_logged_before_it_is_awaited(pico, queue, caplog):
+    async def check(working):
+        caplog.clear()
+        task = asyncio.create_task(working)
+        await asyncio.wait([task])
+        assert f"the worker cannot start: {task.exception()}" in caplog.text
+
+    asyncio.run(check(queue.work_async(print, timeout="30")))
+    asyncio.run(check(pico.work_async([queue.name])))

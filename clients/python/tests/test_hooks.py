@@ -211,6 +211,20 @@ def test_on_error_is_told_of_an_outage_once(start_proxy, queue):
     assert reported == [("transport", None)]
 
 
+def test_an_on_error_that_expects_a_job_does_not_stop_the_worker_in_an_outage(start_proxy, queue, caplog):
+    proxy = start_proxy(first(4, DROP))
+    job = queue.job(queue.send(1))
+    Client(proxy.url).queue(queue.name).work(print, on_error=lambda error, job: job.queue, until_empty=True)
+    assert job.describe().outcome == "succeeded"
+    assert "check whether the job is None" in caplog.text
+
+
+def test_any_other_error_of_on_error_stops_the_worker_in_an_outage(start_proxy, queue):
+    proxy = start_proxy(first(4, DROP))
+    with pytest.raises(AttributeError, match="misspelled"):
+        Client(proxy.url).queue(queue.name).work(print, on_error=lambda error, job: error.misspelled, until_empty=True)
+
+
 def test_on_error_is_told_of_a_lease_that_has_run_out(start_proxy, queue):
     reported = []
     proxy = start_proxy(lambda request: DROP if '"extend"' in request.body else PASS)

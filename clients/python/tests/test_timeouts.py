@@ -43,11 +43,72 @@ def noting_errors(errors):
 
 @pytest.mark.parametrize("concurrency", [1, 2])
 def test_hung_threads_hold_up_neither_other_jobs_nor_a_stop(queue, may_end, concurrency):
-    hung = queue.send_many([True, True], attempts_max=1)
+    hung = queue.send_many([True] * concurrency, attempts_max=1)
     quick = queue.job(queue.send(False, attempts_max=SPARE_ATTEMPTS))
     queue.work(lambda job: job.json() and may_end.wait(), concurrency=concurrency, timeout=TIMEOUT, until_empty=True)
-    assert [queue.job(ref).describe().error for ref in hung] == ["TimeoutError: the handler timed out after 0.3 s"] * 2
+    errors = [queue.job(ref).describe().error.splitlines()[0] for ref in hung]
+    assert errors == ["TimeoutError: the handler timed out after 0.3 s"] * concurrency
     assert quick.describe().outcome == "succeeded"
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+@pytest.mark.parametrize("then", ["they end", "a stop"])
+def test_a_worker_pauses_while_it_has_more_hung_threads_than_slots(queue, start_worker, may_end, caplog, concurrency, then):
+    started = []
+
+    def handler(job):
+        started.append(job.json())
+        may_end.wait()
+
+    queue.send_many(range(6), attempts_max=SPARE_ATTEMPTS)
+    worker = start_worker(queue, handler, concurrency=concurrency, timeout=TIMEOUT)
+    wait_until(lambda: "takes no jobs" in caplog.text or len(started) > 2 * concurrency)
+    assert len(started) <= 2 * concurrency
+    if then == "they end":
+        may_end.set()
+        wait_until(lambda: len(set(started)) == 6)
+    worker.stop()
+    assert caplog.text.count("takes no jobs") == 1
+
+
+@pytest.mark.parametrize("around", [None, contextlib.nullcontext, noting_errors([])])
+@pytest.mark.parametrize("checks_cancelled", [False, True])
+def test_a_handler_that_finishes_unaware_of_its_timeout_gets_a_warning(pico, name, caplog, around, checks_cancelled):
+    queue = pico.queue(name)
+    # Under this limit, a stop waits for the handler.
+    queue.create(lease=600, backoff=0.01, attempts_max=SPARE_ATTEMPTS, concurrency_max=1)
+    stop = threading.Event()
+    failed_jobs = []
+
+    def handler(job):
+        stop.set()
+        wait_until(lambda: job.cancelled if checks_cancelled else job in failed_jobs)
+
+    ref = queue.send(1)
+    queue.work(handler, timeout=TIMEOUT, around=around, stop=stop, on_error=lambda error, job: failed_jobs.append(job))
+    assert caplog.text.count(f"job {ref} has returned after its timeout") == (0 if checks_cancelled else 1)
+
+
+@pytest.mark.parametrize("around", [None, contextlib.nullcontext, noting_errors([])])
+@pytest.mark.parametrize("is_async_def", [False, True])
+def test_a_timeout_says_where_the_handler_was(queue, may_end, around, is_async_def):
+    stop = threading.Event()
+
+    def query():
+        stop.set()
+        may_end.wait()
+
+    async def query_async():
+        stop.set()
+        await asyncio.sleep(3600)
+
+    async def handler(job):
+        await query_async()
+
+    job = queue.job(queue.send(1, attempts_max=SPARE_ATTEMPTS))
+    queue.work(handler if is_async_def else lambda job: query(), timeout=TIMEOUT, around=around, stop=stop)
+    functions = [line.split()[1] for line in job.describe().error.splitlines()[1:]]
+    assert functions[-2:] == (["query_async", "handler"] if is_async_def else ["query", "<lambda>"])
 
 
 async def swallow_cancel(job):

@@ -19,7 +19,7 @@ from ._queue.queue import Queue
 from ._sender import Sender
 from ._stream import Stream
 from ._value_types import Body
-from ._worker.options import Handler, WorkOptions, WorkSettings
+from ._worker.options import Handler, WorkOptions
 from ._worker.running import run_worker, run_worker_async
 
 if TYPE_CHECKING:
@@ -104,11 +104,11 @@ class Client:
             options: Those of `Queue.work`: `concurrency`, `until_empty`, `timeout`, `cancel_coroutines`, `lease`, `sleep_after`, `around`,
                 `on_error`, `stop` and `handle_signals`. The queues share the slots, and one stop ends the work on all of them.
         """
-        run_worker(self._transport, WorkSettings(handlers, options))
+        run_worker(self._transport, handlers, options)
 
     async def work_async(self, handlers: Mapping[str, Handler], **options: Unpack[WorkOptions]) -> None:
         """Like `work`, but runs on the caller's event loop, as `Queue.work_async` does."""
-        await run_worker_async(self._transport, WorkSettings(handlers, options))
+        await run_worker_async(self._transport, handlers, options)
 
     def close(self) -> None:
         """Closes the idle connections. The client opens new ones if it is used again."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic
 
 from .._value_types import Body
 from .._worker.job import Job
-from .._worker.options import WorkOptions, WorkSettings
+from .._worker.options import WorkOptions
 from .._worker.running import run_worker, run_worker_async
 from .base import QueueBase
 
@@ -30,7 +30,7 @@ class WorkingMethods(QueueBase, Generic[Body]):
                 calling thread.
             until_empty: Stops once the queue has no ready, leased or delayed job.
             timeout: Fails an attempt that takes longer, with `TimeoutError`. That cancels a coroutine, and sets `job.cancelled`. The next
-                job starts even if the handler still runs. The default is no limit.
+                job starts even if the handler still runs, unless more than `concurrency` such handlers do. The default is no limit.
             cancel_coroutines: Also cancels a handler's coroutine if its job is cancelled or its lease is lost. By default, those only set
                 `job.cancelled`.
             lease: If this worker dies, its jobs wait this long at most. The default is the queue's.
@@ -40,7 +40,8 @@ class WorkingMethods(QueueBase, Generic[Body]):
                 the attempt fails. It sees the handler's exception, but cannot change the outcome: a later error of its own is a warning.
             on_error: A function or an `async def` that takes an error and a job. It gets the error of each failed attempt, `LeaseLost`
                 for a lease that has run out, `JobWarning` for what is not a failure, and a `PicoError` with None when an outage begins.
-                If it raises, the worker stops, and raises that. The default logs to the logger `picomq_client`.
+                If it raises, the worker stops, and raises that, unless it has only read an attribute of that None.
+                The default logs to the logger `picomq_client`.
             stop: Stops the worker when it is set.
             handle_signals: Stops at SIGTERM or Ctrl-C, and leaves a second one to end the process. That needs a call from the main
                 thread, and does not replace a signal handler of the program's own. The default is True.
@@ -49,12 +50,12 @@ class WorkingMethods(QueueBase, Generic[Body]):
             PicoError: The queue does not exist, the token is not accepted, or an outcome could not be reported during a stop. A
                 stop retries a job's result for 10 s, and its outcome for another 10 s.
         """
-        run_worker(self._transport, WorkSettings({self.name: handler}, options))
+        run_worker(self._transport, {self.name: handler}, options)
 
     async def work_async(self, handler: Callable[[Job[Body]], object], **options: Unpack[WorkOptions]) -> None:
         """Like `work`, but does not block the event loop, and runs the handler's coroutines on that loop.
 
         Cancelling it stops the worker: the running handlers finish first. If it is cancelled again, it no longer waits for them.
-        It takes no jobs while the loop is stopped, and ends if the loop is closed.
+        It takes no jobs while the loop is stopped, and ends if the loop is closed. It also logs the error that ends it.
         """
-        await run_worker_async(self._transport, WorkSettings({self.name: handler}, options))
+        await run_worker_async(self._transport, {self.name: handler}, options)

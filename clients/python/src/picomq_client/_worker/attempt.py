@@ -3,7 +3,7 @@
 Invariants:
 - A coroutine is run to its end before its job succeeds.
 - A job with output is acknowledged only after its result is stored, or if it never can be. Its lease is kept until then.
-- A handler that has timed out gives up its slot, although it may still run. Otherwise a few hung handlers would stop the worker.
+- A handler that has timed out gives up its slot, although it may still run. `Overruns` bounds the number of such handlers.
 - Such a handler keeps its lease if the queue orders its jobs or limits their concurrency, so that the next job does not run beside it.
 """
 

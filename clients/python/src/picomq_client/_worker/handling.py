@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from .._concurrency.loops import LOOP_CLOSED
 from .._errors import LeaseLost
 from .._json import Document
+from .._log import log
 from .cancellation import Cancellation
 from .handler_loop import HandlerLoop
 from .invocation import Invocation
@@ -86,6 +87,7 @@ class Handling:
         try:
             return self._invocation.run(job, self._note_hook_error)
         finally:
+            self._warn_of_late_return()
             with self._lock:
                 self.has_ended = True
                 if self._abandoned_for is not None:
@@ -124,6 +126,7 @@ class Handling:
         if (ending := self._invocation.ending_inside_hook()) is not None:
             self._lease.warn(f"around has not ended in time after the handler of job {self._lease.ref}, which does not affect the job")
             return ending.unwrap()
+        traceback = self._invocation.current_traceback()
         # The handler's thread gets a copy, because raising an exception changes its traceback.
         overruling = type(reason)(*reason.args)
         self._invocation.overrule(overruling)
@@ -132,7 +135,18 @@ class Handling:
         self._interrupt(reason)
         if is_waiting_for_loop:
             raise NeverStarted
-        raise reason
+        raise reason.with_traceback(traceback)
+
+    def _warn_of_late_return(self) -> None:
+        """This goes to the log, because the worker may have ended, and `on_error` must not be called then."""
+        if isinstance(self._abandoned_for, TimeoutError) and self._invocation.has_returned_late and not self._cancellation.was_seen:
+            log.warning(
+                "queue %s: the handler of job %s has returned after its timeout, in %.1f s; the attempt has failed all the same, so a "
+                "retry repeats what it did outside steps; raise the timeout, or check job.cancelled before an effect such as a commit",
+                self._lease.queue,
+                self._lease.ref,
+                time.monotonic() - self._started_at,
+            )
 
     def _has_lost_loop(self) -> bool:
         """Its tasks, and the steps in them, will then never end."""

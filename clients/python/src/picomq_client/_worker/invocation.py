@@ -20,11 +20,14 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import threading
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from types import TracebackType
 from typing import Any
 
 from .._concurrency.loops import Ending, LoopCall, call_on_loop, schedule_unless_closed
+from .._concurrency.stacks import traceback_of_coroutine, traceback_of_thread
 from .callbacks import HOOK_REMEDY, is_async
 from .job import Job
 from .options import ContextManager, Handler, Hook
@@ -46,6 +49,8 @@ class Invocation:
     ) -> None:
         """`conclude` gets a function that gives the handler's result. It blocks until the steps have ended, and gives the job's result."""
         self.has_task_started = False
+        #: Whether the handler has run to its end although it was overruled.
+        self.has_returned_late = False
         #: It is None until the call has a task.
         self.loop: asyncio.AbstractEventLoop | None = None
         self._handler = handler
@@ -57,10 +62,14 @@ class Invocation:
         #: The task, while it may be cancelled. Only the loop's thread uses it.
         self._task: asyncio.Task[Any] | None = None
         self._is_task_cancelled = False
+        self._thread_id = 0
+        #: What the handler has returned for the task to await.
+        self._awaitable: object = None
         self._overruling: BaseException | None = None
 
     def run(self, job: Job, on_hook_error: Callable[[BaseException], None]) -> object:
         """Returns the handler's result, or raises its error. `on_hook_error` gets what the hook raises after that."""
+        self._thread_id = threading.get_ident()
         if self._around is None:
             return self._conclude(lambda: self._call(job))
         hook_ending = Ending.of(lambda: self._call_in_hook(job))
@@ -78,6 +87,10 @@ class Invocation:
     def ending_inside_hook(self) -> Ending[object] | None:
         """Returns how the handler has ended, if only the hook is still running."""
         return self._ending
+
+    def current_traceback(self) -> TracebackType | None:
+        """Returns where the handler is, if it is running. Any thread may call it."""
+        return traceback_of_coroutine(self._awaitable) or traceback_of_thread(self._thread_id, Invocation._call_function.__code__)
 
     def overrule(self, reason: BaseException) -> None:
         """The handler does not start anymore. If it is running, the hook sees `reason` in place of its result or error."""
@@ -106,7 +119,15 @@ class Invocation:
 
     def _call_function(self, job: Job) -> object:
         self._raise_if_overruled()
-        return self._handler(job)
+        returned = self._handler(job)
+        self._note_return(returned)
+        return returned
+
+    def _note_return(self, returned: object) -> None:
+        if inspect.isawaitable(returned):
+            self._awaitable = returned
+        else:
+            self.has_returned_late = self._overruling is not None and not self._is_task_cancelled
 
     def _call(self, job: Job) -> object:
         returned = self._call_function(job)
@@ -121,6 +142,7 @@ class Invocation:
             with task_cancels.watching_handler(self._task):
                 while inspect.isawaitable(returned) and self._overruling is None:
                     returned = await returned
+                    self._note_return(returned)
             return _checked_result(returned)
         finally:
             self._task = None

@@ -94,6 +94,14 @@ class Reporter:
             if inspect.isawaitable(returned):
                 call_on_loop(self._get_loop(), lambda: returned)
         except BaseException as failure:
+            # This mistake shows only in the first outage, and would then stop all workers of a deployment together.
+            if job is None and _is_attribute_of_none(failure):
+                log.exception("on_error has failed in an outage (%s), and the worker goes on; check whether the job is None", error)
+                return
             if failure is not error:
                 log.error("on_error has raised %r, which stops the worker, while it was reporting this error", failure, exc_info=error)
             self._stop_worker(failure)
+
+
+def _is_attribute_of_none(error: BaseException) -> bool:
+    return isinstance(error, AttributeError) and error.name is not None and error.obj is None

@@ -5,32 +5,39 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+from collections.abc import Mapping
 
 from .._concurrency.loops import in_thread, schedule_unless_closed
 from .._http.transport import Transport
 from .._log import log
-from .options import WorkSettings
+from .options import Handler, WorkOptions, WorkSettings
 from .signals import stopping_on_signals
 from .worker import Worker
 
 
-def run_worker(transport: Transport, settings: WorkSettings) -> None:
+def run_worker(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions) -> None:
+    settings = WorkSettings(handlers, options)
     worker = Worker(transport, settings, loop=None)
     with stopping_on_signals(worker.request_stop, settings.handle_signals):
         worker.run()
 
 
-async def run_worker_async(transport: Transport, settings: WorkSettings) -> None:
+async def run_worker_async(transport: Transport, handlers: Mapping[str, Handler], options: WorkOptions) -> None:
+    """It logs what it raises, because it usually runs as a background task, which nothing awaits until the program shuts down."""
     loop = asyncio.get_running_loop()
-    worker = Worker(transport, settings, loop)
+    try:
+        settings = WorkSettings(handlers, options)
+        worker = Worker(transport, settings, loop)
+    except Exception as error:
+        log.exception("the worker cannot start: %s", error)
+        raise
     has_ended = asyncio.Event()
 
     def run() -> None:
         try:
             worker.run()
         except Exception as error:
-            # A worker usually runs as a background task, which nothing awaits until the program shuts down.
-            log.error("queue %s: the worker has stopped: %s", ", ".join(settings.handlers), error)
+            log.exception("queue %s: the worker has stopped: %s", ", ".join(settings.handlers), error)
             raise
         finally:
             schedule_unless_closed(loop, has_ended.set)

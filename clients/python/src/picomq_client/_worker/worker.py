@@ -28,6 +28,7 @@ from .._concurrency.threads import start_in_thread
 from .._durations import to_milliseconds
 from .._http.transport import Transport
 from .._json import Document
+from .._log import log
 from .attempt import Attempt
 from .handler_loop import HandlerLoop
 from .handling import AttemptDeps
@@ -36,6 +37,7 @@ from .keeper import Keeper
 from .leases import Leases
 from .options import WorkSettings
 from .outcomes import Outcome, take_batch
+from .overruns import Overruns
 from .priorities import Priorities, Received
 from .reporter import Reporter
 from .retry_rules import RetryRules
@@ -86,6 +88,7 @@ class Worker:
 
         self._lock = threading.Lock()
         self._isolation = Isolation()
+        self._overruns = Overruns(settings.concurrency)
         #: Those that have no outcome yet.
         self._attempts: set[Attempt] = set()
         #: It includes the threads of abandoned handlers, which have no slot.
@@ -152,9 +155,12 @@ class Worker:
             with self._lock:
                 self._advance()
                 attempts = list(self._attempts)
+                warning = self._overruns.take_warning()
                 stopped_at = self._retries.stopped_at
                 if self._poll is not None and stopped_at is not None and time.monotonic() - stopped_at >= INTERRUPT_SECONDS_MAX:
                     self._poll.scope.cancel()
+            if warning is not None:
+                log.warning("%s", warning)
             for attempt in attempts:
                 self._watch(attempt)
             self._keep_leases(attempts)
@@ -188,8 +194,11 @@ class Worker:
         is_cleaning_up = self._busy_thread_count > 0 and time.monotonic() < self._cleanup_ends_at
         return self._poll is None and self._is_idle() and self._reporter.is_idle() and not is_cleaning_up
 
+    def _is_held_up(self) -> bool:
+        return self._loop.is_blocked() or self._overruns.are_too_many()
+
     def _takes_jobs(self) -> bool:
-        return not self._is_stopping() and self._loop.is_running() and not self._loop.is_blocked()
+        return not self._is_stopping() and self._loop.is_running() and not self._is_held_up()
 
     def _wanted_slots(self) -> int:
         return min(self._free_slots, RECEIVE_MAX) if self._takes_jobs() and not self._isolation.is_paused() else 0
@@ -210,7 +219,7 @@ class Worker:
         if self._poll is None and not self._outcomes and not self._is_interrupting and self._wanted_slots() > 0:
             self._poll = _Poll(self._take_slots())
             self._start_task(functools.partial(self._run_poll, self._poll))
-        if self._poll is None and self._settings.until_empty and self._loop.is_blocked() and not self._is_stopping():
+        if self._poll is None and self._settings.until_empty and self._is_held_up() and not self._is_stopping():
             # This one only checks whether the queues are empty, so the server has nothing to interrupt.
             self._poll = _Poll(slots=0, is_interrupted=True)
             self._start_task(functools.partial(self._run_poll, self._poll))
@@ -336,6 +345,7 @@ class Worker:
         finally:
             with self._lock:
                 self._busy_thread_count -= 1
+                self._overruns.discard(attempt)
                 if outcome is not None:
                     self._free_slot(attempt)
                     self._end_attempt(attempt, outcome)
@@ -344,6 +354,8 @@ class Worker:
         outcome = attempt.take_over()
         with self._lock:
             self._cleanup_ends_at = time.monotonic() + CLEANUP_SECONDS
+            if not attempt.handling.has_ended:
+                self._overruns.add(attempt)
             self._free_slot(attempt)
             if outcome.kind == "release" or not attempt.must_hold_lease():
                 self._end_attempt(attempt, outcome)
