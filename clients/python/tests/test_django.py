@@ -217,7 +217,7 @@ def test_a_job_returns_its_connection_to_the_pool_however_it_ends(queue, start_c
     assert result(send(queue, "succeed"))["pid"] == pid
 
 
-@pytest.mark.parametrize(("kind", "settings"), [("plain", {}), ("async", PERSISTENT)])
+@pytest.mark.parametrize(("kind", "settings"), [("plain", {}), ("async", PERSISTENT), ("decorated", {})])
 def test_a_job_leaves_no_connection_open_however_it_ends(db, queue, start_command, kind, settings):
     worker = start_command("scenarios", kind, 4, settings=settings)
     end_jobs_in_every_way(queue)
@@ -242,6 +242,20 @@ def test_the_queries_of_a_step_or_of_on_error_after_a_failure_return_their_conne
     assert result(send(queue, "succeed"))["pid"] == pid
     if kind == "on_error":
         assert worker.stdout.readline() == f"{SEED_ORDERS}\n"
+
+
+def test_a_task_that_outlasts_its_job_takes_no_connection_from_the_pool(queue, start_command):
+    start_command("scenarios", "async", 4, settings=pool_of(1))
+    pid = result(send(queue, "succeed"))["pid"]
+    with pytest.raises(JobError, match="division by zero"):
+        result(send(queue, "fail beside a task"))
+    assert result(send(queue, "succeed"))["pid"] == pid
+
+
+def test_a_decorator_that_runs_its_coroutine_itself_leaves_no_connection_open(db, queue, start_command):
+    start_command("scenarios", "made plain", 4)
+    result(send(queue, "succeed"))
+    wait_until(lambda: wait_events(db, queue) == [])
 
 
 def test_a_coroutine_that_is_cancelled_in_a_query_returns_its_connection_after_that_query(db, queue, start_command):

@@ -42,13 +42,14 @@ def noting_errors(errors):
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
-def test_hung_threads_hold_up_neither_other_jobs_nor_a_stop(queue, may_end, concurrency):
+def test_hung_threads_hold_up_neither_other_jobs_nor_a_stop(queue, may_end, caplog, concurrency):
     hung = queue.send_many([True] * concurrency, attempts_max=1)
     quick = queue.job(queue.send(False, attempts_max=SPARE_ATTEMPTS))
     queue.work(lambda job: job.json() and may_end.wait(), concurrency=concurrency, timeout=TIMEOUT, until_empty=True)
     errors = [queue.job(ref).describe().error.splitlines()[0] for ref in hung]
     assert errors == ["TimeoutError: the handler timed out after 0.3 s"] * concurrency
     assert quick.describe().outcome == "succeeded"
+    assert caplog.text.count("the worker ends while timed-out handlers still run") == 1
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])

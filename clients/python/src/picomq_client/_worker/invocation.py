@@ -1,12 +1,13 @@
 """One call of a handler, inside the hook `around`.
 
-A plain function always runs on its slot's thread, and a coroutine in a task. The hook is entered once:
+A plain function always runs on its slot's thread, and a coroutine in a task. The hook is entered like this:
 
 | handler        | context manager | is entered                                                                             |
 | -------------- | --------------- | -------------------------------------------------------------------------------------- |
 | `async def`    | either          | in the handler's task                                                                  |
 | plain function | plain           | on the thread. If the function returns a coroutine, that inherits the thread's context |
 | plain function | only async      | in a task, whose context the function gets. That task awaits what the function returns |
+| plain function | both            | on the thread. If the function returns a coroutine, it is left, and opened in the task |
 
 Invariants:
 - If the hook cannot be entered, the handler does not run, since it may depend on what the hook sets up.
@@ -71,7 +72,7 @@ class Invocation:
         """Returns the handler's result, or raises its error. `on_hook_error` gets what the hook raises after that."""
         self._thread_id = threading.get_ident()
         if self._around is None:
-            return self._conclude(lambda: self._call(job))
+            return self._conclude(lambda: self._result_of(self._call_function(job)))
         hook_ending = Ending.of(lambda: self._call_in_hook(job))
         if (error := hook_ending.error) is not None:
             if self._ending is None:
@@ -129,8 +130,7 @@ class Invocation:
         else:
             self.has_returned_late = self._overruling is not None and not self._is_task_cancelled
 
-    def _call(self, job: Job) -> object:
-        returned = self._call_function(job)
+    def _result_of(self, returned: object) -> object:
         if inspect.isawaitable(returned):
             return call_on_loop(self._use_loop(), lambda: self._await(returned))
         return _checked_result(returned)
@@ -153,15 +153,19 @@ class Invocation:
 
     def _call_in_hook(self, job: Job) -> None:
         if is_async(self._handler):
-            loop_call = LoopCall(self._use_loop())
-            open_hook = functools.partial(self._open_hook, job)
-            loop_call.run(lambda: self._await_in_hook(loop_call, open_hook, lambda: self._await(self._call_function(job))))
+            self._run_task_in_hook(job, lambda: self._call_function(job))
             return
 
         manager = self._open_hook(job)
         if isinstance(manager, AbstractContextManager):
             with manager:
-                self._end(Ending.of(lambda: self._call(job)))
+                call = Ending.of(lambda: self._call_function(job))
+                # Only the call shows that a decorator or a lambda stands for an `async def`, which needs the hook's async half.
+                needs_async_half = self._awaitable is not None and isinstance(manager, AbstractAsyncContextManager)
+                if not needs_async_half:
+                    self._end(Ending.of(lambda: self._result_of(call.unwrap())))
+            if needs_async_half:
+                self._run_task_in_hook(job, call.unwrap)
             return
 
         loop_call = LoopCall(self._use_loop())
@@ -172,6 +176,11 @@ class Invocation:
             return await self._await(await loop_call.on_waiting_thread(functools.partial(self._call_function, job)))
 
         loop_call.run(lambda: self._await_in_hook(loop_call, lambda: manager, call_on_thread))
+
+    def _run_task_in_hook(self, job: Job, get_awaitable: Callable[[], object]) -> None:
+        loop_call = LoopCall(self._use_loop())
+        open_hook = functools.partial(self._open_hook, job)
+        loop_call.run(lambda: self._await_in_hook(loop_call, open_hook, lambda: self._await(get_awaitable())))
 
     async def _await_in_hook(
         self, loop_call: LoopCall, open_hook: Callable[[], ContextManager], start: Callable[[], Awaitable[object]]

@@ -20,6 +20,9 @@ class Overruns:
         self._attempts: set[Attempt] = set()
         self._warns_at: float | None = None
 
+    def __len__(self) -> int:
+        return len(self._attempts)
+
     def add(self, attempt: Attempt) -> None:
         self._attempts.add(attempt)
         if len(self._attempts) == self._concurrency + 1:

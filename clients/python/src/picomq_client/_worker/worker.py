@@ -114,6 +114,12 @@ class Worker:
         finally:
             # After a KeyboardInterrupt, the other threads finish the running jobs for as long as the process lives.
             self.request_stop()
+        if overrun_count := len(self._overruns):
+            log.warning(
+                "the worker ends while timed-out handlers still run (%d); if they wait for a thread pool, as in sync_to_async, "
+                "Python cannot exit until those calls end; give the calls timeouts",
+                overrun_count,
+            )
         if self._failure is not None:
             raise self._failure
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import gc
 import os
 
@@ -61,9 +62,26 @@ async def handle_async(job):
                 raise
         case "fail beside a step":
             await fail_beside_step(job)
+        case "fail beside a task":
+            await asyncio.gather(query_until_refused(), sync_to_async(query)("SELECT 1 / 0"))
         case {"iterators": count}:
             return await count_orders_together(count)
     return description
+
+
+@functools.wraps(handle_async)
+def handle_decorated(job):
+    return handle_async(job)
+
+
+@functools.wraps(handle_async)
+def handle_made_plain(job):
+    return async_to_sync(handle_async)(job)
+
+
+async def query_until_refused():
+    while True:
+        await Order.objects.acount()
 
 
 async def fail_beside_step(job):
@@ -115,7 +133,8 @@ def count_orders(error, job):
         print(Order.objects.filter(email="seed@example.com").count())
 
 
-KINDS = ["plain", "async", "mixed", "async_to_sync", "on_error", "shared connection"]
+PLAIN_HANDLERS = {"plain": handle_plain, "decorated": handle_decorated, "made plain": handle_made_plain}
+KINDS = [*PLAIN_HANDLERS, "async", "mixed", "async_to_sync", "on_error", "shared connection"]
 
 
 class Command(BaseCommand):
@@ -128,7 +147,7 @@ class Command(BaseCommand):
         gc.disable()
         hook = close_shared_connection if kind == "shared connection" else DjangoJob
         name = os.environ["QUEUE"]
-        handlers = {name: handle_plain if kind == "plain" else handle_async}
+        handlers = {name: PLAIN_HANDLERS.get(kind, handle_async)}
         if kind == "mixed":
             handlers[f"{name}-plain"] = handle_plain
         work = async_to_sync(pico.work_async) if kind == "async_to_sync" else pico.work
