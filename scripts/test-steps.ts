@@ -52,6 +52,7 @@ const SEPARATE_CLUSTER_FOLDERS = ["test/e2e/cluster/failover", "test/e2e/cluster
  */
 const processes: Stage = [
   tuned(program("dashboard in Chromium", "test/e2e/browser/run.ts", [], 75, 40)),
+  tuned(program("the Python client on the oldest Python", "test/e2e/python/run.ts", ["oldest"], 600, 30)),
   secondTierTests("failovers of real processes", ["test/e2e/cluster/failover"], 25, 20),
   secondTierTests("other real processes", ["test/e2e/cluster", ...SEPARATE_CLUSTER_FOLDERS.map((folder) => `!${folder}`)], 100, 20),
   secondTierTests(
@@ -65,9 +66,8 @@ const processes: Stage = [
   secondTierTests("slower tests of the services and the engine", ["test/services", "test/engine"], 400, 25),
   secondTierTests("slower tests of the protocols", ["test/api"], 300, 15),
   secondTierTests("compatibility with the releases", ["test/e2e/compatibility"], 900, 12),
-  tuned(program("the Python client on the oldest Python", "test/e2e/python/run.ts", ["oldest"], 160, 10)),
   tuned(
-    program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 65, 10),
+    program("a sample of the Python client's tests on the newest Python", "test/e2e/python/run.ts", ["newest", "-p", "spread"], 200, 20),
   ),
   tuned(program("rules of workers in both languages", "test/e2e/worker-rules/run.ts", [], 260, 10)),
   tuned(
@@ -81,7 +81,7 @@ const processes: Stage = [
   ),
   secondTierTests("the official Durable Streams client", ["test/e2e/interop/clients"], 24, 10),
   secondTierTests("the AI chat example in Chromium", ["test/e2e/ai-chat"], 16, 10),
-  secondTierTests("a chat with three versions of the AI SDK", ["test/e2e/ai-sdk"], 15, 10),
+  secondTierTests("a chat with three versions of the AI SDK", ["test/e2e/ai-sdk"], 120, 10),
   secondTierTests("client in Cloudflare Workers", ["test/e2e/workers"], 28, 6),
   program("generated handlers under Node and Bun", "test/e2e/handlers/run.ts", ["--seeds", "120", "--batch", "60"], 240, 10),
   secondTierTests("Kafka clients and tools", ["test/e2e/kafka/clients"], 45, 8),
@@ -185,7 +185,7 @@ export const stages: Readonly<Record<Tier, readonly Stage[]>> = {
         90,
       ),
     ],
-    [program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 160, 10)],
+    [program("the Python client on the newest Python", "test/e2e/python/run.ts", ["newest"], 600, 30)],
     [longTierTests("each damage with each remedy", ["test/node/ops/restore"], 190, 20)],
     [longTierTests("backups from a directory to a cluster and back", ["test/e2e/cluster/backup"], 1, 15)],
     [longTierTests("a disk that 0.4.0 filled", ["test/e2e/cluster/full-disk"], 2, 10)],
