@@ -105,7 +105,7 @@ def test_an_async_hook_leaves_a_plain_handler_on_its_thread(queue):
 
 @each_handler
 @each_hook
-def test_an_error_of_a_hook_counts_only_before_the_handler(queue, as_handler, as_hook):
+def test_an_error_of_a_hook_counts_unless_the_handler_has_failed(queue, as_handler, as_hook):
     runs = []
     reported = []
 
@@ -124,9 +124,9 @@ def test_an_error_of_a_hook_counts_only_before_the_handler(queue, as_handler, as
 
     job = queue.job(queue.send(1, output=True, attempts_max=5))
     queue.work(as_handler(handler), around=as_hook(hook), on_error=lambda error, job: reported.append(error), until_empty=True)
-    assert (runs, job.result()) == ([2, 3], 1)
-    assert [type(error) for error in reported if not isinstance(error, JobWarning)] == [ConnectionError, ZeroDivisionError]
-    assert [str(error.__cause__) for error in reported if isinstance(error, JobWarning)] == ["in the hook"] * 2
+    assert (runs, job.describe().state) == ([2, 3], "dead")
+    assert [type(error) for error in reported if not isinstance(error, JobWarning)] == [ConnectionError, ZeroDivisionError, PermanentError]
+    assert [str(error.__cause__) for error in reported if isinstance(error, JobWarning)] == ["in the hook"]
 
 
 def test_a_hook_or_listener_that_can_never_work_costs_no_attempt(queue):

@@ -104,10 +104,15 @@ const HOOKS: readonly Scenario[] = [
     expected: { notes: "gave up, shipped, the hook saw an error" },
   },
   {
-    name: "hook: its error after a success is only a warning",
+    name: "hook: its error after a success is reported",
     options: { hook: "throws after" },
     handler: [],
     expected: { job: "succeeded", deliveries: 1, hasResult: true, reported: "warning" },
+    exception: {
+      language: "python",
+      expected: { job: "dead", deliveries: 2, hasResult: false, reported: "failure, failure" },
+      why: "its hook is not only for tracing, and may have failed to commit the handler's transaction",
+    },
   },
   {
     name: "hook: its error does not replace the handler's",

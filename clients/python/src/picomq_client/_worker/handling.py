@@ -124,8 +124,9 @@ class Handling:
         if self.uses_loop():
             self._deps.loop.probe()
         if (ending := self._invocation.ending_inside_hook()) is not None:
-            self._lease.warn(f"around has not ended in time after the handler of job {self._lease.ref}, which does not affect the job")
-            return ending.unwrap()
+            # An error of the handler comes first.
+            ending.unwrap()
+            raise TimeoutError("the handler has returned, but around has not ended in time")
         traceback = self._invocation.current_traceback()
         # The handler's thread gets a copy, because raising an exception changes its traceback.
         overruling = type(reason)(*reason.args)
@@ -190,7 +191,7 @@ class Handling:
         if is_request_to_exit(error):
             self._deps.on_exit(error)
         else:
-            text = f"around has failed after the handler of job {self._lease.ref}, which does not affect the job: {summarize(error)}"
+            text = f"around has failed after the handler of job {self._lease.ref}, whose own error counts: {summarize(error)}"
             self._lease.warn(text, cause=error)
 
     def _store_result_before_losers_end(self, result: object) -> None:

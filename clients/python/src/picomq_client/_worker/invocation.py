@@ -11,7 +11,8 @@ A plain function always runs on its slot's thread, and a coroutine in a task. Th
 
 Invariants:
 - If the hook cannot be entered, the handler does not run, since it may depend on what the hook sets up.
-- Once the handler has run, its result or error counts, whatever the hook swallows or raises.
+- The handler's error counts, whatever the hook swallows or raises.
+- The handler's result counts only once the hook has been left without an error, since the hook may commit the handler's work.
 - The hook is left only after the handler's steps have ended, since they too may depend on it.
 - A task is cancelled at most once, and not while it leaves the hook. The handler then fails, even if it catches that.
 """
@@ -69,7 +70,7 @@ class Invocation:
         self._overruling: BaseException | None = None
 
     def run(self, job: Job, on_hook_error: Callable[[BaseException], None]) -> object:
-        """Returns the handler's result, or raises its error. `on_hook_error` gets what the hook raises after that."""
+        """Returns the handler's result, or raises its error or the hook's. If both have failed, `on_hook_error` gets the hook's error."""
         self._thread_id = threading.get_ident()
         if self._around is None:
             return self._conclude(lambda: self._result_of(self._call_function(job)))
@@ -78,7 +79,9 @@ class Invocation:
             if self._ending is None:
                 self._raise_if_overruled()
                 return self._conclude(hook_ending.unwrap)
-            if self._ending.error is None or only_error_of(error) is not only_error_of(self._ending.error):
+            if self._ending.error is None:
+                self._ending.error = error
+            elif only_error_of(error) is not only_error_of(self._ending.error):
                 on_hook_error(error)
         ending = self._ending
         self._ending = None

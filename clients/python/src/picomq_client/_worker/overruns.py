@@ -1,7 +1,8 @@
 """Bounds the handlers that run on after their timeouts.
 
 They have given up their slots, but still hold threads, and perhaps database connections. Without a bound, they would use up a connection
-pool, and every healthy job would fail. With it, at most twice `concurrency` handlers run at a time. The caller holds the worker's lock.
+pool, and every healthy job would fail. So the worker pauses while there are more of them than it has slots. Each counts only for a while,
+so that handlers that never end cannot stop all work. The caller holds the worker's lock.
 """
 
 from __future__ import annotations
@@ -12,27 +13,36 @@ from .attempt import Attempt
 
 #: A handler that obeys its timeout also needs a moment to end, which deserves no warning.
 WARNING_SECONDS = 1
+COUNTED_SECONDS = 60
 
 
 class Overruns:
     def __init__(self, concurrency: int) -> None:
         self._concurrency = concurrency
-        self._attempts: set[Attempt] = set()
+        #: When each has timed out.
+        self._attempts: dict[Attempt, float] = {}
         self._warns_at: float | None = None
 
     def __len__(self) -> int:
         return len(self._attempts)
 
     def add(self, attempt: Attempt) -> None:
-        self._attempts.add(attempt)
+        self._forget_old()
+        self._attempts[attempt] = time.monotonic()
         if len(self._attempts) == self._concurrency + 1:
             self._warns_at = time.monotonic() + WARNING_SECONDS
 
     def discard(self, attempt: Attempt) -> None:
-        self._attempts.discard(attempt)
+        self._attempts.pop(attempt, None)
 
     def are_too_many(self) -> bool:
+        if len(self._attempts) > self._concurrency:
+            self._forget_old()
         return len(self._attempts) > self._concurrency
+
+    def _forget_old(self) -> None:
+        oldest = time.monotonic() - COUNTED_SECONDS
+        self._attempts = {attempt: timed_out_at for attempt, timed_out_at in self._attempts.items() if timed_out_at > oldest}
 
     def take_warning(self) -> str | None:
         """Returns a text once for each pause."""
@@ -41,5 +51,5 @@ class Overruns:
         self._warns_at = None
         return (
             f"{len(self._attempts)} handlers still run after their timeouts, so the worker takes no jobs until that is down to "
-            f"{self._concurrency}; give their calls timeouts, or make them check job.cancelled; if they never end, restart the worker"
+            f"{self._concurrency}, or for up to {COUNTED_SECONDS} s; give their calls timeouts, or make them check job.cancelled"
         )
