@@ -7,7 +7,7 @@ import threading
 import anyio
 import pytest
 
-from picomq_client import Client, JobWarning, LeaseLost
+from picomq_client import Client, LeaseLost
 from picomq_client._worker import attempt
 from support.proxy import DROP, PASS
 from support.waiting import WAIT_SECONDS_MAX, wait_until
@@ -42,12 +42,13 @@ def noting_errors(errors):
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
-def test_hung_threads_hold_up_neither_other_jobs_nor_a_stop(queue, may_end, caplog, concurrency):
-    hung = queue.send_many([True] * concurrency, attempts_max=1)
+def test_hung_threads_prevent_neither_other_jobs_nor_a_stop(queue, may_end, caplog, monkeypatch, concurrency):
+    monkeypatch.setattr("picomq_client._worker.overruns.COUNTED_SECONDS", 1)
+    hung = queue.send_many([True] * 4, attempts_max=1)
     quick = queue.job(queue.send(False, attempts_max=SPARE_ATTEMPTS))
     queue.work(lambda job: job.json() and may_end.wait(), concurrency=concurrency, timeout=TIMEOUT, until_empty=True)
     errors = [queue.job(ref).describe().error.splitlines()[0] for ref in hung]
-    assert errors == ["TimeoutError: the handler timed out after 0.3 s"] * concurrency
+    assert errors == ["TimeoutError: the handler timed out after 0.3 s"] * 4
     assert quick.describe().outcome == "succeeded"
     assert caplog.text.count("the worker ends while timed-out handlers still run") == 1
 
@@ -218,16 +219,19 @@ def test_a_step_that_swallows_the_cancel_of_a_timeout_is_not_stored(pico, name):
     assert (job.describe().state, job.steps()) == ("dead", [])
 
 
-def test_a_hook_that_hangs_after_a_success_does_not_fail_the_job(queue, may_end):
+def test_a_hook_that_hangs_after_the_handler_has_returned_fails_the_attempt(queue, may_end):
+    stop = threading.Event()
+
     @contextlib.contextmanager
     def hook(job):
         yield
+        stop.set()
         may_end.wait()
 
-    reported = []
-    job = queue.job(queue.send(1, output=True))
-    queue.work(lambda job: "done", around=hook, timeout=TIMEOUT, on_error=lambda error, job: reported.append(error), until_empty=True)
-    assert (job.result(), type(reported[-1])) == ("done", JobWarning)
+    job = queue.job(queue.send(1, attempts_max=SPARE_ATTEMPTS))
+    queue.work(lambda job: "done", around=hook, timeout=TIMEOUT, stop=stop)
+    assert job.describe().outcome is None
+    assert "around has not ended in time" in job.describe().error
 
 
 def test_a_handler_does_not_start_after_its_hook_has_used_up_the_timeout(queue):

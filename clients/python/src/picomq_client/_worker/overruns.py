@@ -27,22 +27,19 @@ class Overruns:
         return len(self._attempts)
 
     def add(self, attempt: Attempt) -> None:
-        self._forget_old()
         self._attempts[attempt] = time.monotonic()
-        if len(self._attempts) == self._concurrency + 1:
+        if self._recent_count() == self._concurrency + 1:
             self._warns_at = time.monotonic() + WARNING_SECONDS
 
     def discard(self, attempt: Attempt) -> None:
         self._attempts.pop(attempt, None)
 
     def are_too_many(self) -> bool:
-        if len(self._attempts) > self._concurrency:
-            self._forget_old()
-        return len(self._attempts) > self._concurrency
+        return len(self._attempts) > self._concurrency and self._recent_count() > self._concurrency
 
-    def _forget_old(self) -> None:
+    def _recent_count(self) -> int:
         oldest = time.monotonic() - COUNTED_SECONDS
-        self._attempts = {attempt: timed_out_at for attempt, timed_out_at in self._attempts.items() if timed_out_at > oldest}
+        return sum(timed_out_at > oldest for timed_out_at in self._attempts.values())
 
     def take_warning(self) -> str | None:
         """Returns a text once for each pause."""
@@ -50,6 +47,6 @@ class Overruns:
             return None
         self._warns_at = None
         return (
-            f"{len(self._attempts)} handlers still run after their timeouts, so the worker takes no jobs until that is down to "
+            f"{self._recent_count()} handlers still run after their timeouts, so the worker takes no jobs until that is down to "
             f"{self._concurrency}, or for up to {COUNTED_SECONDS} s; give their calls timeouts, or make them check job.cancelled"
         )
