@@ -227,7 +227,7 @@ export class Jobs {
     for (let found = await this.#findInSource(origin); ; ) {
       const job = found === null ? null : jobAt(this.context, found);
       if (found !== null && job !== null) return { ...found, job };
-      // The history has only jobs that have ended for good, which a dead letter has not. So this saves a search of the letters.
+      // The history has only jobs that have a final outcome, which a dead letter has not. So this saves a search of the letters.
       if (this.context.state.history.find(origin) !== null) return null;
       const letter = (await this.deadLetters.reader.index.find(origin)) ?? this.#findWithoutLetter(origin);
       if (letter === null || (letter.streamId === found?.streamId && letter.offset === found.offset)) return null;

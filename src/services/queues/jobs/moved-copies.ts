@@ -21,7 +21,7 @@ export async function* copiesOf(
 ): AsyncGenerator<JobOrigin> {
   const { state, view } = context;
   const hasHadDeadLetters = state.totals.lastBatch !== 0;
-  // The history lists only jobs that have ended for good, which a moved one has not.
+  // The history lists only jobs that have a final outcome, which a moved one has not.
   if (!hasHadDeadLetters || state.history.find(first) !== null) return;
   // Reading the backlog is costly, so a queue without a dead-letter queue is spared that.
   if (queuesOf(view, state.config.settings.deadLetters).length > 0) yield* unreadCopiesOf(context, backlog, first);

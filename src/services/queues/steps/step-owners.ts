@@ -55,7 +55,7 @@ export class StepOwners {
       const { state } = this.context;
       const original = state.originalOf(origin);
       if (original !== null) return this.find(original);
-      // The history lists jobs that have ended for good. A move adds nothing to it, so a job that is not listed may have a copy.
+      // The history lists jobs that have a final outcome. A move adds nothing to it, so a job that is not listed may have a copy.
       if (state.history.find(origin) !== null) return null;
     }
     // Prefer a copy to the dead letter. A move appends the copy before it removes the letter, so the copy may already be running.

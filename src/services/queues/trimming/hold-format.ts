@@ -8,7 +8,7 @@
  * - The name is `hold:{readerId}:{stream}`, or `hold:unreachable:{stream}`.
  * - The value is a JSON object with `version`, `readerId` and `rows`. Each row is `[streamId, position, sinceMs, skippedTo, isPassedOver]`.
  *
- * A value that this node cannot read counts as absent. That loses no record, because the queue then starts to wait anew.
+ * A value that this node cannot read counts as absent. That loses no record, because the queue then starts to wait again.
  */
 import type { OptionsChange } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";

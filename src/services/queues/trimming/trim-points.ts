@@ -4,7 +4,7 @@
  * - A queue that reads the stream. Its *floor* is the lowest offset that it has not durably settled.
  * - A queue that sends its dead letters to the stream, and may still redrive them.
  * - A *reader*, which is a group or a subscription. A *hold* records since when the queue has waited for a reader that is behind. A reader
- *   that stands still for too long is *passed over*: the queue stops waiting for it (`hold-rules.ts`).
+ *   that makes no progress for too long is *passed over*: the queue stops waiting for it (`hold-rules.ts`).
  *
  * An export to files or to a table does not hold the trim back, because the engine keeps trimmed records until they are exported.
  */
