@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import gc
 import threading
+import weakref
 
 import pytest
 
@@ -263,3 +265,16 @@ def test_a_hook_is_left_after_the_steps_that_outlast_their_handler(queue, is_asy
     queue.send(1, attempts_max=1)
     queue.work(handler if is_async_def else lambda job: handler(job), around=hook, until_empty=True)
     assert events == ["queried", "left"]
+
+
+@pytest.mark.parametrize("around", [None, contextlib.nullcontext])
+def test_a_finished_attempt_is_freed_without_the_garbage_collector(queue, around):
+    cancellations = []
+    queue.send_many(range(20))
+    gc.disable()
+    try:
+        queue.work(lambda job: cancellations.append(weakref.ref(job.cancelled)), around=around, until_empty=True)
+        # The worker's threads may still refer to their last attempts.
+        assert sum(cancellation() is None for cancellation in cancellations) >= 10
+    finally:
+        gc.enable()

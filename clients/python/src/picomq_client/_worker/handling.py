@@ -64,7 +64,7 @@ class Handling:
         self._lease = lease
         self._output = output
         self._cancellation = Cancellation(lease.stop_handler, lambda: deps.leases.check(lease))
-        self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get, self._with_steps)
+        self._invocation = Invocation(deps.settings.handlers[lease.queue], deps.settings.around, deps.loop.get)
         self._started_at = math.inf
         self._lock = threading.Lock()
         self._steps: Delivery | None = None
@@ -85,7 +85,7 @@ class Handling:
         """Returns the job's result, or raises what decides its outcome."""
         self._started_at = time.monotonic()
         try:
-            return self._invocation.run(job, self._note_hook_error)
+            return self._invocation.run(job, self._with_steps, self._note_hook_error)
         finally:
             self._warn_of_late_return()
             with self._lock:

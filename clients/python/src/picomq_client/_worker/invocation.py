@@ -36,6 +36,9 @@ from .options import ContextManager, Handler, Hook
 from .outcomes import only_error_of
 from .steps import task_cancels
 
+#: Gets a function that gives the handler's result. It blocks until the steps have ended, and gives the job's result.
+Conclude = Callable[[Callable[[], object]], object]
+
 
 class UnusableHook(TypeError):
     """No job can run with this hook, which is not the job's fault."""
@@ -47,9 +50,7 @@ class Invocation:
         handler: Handler,
         around: Hook | None,
         get_loop: Callable[[], asyncio.AbstractEventLoop],
-        conclude: Callable[[Callable[[], object]], object],
     ) -> None:
-        """`conclude` gets a function that gives the handler's result. It blocks until the steps have ended, and gives the job's result."""
         self.has_task_started = False
         #: Whether the handler has run to its end although it was overruled.
         self.has_returned_late = False
@@ -58,7 +59,8 @@ class Invocation:
         self._handler = handler
         self._around = around
         self._get_loop = get_loop
-        self._conclude = conclude
+        #: It is kept only inside the hook, because it refers to this object's owner, and collecting such cycles slows every job.
+        self._conclude: Conclude | None = None
         #: How the handler has ended, until the hook has been left.
         self._ending: Ending[object] | None = None
         #: The task, while it may be cancelled. Only the loop's thread uses it.
@@ -69,16 +71,18 @@ class Invocation:
         self._awaitable: object = None
         self._overruling: BaseException | None = None
 
-    def run(self, job: Job, on_hook_error: Callable[[BaseException], None]) -> object:
+    def run(self, job: Job, conclude: Conclude, on_hook_error: Callable[[BaseException], None]) -> object:
         """Returns the handler's result, or raises its error or the hook's. If both have failed, `on_hook_error` gets the hook's error."""
         self._thread_id = threading.get_ident()
         if self._around is None:
-            return self._conclude(lambda: self._result_of(self._call_function(job)))
+            return conclude(lambda: self._result_of(self._call_function(job)))
+        self._conclude = conclude
         hook_ending = Ending.of(lambda: self._call_in_hook(job))
+        self._conclude = None
         if (error := hook_ending.error) is not None:
             if self._ending is None:
                 self._raise_if_overruled()
-                return self._conclude(hook_ending.unwrap)
+                return conclude(hook_ending.unwrap)
             if self._ending.error is None:
                 self._ending.error = error
             elif only_error_of(error) is not only_error_of(self._ending.error):
@@ -214,7 +218,8 @@ class Invocation:
 
     def _end(self, handler_ending: Ending[object]) -> None:
         """Call it on the slot's thread. It raises the error that decides the outcome, so that the hook sees it."""
-        ending = Ending.of(lambda: self._conclude(handler_ending.unwrap))
+        assert self._conclude is not None
+        ending = Ending.of(functools.partial(self._conclude, handler_ending.unwrap))
         if self._overruling is not None:
             ending.error = self._overruling
         self._ending = ending
