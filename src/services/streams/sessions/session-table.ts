@@ -104,12 +104,15 @@ export class SessionTable {
 
   /** Returns the stream's session. Waits for a freeze to end, and acquires and opens the stream if needed. */
   ready(name: string): MaybePromise<StreamSession> {
+    return this.readyNow(name) ?? this.#waitUntilReady(name);
+  }
+
+  /** Like `ready`, but returns null instead of waiting. */
+  readyNow(name: string): StreamSession | null {
     const session = this.#byName.get(name) ?? this.#openFromMemory(name);
-    if (session !== undefined && session.frozen === null && !this.isDue(session)) {
-      session.lastUsedMs = this.clock.monotonicMs();
-      return session;
-    }
-    return this.#waitUntilReady(name);
+    if (session === undefined || session.frozen !== null || this.isDue(session)) return null;
+    session.lastUsedMs = this.clock.monotonicMs();
+    return session;
   }
 
   /** Whether the stream is open or being opened. */
