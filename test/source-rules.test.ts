@@ -125,6 +125,7 @@ const FOLDER_ORDER: readonly string[] = [
   "api/sqs/server",
   "client/core",
   "client/http",
+  "client/sharing",
   "client/live",
   "client/payload",
   "client/producer",

@@ -13,7 +13,7 @@ beforeEach(() => {
 afterEach(() => warn.mockRestore());
 
 test.each([
-  ["PicoClient", PicoClient, `${KNOWN}, tracing`],
+  ["PicoClient", PicoClient, `${KNOWN}, tracing, shareAppends`],
   ["DurableStreamsClient", DurableStreamsClient, KNOWN],
 ])("%s warns once about each unknown option, without its value", (name, Client, known) => {
   const options = { url, authToken: "secret", retries: 3 };

@@ -73,6 +73,8 @@ export interface HttpResponse {
   readonly headers: Headers;
   readonly body: Uint8Array;
   readonly isRedirected: boolean;
+  /** The last URL that was requested. It does not show a redirect that a browser has followed by itself. */
+  readonly url: string;
 }
 
 /** A successful response whose body is read incrementally. */
@@ -205,7 +207,7 @@ export class Transport {
   /** Makes one attempt. Throws `StreamError`, or the reason of the request's signal. */
   attempt(request: HttpRequest): Promise<HttpResponse> {
     const { gate, signal, backsOffAtLimit } = request;
-    const send = () => this.#attempt(request);
+    const send = () => this.attemptWithoutWaiting(request);
     return waitingForLimits(this, signal, gate === undefined ? send : () => gate.pass(send, signal), backsOffAtLimit);
   }
 
@@ -224,7 +226,8 @@ export class Transport {
     return waitingForLimits(this, request.signal, () => this.#open(request));
   }
 
-  async #attempt(request: HttpRequest): Promise<HttpResponse> {
+  /** Like `attempt`, but a limit of the token is an error like any other. */
+  async attemptWithoutWaiting(request: HttpRequest): Promise<HttpResponse> {
     const deadline = new Deadline(this.seams.clock, request.signal);
     const trail: Trail = { urls: [], isSent: false, mayBeResent: false };
     const { timeoutMs = this.timeoutMs, responseBytesMax = CLIENT_RESPONSE_BYTES_MAX } = request;
@@ -233,7 +236,8 @@ export class Transport {
       const response = await this.#send(request, deadline.signal, trail);
       // A large page on a slow link would otherwise time out on every attempt.
       const body = await readBody(response, responseBytesMax, () => deadline.set(timeoutMs));
-      return { status: response.status, headers: response.headers, body, isRedirected: trail.urls.length > 1 || response.redirected };
+      const isRedirected = trail.urls.length > 1 || response.redirected;
+      return { status: response.status, headers: response.headers, body, isRedirected, url: trail.urls.at(-1) ?? this.base };
     } catch (error) {
       throw this.#failure(error, request, deadline, trail);
     } finally {
@@ -387,13 +391,22 @@ export class Transport {
     const isSent = !isNeverSent(error, trail.mayBeResent);
     this.#lastFailure = reason;
     if (isNeverSent(error, false)) this.#isConnected = false;
-    if (request.isRepeatable || !isSent) {
-      const isOutcomeUnknown = !isRead(request) && isSent;
-      return new StreamError("transport", `${target}: ${reason}`, { isRetryable: true, isOutcomeUnknown, address, cause });
-    }
-    const advice = "the request may or may not have taken effect; use a producer to make retries safe";
-    return new StreamError("unknown_outcome", `${target}: ${reason}; ${advice}`, { isOutcomeUnknown: true, address, cause });
+    const isOutcomeUnknown = !isRead(request) && isSent;
+    const lost = new StreamError("transport", `${target}: ${reason}`, { isRetryable: true, isOutcomeUnknown, address, cause });
+    return request.isRepeatable || !isSent ? lost : unrepeatableFailure(lost);
   }
+}
+
+/** Converts the error of a request that may have taken effect, for a caller that cannot safely repeat it. */
+export function unrepeatableFailure(error: StreamError): StreamError {
+  const { code, detail, address, cause } = error;
+  if (code !== "transport") return error.with({}, { isRetryable: false });
+  const advice = "the request may or may not have taken effect; use a producer to make retries safe";
+  return new StreamError("unknown_outcome", `${detail}; ${advice}`, {
+    isOutcomeUnknown: true,
+    cause,
+    ...(address !== null && { address }),
+  });
 }
 
 export function isRead(request: HttpRequest): boolean {

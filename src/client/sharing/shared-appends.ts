@@ -1,0 +1,85 @@
+/**
+ * Lets the small appends of a client share requests, whichever streams they are for.
+ *
+ * - The server takes only the plain case in a shared request, and declines any other append without effect. That append then makes its
+ *   ordinary request, which waits, is redirected or fails as always. So does an append that finds no company.
+ * - Each call here is one attempt. The caller retries it as it would an ordinary request.
+ */
+import type { Failed, Stored } from "../../wire/many-streams.ts";
+import { afterMicrotasks } from "../core/after-microtasks.ts";
+import type { StreamError } from "../core/stream-error.ts";
+import type { HttpResponse, Transport } from "../http/transport.ts";
+import { type Append, canShare, ordinaryRequestOf } from "./append.ts";
+import { NodeAppends } from "./node-appends.ts";
+import { StreamPlaces } from "./stream-places.ts";
+
+/** Nodes that are replaced get new addresses. */
+const NODES_MAX = 256;
+
+export class SharedAppends {
+  readonly #transport: Transport;
+  readonly #places: StreamPlaces;
+  readonly #nodes = new Map<string, NodeAppends>();
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+    this.#places = new StreamPlaces(transport.seams.clock, transport.base);
+  }
+
+  /** Returns the append's outcome in a shared request, or the response to its ordinary one. Throws as `Transport.attempt` does. */
+  attempt(append: Append): Promise<Stored | HttpResponse> {
+    const address = canShare(append) ? this.#places.addressOf(append.path) : null;
+    return address === null ? this.#sendUnshared(append) : this.#sendAt(this.#nodeAt(address), append);
+  }
+
+  async #sendAt(node: NodeAppends, append: Append): Promise<Stored | HttpResponse> {
+    const outcome = node.isSharing ? await node.share(append) : null;
+    if (outcome !== null && "declined" in outcome) {
+      this.#places.noteDeclined(append.path, { isLasting: outcome.lasting === true });
+      const owner = this.#ownerNamedBy(node, outcome.owner);
+      if (owner !== null) return this.#sendAt(owner, append);
+    } else if (outcome !== null && "status" in outcome) {
+      throw await this.#errorOf(outcome, node, append);
+    } else if (outcome !== null) {
+      this.#places.noteStored(append.path, node.address);
+      return outcome;
+    }
+    return this.#notePlace(append, await node.sendAlone(append));
+  }
+
+  /** Concurrent appends have no order. But a close or a large append should not leave before the earlier appends of its stream. */
+  async #sendUnshared(append: Append): Promise<HttpResponse> {
+    for (const node of this.#nodes.values()) if (node.hurry(append.path)) await afterMicrotasks();
+    return this.#notePlace(append, await this.#transport.attempt(ordinaryRequestOf(append)));
+  }
+
+  /** Only the node at the client's URL is believed, so that two nodes cannot pass an append back and forth. */
+  #ownerNamedBy(node: NodeAppends, owner: string | undefined): NodeAppends | null {
+    const { base } = this.#transport;
+    if (node.address !== base || owner === undefined || !this.#transport.isUsableAddress(owner)) return null;
+    const address = new URL(owner).href.replace(/\/+$/, "");
+    return address === base ? null : this.#nodeAt(address);
+  }
+
+  /** An ordinary request ends at the stream's owner, or at a node that forwards it. */
+  #notePlace({ path }: Append, response: HttpResponse): HttpResponse {
+    const [url = ""] = response.url.split("?", 1);
+    if (url.endsWith(path)) this.#places.noteStored(path, url.slice(0, -path.length));
+    return response;
+  }
+
+  /** A failed entry has the fields of an error response, and so gets the error that such a response would. */
+  #errorOf(failed: Failed, node: NodeAppends, append: Append): Promise<StreamError> {
+    const response = new Response(JSON.stringify(failed), { status: failed.status });
+    return this.#transport.errorOf(response, ordinaryRequestOf(append), node.address);
+  }
+
+  #nodeAt(address: string): NodeAppends {
+    const known = this.#nodes.get(address);
+    if (known !== undefined) return known;
+    if (this.#nodes.size >= NODES_MAX) this.#nodes.clear();
+    const node = new NodeAppends(this.#transport, address);
+    this.#nodes.set(address, node);
+    return node;
+  }
+}

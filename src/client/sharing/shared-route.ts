@@ -1,0 +1,136 @@
+/**
+ * `POST /_sys/append` at one address: sends its requests, and knows whether they get through.
+ *
+ * An old server lacks the route, and a proxy may refuse it. A request without entries, the *probe*, finds that out. A real request must
+ * not be the one to find out, because after a gateway's error the outcome of its appends is unknown.
+ */
+import { ByteWriter, utf8Decoder } from "../../lib/bytes.ts";
+import { isObject } from "../../lib/encoding/json-value.ts";
+import {
+  type AppendOutcome,
+  MANY_APPENDS_PATH,
+  MANY_APPENDS_TYPE,
+  MANY_APPENDS_VERSION,
+  writeAppendEntry,
+} from "../../wire/many-streams.ts";
+import { isStreamError, StreamError } from "../core/stream-error.ts";
+import { parseJson } from "../core/values.ts";
+import type { Transport } from "../http/transport.ts";
+import { type Append, entryBytesMax } from "./append.ts";
+
+/** After a refusal, the server may be upgraded or the proxy's rules changed. */
+const PROBE_AFTER_REFUSAL_MS = 60_000;
+const PROBE_AFTER_OUTAGE_MS = 1000;
+/** No call waits for a probe, but it keeps the program from exiting. */
+const PROBE_TIMEOUT_MS = 3000;
+/** A proxy's rule gives these. It may also give a 404, but so does a gateway that has lost its server in the middle of a request. */
+const RULE_STATUSES: readonly (number | null)[] = [403, 405];
+
+export class SharedRoute {
+  readonly #transport: Transport;
+  readonly #address: string;
+  #isUsable = false;
+  #probeAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(transport: Transport, address: string) {
+    this.#transport = transport;
+    this.#address = address;
+  }
+
+  /** True from a successful probe until a request fails in a way that the next one might too. */
+  get isUsable(): boolean {
+    return this.#isUsable;
+  }
+
+  /** Starts a probe if one is due. */
+  probe(): void {
+    if (this.#isUsable || this.#transport.seams.clock.monotonicMs() < this.#probeAtMs) return;
+    this.#probeAtMs = Number.POSITIVE_INFINITY;
+    this.#request([]).then(
+      () => {
+        this.#isUsable = true;
+      },
+      (error: unknown) => this.#suspend(isRefusal(error) ? PROBE_AFTER_REFUSAL_MS : PROBE_AFTER_OUTAGE_MS),
+    );
+  }
+
+  /**
+   * Returns the outcome of each append, or null if the request failed without any effect. If it throws, each append may have been stored,
+   * and the error is the one for an append that is safe to repeat.
+   */
+  async send(appends: readonly Append[], signal: AbortSignal | undefined): Promise<readonly AppendOutcome[] | null> {
+    try {
+      return await this.#request(appends, signal);
+    } catch (error) {
+      if (signal?.aborted || !isStreamError(error)) throw error;
+      if (isRefusal(error)) this.#suspend(PROBE_AFTER_REFUSAL_MS);
+      else if (error.isOutcomeUnknown) this.#suspend(0);
+      if (!error.isOutcomeUnknown || (await this.#isRuleOfProxy(error))) return null;
+      // The next attempt is an ordinary request, which may pass where this one did not.
+      throw error.with({}, { isRetryable: true });
+    }
+  }
+
+  /** A proxy that gives a probe the same refusal has a rule against the path, so it has not passed the request on. */
+  async #isRuleOfProxy({ status }: StreamError): Promise<boolean> {
+    if (!RULE_STATUSES.includes(status)) return false;
+    return this.#request([]).then(
+      () => false,
+      (error: unknown) => isStreamError(error) && error.status === status,
+    );
+  }
+
+  #suspend(durationMs: number): void {
+    this.#isUsable = false;
+    this.#probeAtMs = this.#transport.seams.clock.monotonicMs() + durationMs;
+  }
+
+  async #request(appends: readonly Append[], signal?: AbortSignal): Promise<readonly AppendOutcome[]> {
+    const { timeoutMs } = this.#transport;
+    // Each append waits for a limit of the token by itself, so that it can be aborted meanwhile.
+    const { body } = await this.#transport.attemptWithoutWaiting({
+      method: "POST",
+      path: MANY_APPENDS_PATH,
+      address: this.#address,
+      headers: { "content-type": MANY_APPENDS_TYPE },
+      body: encodeAppends(appends),
+      isRepeatable: true,
+      timeoutMs: appends.length === 0 ? Math.min(PROBE_TIMEOUT_MS, timeoutMs) : timeoutMs,
+      signal,
+    });
+    const outcomes = readOutcomes(body);
+    if (outcomes?.length === appends.length) return outcomes;
+    const message = `the response to POST ${MANY_APPENDS_PATH} does not have the outcomes of ${appends.length} appends`;
+    throw new StreamError("malformed_answer", message, { isOutcomeUnknown: true, address: new URL(this.#address).origin });
+  }
+}
+
+/** True if the same request would fail again. A gateway's 404 counts as an outage elsewhere, but here it usually means an unknown path. */
+function isRefusal(error: unknown): boolean {
+  return !isStreamError(error) || !error.isRetryable || error.status === 404;
+}
+
+function encodeAppends(appends: readonly Append[]): Uint8Array<ArrayBuffer> {
+  const out = new ByteWriter(appends.reduce((sum, append) => sum + entryBytesMax(append), 1));
+  out.u8(MANY_APPENDS_VERSION);
+  for (const append of appends) writeAppendEntry(out, append.path, append.records, append);
+  return out.written() as Uint8Array<ArrayBuffer>;
+}
+
+function readOutcomes(body: Uint8Array): readonly AppendOutcome[] | null {
+  try {
+    const outcomes = parseJson(utf8Decoder.decode(body));
+    return Array.isArray(outcomes) && outcomes.every(isOutcome) ? outcomes : null;
+  } catch {
+    return null;
+  }
+}
+
+function isOutcome(outcome: unknown): outcome is AppendOutcome {
+  if (Array.isArray(outcome)) {
+    const [start, next] = outcome;
+    return (start === null || Number.isSafeInteger(start)) && Number.isSafeInteger(next);
+  }
+  if (!isObject(outcome)) return false;
+  return outcome.declined === true || (typeof outcome.status === "number" && outcome.status >= 500 && outcome.status <= 599);
+}
