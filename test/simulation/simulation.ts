@@ -32,6 +32,7 @@ import type { SimulationOptions } from "./scenario/options.ts";
 import { OutboxScenario } from "./scenario/outbox-scenario.ts";
 import { PAYLOAD_PHASE_MS_MIN, PayloadScenario } from "./scenario/payload-scenario.ts";
 import { QueueScenario } from "./scenario/queue-scenario.ts";
+import { SLEEPER_PHASE_MS_MIN, SleeperScenario } from "./scenario/sleeper-scenario.ts";
 import { StoreLoss } from "./scenario/store-loss.ts";
 import { SubscriptionScenario } from "./scenario/subscription-scenario.ts";
 import { TopicScenario } from "./scenario/topic-scenario.ts";
@@ -128,6 +129,8 @@ class Run {
   readonly #groups: GroupScenario | null;
   /** Null in a run without a queue. */
   readonly #queues: QueueScenario | null;
+  /** Null in a run without jobs that sleep for weeks. */
+  readonly #sleepers: SleeperScenario | null;
   /** Null in a run without subscriptions. */
   readonly #subscriptions: SubscriptionScenario | null;
   /** Null in a run without payloads. */
@@ -183,6 +186,7 @@ class Run {
     this.#subscriptions = options.subscriptions === null ? null : new SubscriptionScenario(topicDeps, options.subscriptions, topicNames);
     this.#payloads = options.payloads === null ? null : new PayloadScenario(topicDeps, options.payloads);
     this.#files = options.files === null ? null : new FileScenario(topicDeps, options.files, topicNames, this.#payloads?.streams ?? []);
+    this.#sleepers = options.sleepers === undefined ? null : new SleeperScenario(topicDeps, options.sleepers);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
     this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
     this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
@@ -203,6 +207,8 @@ class Run {
     const { initialNodes } = this.#cluster;
     for (const node of initialNodes) node.run();
     this.#untilUp("the first start", initialNodes);
+    const sleepers = this.#sleepers;
+    this.#drain(sleepers && { drain: () => sleepers.start() }, "the creator of a queue");
     const steady = this.#options.topics?.steady ?? null;
     const steadyUntilMs = world.nowMs + (steady?.durationMs ?? 0);
     world.faultsOn = steady === null;
@@ -211,6 +217,7 @@ class Run {
       this.#topics,
       this.#groups,
       this.#queues,
+      sleepers,
       this.#subscriptions,
       this.#payloads,
       this.#files,
@@ -243,6 +250,7 @@ class Run {
       const surplus = operations() / this.#options.operations - 1;
       if (!this.#options.keepsPace) this.#stage.restMs = Math.max(0, surplus) * REST_MS;
       if (this.#payloads !== null && world.nowMs < PAYLOAD_PHASE_MS_MIN) return false;
+      if (sleepers !== null && world.nowMs < SLEEPER_PHASE_MS_MIN) return false;
       // Do not end the load during a pause: its effects on the other nodes only show under load.
       const isPaused = this.#options.cluster !== null && this.#cluster.nodes.some(({ process }) => process?.isPaused === true);
       return !isPaused && this.#stage.slowdown === 1 && surplus >= 0 && crashes() >= this.#options.crashesMin;
@@ -264,6 +272,7 @@ class Run {
     this.#readBack("through the running nodes");
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
+    this.#drain(sleepers, "the queues with sleepers");
     this.#drain(this.#subscriptions, "the subscriptions");
     this.#drain(this.#outbox, "the outbox");
     this.#loseStore();
@@ -286,6 +295,7 @@ class Run {
     }
     this.#restartWithoutWal();
     this.#readBack("through the data objects alone");
+    this.#drain(sleepers && { drain: () => sleepers.wakeAll() }, "the woken sleepers");
     this.#checkExpired();
     this.#checkRetained();
     if (this.#options.settling === "late") this.#settleStore();
@@ -326,6 +336,7 @@ class Run {
       await this.#topics?.readBack(PAGE_TIMEOUT_MS);
       await this.#groups?.readBack();
       await this.#queues?.readBack();
+      await this.#sleepers?.readBack();
       await this.#subscriptions?.readBack();
       await this.#kafka?.readBack();
       await this.#transactions?.readBack();

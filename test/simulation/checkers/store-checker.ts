@@ -53,6 +53,8 @@ export class StoreChecker {
   promptDeleterId: number | null = null;
   /** Null in a run without payloads. */
   payloads: PayloadChecker | null = null;
+  /** Takes its place in a run whose only payloads are those of jobs. */
+  onPayloadDelete: ((key: string) => void) | null = null;
   readonly #beats = new Map<string, Beats>();
   readonly #rowIds = new Map<number, string>([[FIRST_MARKER_INDEX, FIRST_MARKER_ROW_ID]]);
   readonly #commits = new Map<string, CommitMark[]>();
@@ -231,6 +233,7 @@ export class StoreChecker {
     else if (kind === "data") this.#checkObjectDelete(key, Number(fourth));
     else if (kind === "marker") this.#checkMarkerDelete(key, Number(third));
     else if (kind === "payloads" && this.payloads !== null) this.payloads.checkDelete(key);
+    else if (kind === "payloads" && this.onPayloadDelete !== null) this.onPayloadDelete(key);
     else if (kind !== "mirror" && kind !== "probe") throw this.world.failed(`${key} was deleted, but is not a known kind of key`);
   }
 

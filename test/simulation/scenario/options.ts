@@ -13,6 +13,7 @@ import type { FileOptions } from "./file-options.ts";
 import type { GroupOptions } from "./group-options.ts";
 import type { PayloadOptions } from "./payload-options.ts";
 import type { QueueOptions } from "./queue-options.ts";
+import type { SleeperOptions } from "./sleeper-options.ts";
 import type { SubscriptionOptions } from "./subscription-options.ts";
 import type { TopicOptions } from "./topic-options.ts";
 
@@ -29,6 +30,8 @@ export interface SimulationOptions {
   readonly groups: GroupOptions | null;
   /** Null for a run without a queue. */
   readonly queues: QueueOptions | null;
+  /** Absent for a run without jobs that sleep for weeks. */
+  readonly sleepers?: SleeperOptions;
   /** Null for a run without subscriptions. */
   readonly subscriptions: SubscriptionOptions | null;
   readonly hasKafka: boolean;

@@ -8,6 +8,7 @@ import { withGroups } from "./group-options.ts";
 import { drawOptions, type SimulationOptions } from "./options.ts";
 import { withPayloads } from "./payload-options.ts";
 import { withQueues } from "./queue-options.ts";
+import { withSleepers } from "./sleeper-options.ts";
 import { drawSteadyOptions } from "./steady-load.ts";
 import { withSubscriptions } from "./subscription-options.ts";
 import { withTopics } from "./topic-options.ts";
@@ -21,6 +22,7 @@ type Feature =
   | "steady"
   | "groups"
   | "queues"
+  | "sleepers"
   | "kafka"
   | "transactions"
   | "compaction"
@@ -46,7 +48,7 @@ const SHARES: readonly (readonly [feature: Feature, files?: "files"])[] = [
   ["groups"],
   ["queues"],
   ["kafka", "files"],
-  ["topics"],
+  ["sleepers"],
   ["transactions", "files"],
   ["compaction"],
 ];
@@ -64,6 +66,7 @@ export interface RunKind {
   readonly hasTransactions?: boolean;
   readonly hasOutbox?: boolean;
   readonly hasCopies?: boolean;
+  readonly hasSleepers?: boolean;
 }
 
 export function drawSeedOptions(seed: string, kind: RunKind, fixed: Partial<SimulationOptions> = {}): SimulationOptions {
@@ -83,6 +86,7 @@ function chooseFeature(share: Feature, kind: RunKind): Feature {
   if (hasPayloads) return "payloads";
   if (hasGroups) return "groups";
   if (hasQueues) return "queues";
+  if (kind.hasSleepers === true) return "sleepers";
   if (hasTopics) return share === "groups" || share === "steady" ? share : "topics";
   if (hasCompaction === true) return "compaction";
   if (hasTransactions === true) return "transactions";
@@ -105,6 +109,8 @@ function drawWithFeature(seed: string, feature: Feature, isCluster: boolean, fix
       return withSubscriptions(withGroups(withTopics(options)));
     case "queues":
       return withQueues(options);
+    case "sleepers":
+      return withSleepers(options);
     case "kafka":
       return { ...options, hasKafka: true };
     case "outbox":

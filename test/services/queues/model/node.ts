@@ -96,7 +96,11 @@ export class ModelNode {
 
   /** Changes whenever a stream may have. */
   get version() {
-    return `${this.#edges} ${this.#core.metadata.view.appliedIndex}`;
+    return `${this.#edges} ${this.commandCount}`;
+  }
+
+  get commandCount() {
+    return this.#core.metadata.view.appliedIndex;
   }
 
   /** The hidden streams of all jobs' steps, which no route lists. */

@@ -63,7 +63,11 @@ export const STEPS = {
     const isSqs = via === "sqs" && new Set(bodies).size === bodies.length;
     const receiveNatively = async () => {
       const { messages } = await api.call("POST", "/receive", { max, leaseMs });
-      return messages.map(({ ref, receipt, attempt }) => ({ job: find((job) => job.ref === ref), receipt, attempt }));
+      return messages.map(({ ref, receipt, attempt, body }) => {
+        const job = find((job) => job.ref === ref);
+        expectEqual("a job keeps its body", job.name, body, job.origin.body);
+        return { job, receipt, attempt };
+      });
     };
     const receiveThroughSqs = async () => {
       const timeout = leaseMs === undefined ? {} : { VisibilityTimeout: leaseMs / 1000 };

@@ -1,7 +1,8 @@
 /**
  * The queues of the model, and the streams that they read. The streams are not predicted but observed, with plain reads that involve no
- * queue. Every new record must have a reason, though, and so must every trim.
+ * queue. Every new record must have a reason, though, and so must every record that is trimmed or thinned away.
  */
+import { succeeded } from "./api.ts";
 import { expectEqual, fail } from "./difference.ts";
 import { QueueModel } from "./rules.ts";
 
@@ -58,18 +59,34 @@ export class World {
     const { status, headers } = await this.node.request("HEAD", path);
     const next = status === 404 ? 0 : Number(headers.get("pico-next-seq"));
     const start = status === 404 ? Number.POSITIVE_INFINITY : Number(headers.get("pico-start-seq"));
-    for (const record of stream.records) {
-      if (record.isRemoved || record.segment !== part.segment || record.offset >= start) continue;
-      if (!mayRemove(record) && this.nowMs - record.timestamp <= stream.retentionMs) this.#checkNotNeeded(record);
-      record.isRemoved = true;
+    // Thinning leaves gaps, which only a read shows. Like a trim, it takes a command.
+    const from = part.commandCount === this.node.commandCount ? Math.max(part.next, start) : start;
+    part.commandCount = this.node.commandCount;
+    const reads = next > from ? await this.#read(path, from, next) : [];
+    for (const record of stream.records.filter(({ isRemoved, segment }) => !isRemoved && segment === part.segment)) {
+      const read = reads.find(({ seq }) => seq === record.offset);
+      if (read !== undefined) {
+        expectEqual("a record never changes", record.body, contentOf(read), record.content);
+      } else if (record.offset < start || record.offset >= from) {
+        if (!mayRemove(record) && this.nowMs - record.timestamp <= stream.retentionMs) this.#checkNotNeeded(record);
+        record.isRemoved = true;
+        record.isThinned = record.offset >= start;
+      }
     }
     // A tick that comes after retention has removed the previous one is not its duplicate.
     for (const queue of this.queues.values()) queue.noteRemovals();
-    if (next > Math.max(part.next, start)) {
-      const page = await this.node.request("GET", `${path}&seq=${Math.max(part.next, start)}`);
-      for (const read of page.body) this.#addRecord(stream, part.segment, read);
-    }
+    for (const read of reads) if (read.seq >= part.next) this.#addRecord(stream, part.segment, read);
     part.next = next;
+  }
+
+  async #read(path, from, end) {
+    const reads = [];
+    for (let next = from; next < end; ) {
+      const page = await this.node.request("GET", `${path}&seq=${next}`);
+      reads.push(...succeeded("read", page));
+      next = Number(page.headers.get("pico-next-seq"));
+    }
+    return reads;
   }
 
   #checkNotNeeded(record) {
@@ -84,9 +101,21 @@ export class World {
     }
   }
 
-  #addRecord(stream, segment, { seq, timestamp, key, body, headers = [] }) {
+  #addRecord(stream, segment, read) {
+    const { seq, timestamp, key, body, headers = [] } = read;
     const byName = Object.fromEntries(headers.map(({ name, value }) => [name, value]));
-    const record = { stream, segment, offset: seq, timestamp, key, body, headers: byName, isRemoved: false, purgedBy: [] };
+    const record = {
+      stream,
+      segment,
+      offset: seq,
+      timestamp,
+      key,
+      body,
+      headers: byName,
+      content: contentOf(read),
+      isRemoved: false,
+      purgedBy: [],
+    };
     stream.records.push(record);
     const index = this.expected.findIndex((expected) => expected.stream === stream.name && expected.body === body);
     if (index >= 0) this.expected.splice(index, 1);
@@ -115,6 +144,10 @@ export class World {
       stream.records.filter((other) => other.headers["pico-scheduled-at"] === atMs && !("pico-first-ref" in other.headers)).length > 1;
     if (atMs === undefined || isRepeated) fail("no record without a reason", `${stream.name} has an unexpected record of ${body}`);
   }
+}
+
+function contentOf({ timestamp, key, body, headers }) {
+  return { timestamp, key, body, headers };
 }
 
 /** A move that a crash has interrupted appends its copies again, and the queue drops these for their ids. */

@@ -1,4 +1,5 @@
 /** Creates the queue and its schedule, redrives its dead letters, and splits, merges and moves the streams of its source. */
+import type { StreamEntry } from "../../../../src/metadata/state/entries.ts";
 import { streamsOf } from "../../../../src/services/cluster/units.ts";
 import { QUEUE_HISTORY_MAX } from "../../../../src/wire/queue-settings.ts";
 import { Operator } from "../../clients/operator.ts";
@@ -6,6 +7,7 @@ import type { QueueRequests } from "../../clients/queue-requests.ts";
 import { ClientActor } from "../../clients/stage.ts";
 import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "../../scenario/queue-options.ts";
 import type { TopicScenarioDeps } from "../../scenario/topic-scenario.ts";
+import type { Prng } from "../../world/prng.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -38,13 +40,8 @@ export class QueueKeeper extends ClientActor {
   }
 
   async #reshape(): Promise<void> {
-    const { prng } = this;
     if (this.options.shape === null || "partitions" in this.options.shape) return;
-    const active = streamsOf(this.deps.checker.state, QUEUE_SOURCE).flatMap(({ segment }) => (segment?.seal === null ? [segment] : []));
-    const count = active.length === 1 || prng.chance(0.5) ? 1 : 2;
-    const at = prng.below(active.length - count + 1);
-    const parents = active.sort((left, right) => left.lo - right.lo).slice(at, at + count);
-    const segmentIds = parents.map(({ segmentId }) => segmentId);
+    const segmentIds = pickParents(this.prng, streamsOf(this.deps.checker.state, QUEUE_SOURCE));
     const response = await this.requests.ask("reshape", ` ${segmentIds}`, (_queues, _signal, { topics }) =>
       topics.reshape(QUEUE_SOURCE, segmentIds),
     );
@@ -59,4 +56,13 @@ export class QueueKeeper extends ClientActor {
     checker.cluster.noteTransferRequest(name, toNodeId);
     await new Operator(stage.world, cluster.nodes).request(`move ${name} to node ${toNodeId}`, (admin) => admin.transfer(name, toNodeId));
   }
+}
+
+/** Returns the id of a segment to split, or those of two to merge. */
+export function pickParents(prng: Prng, streams: readonly StreamEntry[]): number[] {
+  const active = streams.flatMap(({ segment }) => (segment?.seal === null ? [segment] : []));
+  const count = active.length === 1 || prng.chance(0.5) ? 1 : 2;
+  const at = prng.below(active.length - count + 1);
+  const parents = active.sort((left, right) => left.lo - right.lo).slice(at, at + count);
+  return parents.map(({ segmentId }) => segmentId);
 }

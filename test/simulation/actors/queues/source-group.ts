@@ -1,4 +1,4 @@
-/** A slow consumer group on the queue's source. It checks that the queue never trims a record that the group has not committed. */
+/** A slow consumer group on the queue's source. It checks that the queue never trims or thins away a record that the group has not committed. */
 import { streamsOf, unitName } from "../../../../src/services/cluster/units.ts";
 import { groupStreamName } from "../../../../src/services/groups/group-service.ts";
 import { Operator } from "../../clients/operator.ts";
@@ -51,10 +51,11 @@ export class SourceGroup extends ClientActor {
 
   #checkTrimPoints(): void {
     for (const [streamId, allowed] of this.#allowed) {
-      const startOffset = this.deps.checker.state.streamById(streamId)?.startOffset ?? 0;
+      const entry = this.deps.checker.state.streamById(streamId);
+      const intactFrom = Math.max(entry?.startOffset ?? 0, entry?.base?.endOffset ?? 0);
       this.stage.world.check(
-        startOffset <= allowed,
-        () => `the queue trimmed stream ${streamId} to ${startOffset}, past a group at ${allowed}`,
+        intactFrom <= allowed,
+        () => `the queue removed records of stream ${streamId} up to ${intactFrom}, past a group at ${allowed}`,
       );
     }
   }
