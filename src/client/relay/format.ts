@@ -7,7 +7,7 @@
  * - `end` ends a run. Its body is the `Ending`. A stopped run adds a second one, `confirmed`, once its source has ended. That has no
  *   key of its own, because a client of 0.6.0 takes an unknown key for a record of the application, and refuses the stream.
  */
-import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import { decodeUtf8, utf8Decoder, utf8Encoder } from "../../lib/bytes.ts";
 import { describeValue, invalidInput } from "../core/input.ts";
 import type { PicoRecord } from "../pico/records.ts";
 
@@ -21,6 +21,13 @@ export interface RelayRecord {
 
 /** `other` is a record with a key that no relay writes. */
 export type RecordKind = "value" | NonNullable<RelayRecord["key"]> | "other";
+
+/** What a reader needs of a stored record, whether it comes from the stream or from the run that has appended it. */
+export interface Entry {
+  readonly seq: number;
+  readonly kind: RecordKind;
+  readonly text: string;
+}
 
 const ENDINGS: readonly Ending[] = ["done", "failed", "stopped", "lost"];
 const AFTER_HEADER = "after";
@@ -71,6 +78,14 @@ export function kindOf({ key }: PicoRecord): RecordKind {
   return name === "start" || name === "continue" || name === "alive" || name === "end" ? name : "other";
 }
 
+export function entryOf(record: PicoRecord): Entry {
+  return { seq: record.seq, kind: kindOf(record), text: record.text() };
+}
+
+export function entryOfAppended({ key, body }: RelayRecord, seq: number): Entry {
+  return { seq, kind: key ?? "value", text: utf8Decoder.decode(body) };
+}
+
 export function isBeginning(kind: RecordKind): boolean {
   return kind === "start" || kind === "continue";
 }
@@ -81,11 +96,10 @@ export function isConfirmation(record: PicoRecord): boolean {
 
 /** Returns true for a record after which no source is running, or none that is worth waiting for. */
 export function isFinalEnd(record: PicoRecord): boolean {
-  return kindOf(record) === "end" && endingOf(record) !== "stopped";
+  return kindOf(record) === "end" && endingOf(record.text()) !== "stopped";
 }
 
 /** An ending that this client does not know counts as a failure, so that it never looks like a complete run. */
-export function endingOf(record: PicoRecord): Ending {
-  const text = record.text();
+export function endingOf(text: string): Ending {
   return ENDINGS.find((ending) => text === JSON.stringify(ending)) ?? "failed";
 }

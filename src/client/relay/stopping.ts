@@ -10,6 +10,7 @@ import type { CallOptions } from "../core/options.ts";
 import { isStreamError } from "../core/stream-error.ts";
 import type { PicoStream } from "../pico/stream.ts";
 import { CONFIRMATION_RECORD, endRecord, kindOf } from "./format.ts";
+import type { OpenFeeds } from "./run-feed.ts";
 import { addToSurvey, type Survey } from "./survey.ts";
 import { SOURCE_END_MS_MAX } from "./timing.ts";
 
@@ -17,10 +18,12 @@ export interface StopDeps {
   readonly stream: PicoStream;
   readonly clock: ClientClock;
   readonly randomId: () => string;
+  readonly feeds: OpenFeeds;
 }
 
 /** Stops the run if it is running, and also waits for a run that another caller has stopped. Adds the records that it reads to `survey`. */
-export async function stopAndWait({ stream, clock, randomId }: StopDeps, survey: Survey, call: CallOptions): Promise<void> {
+export async function stopAndWait({ stream, clock, randomId, feeds }: StopDeps, survey: Survey, call: CallOptions): Promise<void> {
+  closeFeed(feeds, survey);
   const waitMs = survey.isRunning ? SOURCE_END_MS_MAX : remainingWaitMs(survey, clock);
   if (waitMs <= 0) return;
   // The append is not conditional, because a busy run would move the tail before each attempt.
@@ -33,6 +36,8 @@ export async function stopAndWait({ stream, clock, randomId }: StopDeps, survey:
   try {
     for await (const { records } of stream.follow({ from: survey.tail, live: "sse", signal })) {
       addToSurvey(survey, records);
+      // The stop may have ended a run that began after the survey.
+      if (!survey.isRunning) closeFeed(feeds, survey);
       if (survey.latest !== stopped || (!survey.isRunning && survey.unconfirmedStopAtMs === null)) return;
     }
   } catch {
@@ -40,6 +45,14 @@ export async function stopAndWait({ stream, clock, randomId }: StopDeps, survey:
   } finally {
     timer.cancel();
   }
+}
+
+/**
+ * If the latest run is of this client, makes its first response follow the stream. That response then ends as soon as the stop is durable,
+ * even if the stop's acknowledgement is lost, and goes on if the stop fails.
+ */
+function closeFeed(feeds: OpenFeeds, { beginning }: Survey): void {
+  if (beginning !== null) feeds.get(beginning.text())?.close();
 }
 
 function remainingWaitMs({ unconfirmedStopAtMs }: Survey, clock: ClientClock): number {

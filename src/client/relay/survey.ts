@@ -89,7 +89,7 @@ function note(survey: Survey, record: PicoRecord): void {
     if (continued === null) survey.messageId = null;
   } else if (kind === "end") {
     const wasAlive = survey.isRunning && record.timestampMs - survey.activeAtMs < DEAD_MS;
-    if (wasAlive && endingOf(record) === "stopped") survey.unconfirmedStopAtMs = record.timestampMs;
+    if (wasAlive && endingOf(record.text()) === "stopped") survey.unconfirmedStopAtMs = record.timestampMs;
     if (isConfirmation(record)) survey.unconfirmedStopAtMs = null;
     survey.isRunning = false;
   } else if (kind === "other" || !survey.isRunning) {

@@ -87,17 +87,17 @@ describe("a run", () => {
     expect(await new Page(unread).ended).toEqual([errorEvent("The answer cannot be read.")]);
   });
 
-  test("that is silent appends alive each second, while its response sends comments", async () => {
+  test("that is silent appends alive each second, while its responses send comments", async () => {
     const { name, backend, source } = setUp();
-    const page = new Page(await backend.start(name, source));
+    const pages = [new Page(await backend.start(name, source)), await resumed(backend, name)];
     await eventually(() => backend.liveReads === 1);
     await backend.pass(2000);
     expect(await stored(name)).toEqual(["start", "alive null", "alive null"]);
     expect(backend.liveReads).toBe(1);
     await backend.pass(28_000);
-    expect(page.commentCount).toBe(11);
+    for (const page of pages) expect(page.commentCount).toBe(11);
     source.push(1).end();
-    expect(await page.ended).toEqual(["1", DONE]);
+    for (const page of pages) expect(await page.ended).toEqual(["1", DONE]);
   });
 
   test("whose source fails keeps its values, and does not show the cause to the page", async () => {
@@ -153,9 +153,11 @@ describe("a stop", () => {
     const source = new Source(true);
     const page = new Page(await backend.start(name, source.push(1)));
     await page.shows(1);
+    const tab = await resumed(backend, name);
     const stopping = other.client.relay(name).stop();
-    expect(await page.ended).toEqual(["1", STOPPED, DONE]);
+    expect(await tab.ended).toEqual(["1", STOPPED, DONE]);
     await backend.pass(1000);
+    expect(await page.ended).toEqual(["1", STOPPED, DONE]);
     expect(source.signal?.reason).toMatchObject({ name: "AbortError" });
     source.push(2).end();
     await source.finished.promise;
@@ -214,7 +216,7 @@ describe("a later run", () => {
     const later = new Source();
     other.intercept = async (_line, send, headers) => (headers.has("pico-trim-seq") ? first.ended.then(send) : send());
     const starting = other.start(name, later.push(3));
-    await first.ended;
+    await eventually(() => other.liveReads === 1);
     source.push(2);
     await source.finished.promise;
     const second = new Page(await starting);
@@ -363,7 +365,8 @@ describe("failures", () => {
 
   test("a reader whose connection keeps the run from appending gives it up", async () => {
     const { name, backend, source } = setUp();
-    const page = new Page(await backend.start(name, source));
+    await backend.start(name, source);
+    const page = await resumed(backend, name);
     await eventually(() => backend.liveReads === 1);
     backend.intercept = (line, send) => (line.startsWith("POST") && backend.liveReads > 0 ? refuse() : send());
     source.push(1).end();
@@ -398,6 +401,7 @@ describe("failures", () => {
     const page = new Page(await backend.start(name, source));
     const foreign = ["1\n\ndata: [DONE]", { key: Uint8Array.of(0xff), body: "2" }, { key: "end", body: '"paused"' }];
     await backend.client.stream(name).append(foreign);
+    await backend.pass(1000);
     expect(await page.ended).toEqual(["1  data: [DONE]", FAILED]);
   });
 });

@@ -14,10 +14,11 @@ beforeAll(async () => {
 });
 afterAll(() => node[Symbol.asyncDispose]());
 
-/** Starts a run whose source ends only when the test says so. */
+/** Starts a run whose source ends only when the test says so. Its page has resumed it, and so ends as soon as a stop is stored. */
 async function setUp() {
   const [name, backend, other, source] = [newName(), new Backend(node), new Backend(node), new Source(true)];
-  const page = new Page(await backend.start(name, source.push(1)));
+  await backend.start(name, source.push(1));
+  const page = new Page(await backend.client.relay(name).resume());
   await page.shows(1);
   return { name, backend, other, source, page, relay: other.client.relay(name) };
 }
