@@ -1,109 +1,126 @@
 /**
- * Compares `client.relay` with the package `resumable-stream` on Redis. Each answer has a token every 25 ms, and one reader that has
- * resumed it through another client, as after a reload.
+ * Measures how soon a token reaches its reader through `client.relay`, and through the package `resumable-stream` on Redis. Each answer has
+ * a token every 25 ms and one reader. Answers start and end all the time.
  *
- *   bun bench/chats/relay.ts [--answers 20,100] [--rounds 5] [--seconds 4] EXECUTABLE
+ *   bun bench/chats/relay.ts [--systems relay,relay+resumed,redis] [--baseline CHECKOUT] [--answers 100,500,1000]
+ *     [--rounds 3] [--warm-ups 1] [--seconds 3] [--answer-seconds 10] EXECUTABLE
  *
- * Both backends run in this process, whose CPU time includes the load. It needs `redis-server`. The relay stores each token durably before a
- * reader sees it. `resumable-stream` keeps the tokens in the writer's memory and only publishes them, so they end with that process.
+ * - `relay`: one node on its local disk. The reader has the response of `start`.
+ * - `cluster`: three nodes on the stand-in bucket.
+ * - `unshared`, `cluster-unshared`: the same with `shareAppends: false`.
+ * - `redis`: `resumable-stream`, which needs `redis-server`. It keeps the tokens in the writer's memory, so they end with that process.
+ * - `baseline`: the client and the server of another checkout. `--baseline` adds it.
+ *
+ * With `+resumed`, a tenth of the readers have resumed their answer. All backends run in this process, whose CPU time includes the load.
+ * Ratios are to the first row.
  */
+import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { PicoClient } from "../../src/client/index.ts";
+import { PicoClient, type PicoClientOptions } from "../../src/client/index.ts";
+import type { LocalCluster } from "../lib/local-cluster.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { startCpuMeter } from "../lib/process-stats.ts";
 import { startRedis } from "../lib/redis.ts";
-import { importPeer } from "../queues/systems.ts";
-import { countMarks, type OpenAnswer, playAnswers, TOKEN } from "./answer-load.ts";
+import { sum } from "../lib/statistics.ts";
+import { ourServer } from "../lib/subjects.ts";
+import { type OpenAnswer, playAnswers } from "./answer-load.ts";
+import { answersOf, type Backend, redisBackend, relayBackend } from "./backends.ts";
 import { compare, type Figures } from "./rounds.ts";
-import { Servers } from "./servers.ts";
+import { type RunningServer, Servers, startBucketCluster } from "./servers.ts";
 
-interface RedisClient {
-  disconnect(): void;
-}
+const RESUMED_SUFFIX = "+resumed";
+const RESUMED_EVERY = 10;
+const CHAT_OPTIONS = { continues: { id: "question", role: "user", parts: [] } };
 
-interface ResumableStreams {
-  createNewResumableStream(id: string, makeStream: () => ReadableStream<string>): Promise<ReadableStream<string>>;
-  resumeExistingStream(id: string): Promise<ReadableStream<string>>;
+interface System {
+  readonly backend: Backend;
+  readonly serverPids: readonly number[];
 }
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    answers: { type: "string", default: "20,100" },
-    rounds: { type: "string", default: "5" },
-    seconds: { type: "string", default: "4" },
+    systems: { type: "string", default: "relay,relay+resumed,redis" },
+    baseline: { type: "string" },
+    answers: { type: "string", default: "100,500,1000" },
+    rounds: { type: "string", default: "3" },
+    "warm-ups": { type: "string", default: "1" },
+    seconds: { type: "string", default: "3" },
+    "answer-seconds": { type: "string", default: "10" },
   },
 });
-const [executable] = positionals;
-if (executable === undefined) throw new Error("name an executable, such as dist/pico");
+const [executable = ""] = positionals;
+if (executable === "") throw new Error("name an executable, such as dist/pico");
 
-let chatCount = 0;
+await using resources = new AsyncDisposableStack();
+const servers = resources.use(new Servers());
+let node: RunningServer | undefined;
+let cluster: LocalCluster | undefined;
 
-/** A model whose tokens the benchmark produces. */
-function openModel(): { readonly tokens: ReadableStream<unknown>; readonly produce: () => void; readonly end: () => void } {
-  let controller: ReadableStreamDefaultController<unknown>;
-  const tokens = new ReadableStream<unknown>({
-    start(given) {
-      controller = given;
-    },
-  });
-  return { tokens, produce: () => controller.enqueue(TOKEN), end: () => controller.close() };
+async function onNode(options: Partial<PicoClientOptions>): Promise<System> {
+  node ??= await servers.startPico(executable);
+  const url = String(node.pico);
+  return { backend: relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS), serverPids: [node.pid] };
 }
 
-async function readAll(body: ReadableStream<Uint8Array> | null, onTokens: (count: number) => void): Promise<void> {
-  for await (const chunk of body ?? []) onTokens(countMarks(chunk));
+async function onCluster(options: Partial<PicoClientOptions>): Promise<System> {
+  cluster ??= await startBucketCluster(executable, resources);
+  const url = cluster.first.pico;
+  const serverPids = cluster.nodes.map(({ server }) => server.pid);
+  return { backend: relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS), serverPids };
 }
 
-function relayAnswers(url: string): OpenAnswer {
-  const [writer, reader] = [new PicoClient({ url }), new PicoClient({ url })];
-  return async (_index, onTokens) => {
-    const name = `/chats/${chatCount++}`;
-    const { tokens, produce, end } = openModel();
-    await (await writer.relay(name).start(() => tokens)).body?.cancel();
-    const reading = readAll((await reader.relay(name).resume()).body, onTokens);
-    return { produce, close: () => Promise.all([end(), reading]) };
-  };
+async function onRedis(): Promise<System> {
+  const { port, pid } = resources.use(await startRedis([]));
+  return { backend: await redisBackend(port, resources), serverPids: [pid] };
 }
 
-async function redisAnswers(port: number, clients: DisposableStack): Promise<OpenAnswer> {
-  const { Redis } = await importPeer<{ Redis: new (port: number, host: string) => RedisClient }>("ioredis");
-  const resumable = await importPeer<{ createResumableStreamContext(options: object): ResumableStreams }>("resumable-stream", "/generic");
-  const connect = (): RedisClient => clients.adopt(new Redis(port, "127.0.0.1"), (client) => client.disconnect());
-  const openBackend = () => resumable.createResumableStreamContext({ waitUntil: null, publisher: connect(), subscriber: connect() });
-  const [writer, reader] = [openBackend(), openBackend()];
-  const toEvents = () =>
-    new TransformStream<unknown, string>({ transform: (token, out) => out.enqueue(`data: ${JSON.stringify(token)}\n\n`) });
-  return async (_index, onTokens) => {
-    const id = String(chatCount++);
-    const { tokens, produce, end } = openModel();
-    await (await writer.createNewResumableStream(id, () => tokens.pipeThrough(toEvents()))).cancel();
-    const reading = readAll((await reader.resumeExistingStream(id)).pipeThrough(new TextEncoderStream()), onTokens);
-    return { produce, close: () => Promise.all([end(), reading]) };
-  };
+async function onBaseline(): Promise<System> {
+  if (values.baseline === undefined) throw new Error("the system baseline needs --baseline CHECKOUT");
+  const checkout = resolve(values.baseline);
+  const earlier: { PicoClient: typeof PicoClient } = await import(resolve(checkout, "src/client/index.ts"));
+  const subject = ourServer({ id: "baseline", checkout, fromSource: false, flags: [] });
+  console.log(`baseline: ${subject.description}\n`);
+  const { pico, pid } = await servers.start(subject, "baseline");
+  // The relay of 0.6.0 does not take a chat's message.
+  return { backend: relayBackend(() => new earlier.PicoClient({ url: String(pico) }), {}), serverPids: [pid] };
 }
 
-async function measure(open: OpenAnswer, serverPid: number, answerCount: number): Promise<Figures> {
+const SYSTEMS: Readonly<Record<string, () => Promise<System>>> = {
+  relay: () => onNode({}),
+  unshared: () => onNode({ shareAppends: false }),
+  cluster: () => onCluster({}),
+  "cluster-unshared": () => onCluster({ shareAppends: false }),
+  redis: onRedis,
+  baseline: onBaseline,
+};
+
+async function measure(open: OpenAnswer, serverPids: readonly number[], answerCount: number): Promise<Figures> {
   let meters: (() => number)[] = [];
   let usedSeconds: number[] = [];
   const meter = {
-    onStart: () => (meters = [serverPid, process.pid].map(startCpuMeter)),
+    onStart: () => (meters = [process.pid, ...serverPids].map(startCpuMeter)),
     onEnd: () => (usedSeconds = meters.map((cpuSeconds) => cpuSeconds())),
   };
-  const { tokenCount, p50Ms, p99Ms } = await playAnswers(open, { answerCount, seconds: Number(values.seconds) }, meter);
-  const [server = Number.NaN, backend = Number.NaN] = usedSeconds.map((seconds) => (seconds * 1e6) / tokenCount);
-  return { "p50 ms": p50Ms, "p99 ms": p99Ms, "server µs a token": server, "backend µs a token": backend };
+  // A system must not pay for the garbage of the previous one.
+  Bun.gc(true);
+  const load = { answerCount, seconds: Number(values.seconds), answerSeconds: Number(values["answer-seconds"]) };
+  const { tokenCount, p50Ms, p99Ms, openingMs } = await playAnswers(open, load, meter);
+  const [backend = Number.NaN, ...nodes] = usedSeconds.map((seconds) => (seconds * 1e6) / tokenCount);
+  return { "p50 ms": p50Ms, "p99 ms": p99Ms, "start p50 ms": openingMs, "server µs a token": sum(nodes), "backend µs a token": backend };
 }
 
-console.log(`${describeMachine("both backends in one process").join("\n")}\n`);
-await using servers = new Servers();
-await using redis = await startRedis([]);
-using redisClients = new DisposableStack();
-const node = await servers.startPico(executable);
-const systems = [
-  { label: "resumable-stream", open: await redisAnswers(redis.port, redisClients), pid: redis.pid },
-  { label: "relay", open: relayAnswers(String(node.pico)), pid: node.pid },
-];
+console.log(`${describeMachine("all backends in one process").join("\n")}\n`);
+const labels = new Set(values.systems.split(","));
+if (values.baseline !== undefined) labels.add("baseline");
+const systems = await Array.fromAsync(labels, async (label) => {
+  const start = SYSTEMS[label.replace(RESUMED_SUFFIX, "")];
+  if (start === undefined) throw new Error(`--systems has ${label}; use ${Object.keys(SYSTEMS).join(", ")}`);
+  const { backend, serverPids } = await start();
+  return { label, serverPids, open: answersOf(backend, label.endsWith(RESUMED_SUFFIX) ? RESUMED_EVERY : null) };
+});
 for (const [index, answerCount] of values.answers.split(",").map(Number).entries()) {
-  const contenders = systems.map(({ label, open, pid }) => ({ label, measure: () => measure(open, pid, answerCount) }));
-  await compare(`${answerCount} answers`, contenders, { count: Number(values.rounds), warmUpCount: index === 0 ? 2 : 0 });
+  const contenders = systems.map(({ label, open, serverPids }) => ({ label, measure: () => measure(open, serverPids, answerCount) }));
+  const warmUpCount = index === 0 ? Number(values["warm-ups"]) : 0;
+  await compare(`${answerCount} answers`, contenders, { count: Number(values.rounds), warmUpCount });
 }

@@ -1,6 +1,8 @@
 /** Starts the servers of one comparison side by side, so that they can take turns and each stays warm. */
 import { join } from "node:path";
 import { freePort } from "../../scripts/free-port.ts";
+import { CloudBucket } from "../bucket/cloud-bucket.ts";
+import { LocalCluster } from "../lib/local-cluster.ts";
 import { makeTempDirectory, removeDirectory, ServerProcess } from "../lib/server-process.ts";
 import { type Endpoints, ourServer, type Subject } from "../lib/subjects.ts";
 
@@ -37,4 +39,13 @@ export class Servers {
     await Promise.all(this.#processes.map((started) => started.kill()));
     removeDirectory(this.#directory);
   }
+}
+
+/** Starts three nodes whose WALs and data are on the stand-in bucket. `resources` stops them. */
+export async function startBucketCluster(executable: string, resources: AsyncDisposableStack): Promise<LocalCluster> {
+  Object.assign(process.env, CloudBucket.environment);
+  const directory = resources.adopt(makeTempDirectory(), removeDirectory);
+  const bucket = resources.use(await CloudBucket.start());
+  const flagsOf = (): string[] => ["--meta-url", `sqlite:${join(directory, "meta.db")}`, "--storage", bucket.uri];
+  return resources.use(await LocalCluster.start({ nodeCount: 3, fromSource: false, executable, flagsOf }));
 }

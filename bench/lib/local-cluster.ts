@@ -16,6 +16,8 @@ export interface ClusterOptions {
   readonly fromSource: boolean;
   /** The root of another checkout to run instead of this one. */
   readonly checkout?: string;
+  /** Run this instead of the checkout's program. */
+  readonly executable?: string;
   /** Replaces a node's flags for the database, the store and the WAL. */
   readonly flagsOf?: (nodeId: number) => readonly string[];
   /** More flags for every node. */
@@ -47,7 +49,7 @@ export class LocalCluster {
 
   async #startNode(
     nodeId: number,
-    { nodeCount, fromSource, flagsOf, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
+    { nodeCount, fromSource, executable, flagsOf, flags: more = [], checkout = join(import.meta.dir, "../..") }: ClusterOptions,
   ): Promise<BenchNode> {
     const at = (path: string) => join(this.#directory, path);
     const files = [
@@ -59,7 +61,9 @@ export class LocalCluster {
       `2@file://${at(`wal-${nodeId}`)}`,
     ];
     const flags = nodeCount === 1 ? [] : ["--node-id", String(nodeId), ...(flagsOf?.(nodeId) ?? files)];
-    const prepared = await ourServer({ id: "pico", checkout, fromSource, flags: [...flags, ...more] }).prepare(at(`data-${nodeId}`));
+    const prepared = await ourServer({ id: "pico", checkout, fromSource, executable, flags: [...flags, ...more] }).prepare(
+      at(`data-${nodeId}`),
+    );
     const { pico, durableStreams } = prepared.endpoints;
     if (pico === null) throw new Error("the server has no Pico listener");
     const server = await ServerProcess.start(prepared, at(`log-${nodeId}`));

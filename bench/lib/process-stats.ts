@@ -1,5 +1,6 @@
 /** What `/proc` says about a process. */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { sum } from "./statistics.ts";
 
 /** Clock ticks per second in `/proc/PID/stat`. */
 const TICKS_PER_SECOND = 100;
@@ -31,11 +32,17 @@ function threadSecondsOf(pid: number): ReadonlyMap<string, number> {
 
 /** Returns a function that gives the CPU time since this call. A thread that ends counts as of the last call that saw it. */
 export function startCpuMeter(pid: number): () => number {
+  const threadSeconds = startThreadMeter(pid);
+  return () => sum(threadSeconds());
+}
+
+/** Like `startCpuMeter`, with the time of each thread. */
+export function startThreadMeter(pid: number): () => number[] {
   const before = threadSecondsOf(pid);
   const latest = new Map<string, number>();
   return () => {
     for (const [thread, seconds] of threadSecondsOf(pid)) latest.set(thread, seconds);
-    return [...latest].reduce((total, [thread, seconds]) => total + seconds - (before.get(thread) ?? 0), 0);
+    return [...latest].map(([thread, seconds]) => seconds - (before.get(thread) ?? 0));
   };
 }
 

@@ -1,0 +1,79 @@
+/** The backends of a chat. Each takes a model's tokens as a web stream, and gives its reader a web stream of server-sent events. */
+import type { PicoClient, RelayStartOptions } from "../../src/client/index.ts";
+import { importPeer } from "../queues/systems.ts";
+import { countMarks, type OpenAnswer, TOKEN } from "./answer-load.ts";
+
+type Events = ReadableStream<Uint8Array> | null;
+
+export interface Backend {
+  start(chatId: string, tokens: ReadableStream<unknown>): Promise<Events>;
+  /** Uses other connections than `start`, as another process would. */
+  resume(chatId: string): Promise<Events>;
+}
+
+interface RedisClient {
+  disconnect(): void;
+}
+
+interface ResumableStreams {
+  createNewResumableStream(id: string, makeStream: () => ReadableStream<string>): Promise<ReadableStream<string>>;
+  resumeExistingStream(id: string): Promise<ReadableStream<string>>;
+}
+
+let chatCount = 0;
+
+/** A model whose tokens the benchmark produces. */
+function openModel(): { readonly tokens: ReadableStream<unknown>; readonly produce: () => void; readonly end: () => void } {
+  let controller: ReadableStreamDefaultController<unknown>;
+  const tokens = new ReadableStream<unknown>({
+    start(given) {
+      controller = given;
+    },
+  });
+  return { tokens, produce: () => controller.enqueue(TOKEN), end: () => controller.close() };
+}
+
+async function readAll(events: Events, onTokens: (count: number) => void): Promise<void> {
+  if (events === null) throw new Error("the backend has not found the answer");
+  const reader = events.getReader();
+  for (let next = await reader.read(); !next.done; next = await reader.read()) onTokens(countMarks(next.value));
+}
+
+/** With `resumedEvery`, one reader in that many leaves its first response and resumes the answer, as after a reload. */
+export function answersOf(backend: Backend, resumedEvery: number | null): OpenAnswer {
+  return async (index, onTokens) => {
+    const chatId = String(chatCount++);
+    const { tokens, produce, end } = openModel();
+    let events = await backend.start(chatId, tokens);
+    if (resumedEvery !== null && index % resumedEvery === 0) {
+      await events?.cancel();
+      events = await backend.resume(chatId);
+    }
+    const reading = readAll(events, onTokens);
+    return { produce, close: () => Promise.all([end(), reading]) };
+  };
+}
+
+export function relayBackend(connect: () => PicoClient, options: RelayStartOptions): Backend {
+  const writer = connect();
+  const reader = connect();
+  return {
+    start: async (chatId, tokens) => (await writer.relay(`/chats/${chatId}`).start(() => tokens, options)).body,
+    resume: async (chatId) => (await reader.relay(`/chats/${chatId}`).resume()).body,
+  };
+}
+
+export async function redisBackend(port: number, clients: AsyncDisposableStack): Promise<Backend> {
+  const { Redis } = await importPeer<{ Redis: new (port: number, host: string) => RedisClient }>("ioredis");
+  const resumable = await importPeer<{ createResumableStreamContext(options: object): ResumableStreams }>("resumable-stream", "/generic");
+  const connect = (): RedisClient => clients.adopt(new Redis(port, "127.0.0.1"), (client) => client.disconnect());
+  const openBackend = () => resumable.createResumableStreamContext({ waitUntil: null, publisher: connect(), subscriber: connect() });
+  const [writer, reader] = [openBackend(), openBackend()];
+  const toEvents = () =>
+    new TransformStream<unknown, string>({ transform: (token, out) => out.enqueue(`data: ${JSON.stringify(token)}\n\n`) });
+  const toBytes = (events: ReadableStream<string>): Events => events.pipeThrough(new TextEncoderStream());
+  return {
+    start: (chatId, tokens) => writer.createNewResumableStream(chatId, () => tokens.pipeThrough(toEvents())).then(toBytes),
+    resume: (chatId) => reader.resumeExistingStream(chatId).then(toBytes),
+  };
+}
