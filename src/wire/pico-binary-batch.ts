@@ -20,16 +20,26 @@ export const PICO_BINARY_HEADER_BYTES = 5;
 /** Records and headers decoded per step. */
 const STEP_ITEMS = 256;
 
+interface BatchLimits {
+  readonly recordsMax: number;
+  readonly headersMax: number;
+  readonly recordHeadersMax: number;
+}
+
+const BATCH_LIMITS: BatchLimits = { recordsMax: BATCH_RECORDS_MAX, headersMax: BATCH_HEADERS_MAX, recordHeadersMax: RECORD_HEADERS_MAX };
+/** For checking only the form of a batch, whose size must then bound the work. */
+export const NO_BATCH_LIMITS: BatchLimits = { recordsMax: Infinity, headersMax: Infinity, recordHeadersMax: Infinity };
+
 /**
  * Decodes the records of an append; the batch may be empty. The records share memory with `body`. Throws `bad_request` with the
  * byte position for a wrong version, an invalid length, a header name that is not UTF-8, or trailing bytes.
  *
  * The steps are for the work queue. The client library includes this file, so it must not import the queue.
  */
-export function* picoBinaryBatchSteps(body: Uint8Array): Generator<undefined, NewRecord[], void> {
+export function* picoBinaryBatchSteps(body: Uint8Array, limits = BATCH_LIMITS): Generator<undefined, NewRecord[], void> {
   const reader = new ByteReader(body, 0, body.length, "binary batch");
   try {
-    return yield* decodeRecords(reader);
+    return yield* decodeRecords(reader, limits);
   } catch (error) {
     if (isPicoError(error, "corrupt")) throw invalidBody(error.message);
     throw error;
@@ -92,27 +102,30 @@ export function decodePicoBinaryPage(body: Uint8Array): StoredRecord[] {
     const offset = reader.u64();
     const timestampMs = reader.u64();
     const key = readNullable(reader)?.slice() ?? null;
-    const headers = readHeaders(reader).map(({ name, value }) => ({ name, value: value?.slice() ?? null }));
+    const headers = readHeaders(reader, RECORD_HEADERS_MAX).map(({ name, value }) => ({ name, value: value?.slice() ?? null }));
     records.push({ offset, timestampMs, key, headers, body: readNullable(reader)?.slice() ?? null });
   }
   reader.expectEnd();
   return records;
 }
 
-function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], void> {
+function* decodeRecords(
+  reader: ByteReader,
+  { recordsMax, headersMax, recordHeadersMax }: BatchLimits,
+): Generator<undefined, NewRecord[], void> {
   const version = reader.u8();
   if (version !== PICO_BINARY_VERSION)
     throw invalidBody(`binary batch: version ${version} at byte 0, only ${PICO_BINARY_VERSION} is supported`);
   const count = reader.u32();
-  if (count > BATCH_RECORDS_MAX) throw invalidBody(`binary batch: ${count} records, the limit is ${BATCH_RECORDS_MAX} per request`);
+  if (count > recordsMax) throw invalidBody(`binary batch: ${count} records, the limit is ${recordsMax} per request`);
   const records: NewRecord[] = [];
   let headerCount = 0;
   let stepEnd = STEP_ITEMS;
   for (let i = 0; i < count; i++) {
-    const record = { key: readNullable(reader), headers: readHeaders(reader), body: readNullable(reader) };
+    const record = { key: readNullable(reader), headers: readHeaders(reader, recordHeadersMax), body: readNullable(reader) };
     headerCount += record.headers.length;
-    if (headerCount > BATCH_HEADERS_MAX) {
-      throw invalidBody(`binary batch: more than ${BATCH_HEADERS_MAX} headers, the limit per request; send fewer records at a time`);
+    if (headerCount > headersMax) {
+      throw invalidBody(`binary batch: more than ${headersMax} headers, the limit per request; send fewer records at a time`);
     }
     records.push(record);
     if (records.length + headerCount < stepEnd) continue;
@@ -123,11 +136,11 @@ function* decodeRecords(reader: ByteReader): Generator<undefined, NewRecord[], v
   return records;
 }
 
-function readHeaders(reader: ByteReader): RecordHeader[] {
+function readHeaders(reader: ByteReader, countMax: number): RecordHeader[] {
   const at = reader.at;
   const count = reader.u32();
-  if (count > RECORD_HEADERS_MAX) {
-    throw invalidBody(`binary batch: ${count} headers at byte ${at}, the limit is ${RECORD_HEADERS_MAX} per record`);
+  if (count > countMax) {
+    throw invalidBody(`binary batch: ${count} headers at byte ${at}, the limit is ${countMax} per record`);
   }
   const headers: RecordHeader[] = [];
   for (let i = 0; i < count; i++) {

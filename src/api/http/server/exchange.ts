@@ -155,7 +155,7 @@ export function needsContentLength({ headers }: Pick<Exchange, "headers">): bool
 }
 
 /** Returns the absolute form of a stream name in the request, which is relative if the token has an automatic prefix. */
-export function absoluteName({ grant }: Exchange, name: string): string {
+export function absoluteName({ grant }: Pick<Exchange, "grant">, name: string): string {
   if (grant === null || grant.namePrefix === null) return name;
   const resolved = grant.resolve(name);
   checkStreamName(resolved);

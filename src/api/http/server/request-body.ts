@@ -54,7 +54,7 @@ export interface RequestBodiesOptions {
 /** Reads and accounts for the bodies of all requests in flight on one node. */
 export class RequestBodies {
   /** The size limit for one body. */
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #bytesInFlightMax: number;
   readonly #idleSeconds: number;
   readonly #memory: GarbageMeter | undefined;
@@ -67,7 +67,7 @@ export class RequestBodies {
     bytesMax: number,
     { bytesInFlightMax = AMPLE_BUDGETS.requestBodiesBytes, idleSeconds = IDLE_SECONDS, memory }: RequestBodiesOptions = {},
   ) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#bytesInFlightMax = bytesInFlightMax;
     this.#idleSeconds = idleSeconds;
     this.#memory = memory;
@@ -92,7 +92,7 @@ export class RequestBodies {
   /**
    * Reads the whole body and stores it in the exchange. It counts against the budget until `dropBody`. Throws
    * `payload_too_large`, `unavailable` if the budget is exhausted, `bad_request` for a compressed body, and `unauthenticated` if the
-   * token has ended meanwhile. The body may exceed the size limit by `extraBytes`.
+   * token has ended meanwhile. The body may exceed the size limit by `extraBytes`, which lowers the limit if negative.
    */
   read(exchange: Exchange, extraBytes = 0): MaybePromise<Uint8Array> {
     return this.readThen(exchange, (body) => body, extraBytes);
@@ -101,7 +101,7 @@ export class RequestBodies {
   /** Like `read`, but passes the body to `use`, which saves the caller a promise. */
   readThen<T>(exchange: Exchange, use: (body: Uint8Array) => MaybePromise<T>, extraBytes = 0): MaybePromise<T> {
     if (exchange.body !== null) return use(exchange.body);
-    const bytesMax = this.#bytesMax + extraBytes;
+    const bytesMax = this.bytesMax + extraBytes;
     const length = this.#checkedLength(exchange, bytesMax);
     if (length === 0) return use(EMPTY_BYTES);
     chargeAppend(exchange, length ?? 0);
@@ -136,7 +136,7 @@ export class RequestBodies {
     // The runtime ignores the body of GET and HEAD, and the owner handles DELETE from its headers alone.
     if (method === "GET" || method === "HEAD" || method === "DELETE") return null;
     if (body !== null) return body.length === 0 ? null : { length: body.length, chunks: once(body) };
-    const length = this.#checkedLength(exchange, this.#bytesMax);
+    const length = this.#checkedLength(exchange, this.bytesMax);
     if (length === 0) return null;
     // The token is charged once the chunks are read, because a request that could not be forwarded may be routed again.
     if (length !== null && this.#canReserveUpFront(length)) return { length, chunks: this.#singleChunk(exchange, length) };
@@ -210,7 +210,7 @@ export class RequestBodies {
     let size = 0;
     for await (const chunk of this.#receive(exchange, body)) {
       size += chunk.length;
-      if (size > this.#bytesMax) throw tooLarge(this.#bytesMax, size);
+      if (size > this.bytesMax) throw tooLarge(this.bytesMax, size);
       if (length === null) chargeAppend(exchange, chunk.length);
       this.#reserve(exchange, chunk.length);
       try {

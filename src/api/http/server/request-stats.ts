@@ -27,11 +27,19 @@ export type StatusClass = (typeof STATUS_CLASSES)[number];
 export interface RequestObserver {
   /** `durationMs` ends when the response headers are ready; the body of a live read continues after that. */
   onResponse(operation: Operation, status: number, durationMs: number): void;
-  /** Called if the response was an error. */
+  /** Called if the response was an error, and for each failed entry of a shared append. */
   onError(code: ErrorCode): void;
 }
 
-export type ListenerObserver = RequestObserver & LiveReadObserver;
+/** `stored` includes a producer's duplicate. */
+export type EntryOutcome = "stored" | "declined" | "failed";
+
+/** Notified of each entry of a shared append, whose response is a 200 whatever becomes of them. Must not throw. */
+export interface EntryObserver {
+  onEntry(outcome: EntryOutcome): void;
+}
+
+export type ListenerObserver = RequestObserver & LiveReadObserver & EntryObserver;
 
 /** The initial classification of a request, from its method alone. */
 export function operationOf(method: string): Operation {
@@ -60,6 +68,7 @@ export class OperationStats {
 
 export class RequestStats implements ListenerObserver {
   readonly operations: ReadonlyMap<Operation, OperationStats> = new Map(OPERATIONS.map((name) => [name, new OperationStats()]));
+  readonly entryCounts: Record<EntryOutcome, number> = { stored: 0, declined: 0, failed: 0 };
   readonly #errors = new Map<ErrorCode, number>();
   #longPollCount = 0;
   #eventStreamCount = 0;
@@ -81,7 +90,7 @@ export class RequestStats implements ListenerObserver {
     return this.#overloadCount;
   }
 
-  /** The number of 5xx responses other than 503. */
+  /** The number of 5xx responses other than 503, and of failed entries of shared appends. */
   get failureCount(): number {
     return this.#failureCount;
   }
@@ -102,6 +111,11 @@ export class RequestStats implements ListenerObserver {
 
   onError(code: ErrorCode): void {
     this.#errors.set(code, this.errorCount(code) + 1);
+  }
+
+  onEntry(outcome: EntryOutcome): void {
+    this.entryCounts[outcome] += 1;
+    if (outcome === "failed") this.#failureCount += 1;
   }
 
   longPollBegan(): void {

@@ -67,6 +67,9 @@ const REQUESTS: readonly MetricDefinition[] = [
         [...operations].map(([operation, { durations }]) => ({ labels: { protocol, operation }, durations })),
       ),
   },
+  labelled("counter", "pico_shared_append_entries_total", "Entries of requests that append to many streams", ["outcome"], ({ traffic }) =>
+    Object.entries(traffic.pico.entryCounts).map(([outcome, value]) => ({ labels: { outcome }, value })),
+  ),
   labelled(
     "counter",
     "pico_limited_requests_total",

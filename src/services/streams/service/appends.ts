@@ -44,6 +44,15 @@ export class StreamAppends {
     return this.#useForAppend(request, (session) => this.#append(session, request, startedMs));
   }
 
+  tryAppend(request: AppendRequest): Promise<AppendResult> | null {
+    const { access, clock } = this.deps;
+    const session = access.readyNow(request.name);
+    if (session === null || this.#hasLostExported(session) || session.mayHaveNewType(request.mimeType)) return null;
+    // A duplicate or a rejection would wait for the ownership check.
+    if (!access.isGateOpen && decideAppend(session, request).kind !== "write") return null;
+    return this.#append(session, request, clock.monotonicMs());
+  }
+
   submit(request: AppendRequest): MaybePromise<SubmittedAppend> {
     const startedMs = this.deps.clock.monotonicMs();
     const { kafka } = request;

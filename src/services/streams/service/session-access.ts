@@ -27,6 +27,15 @@ export class SessionAccess {
     return ready instanceof Promise ? this.#useLater(ready, name, run) : run(ready);
   }
 
+  /** Returns the stream's session if it can be used without a wait. */
+  readyNow(name: string): StreamSession | null {
+    return this.isAbandoned ? null : this.table.readyNow(name);
+  }
+
+  get isGateOpen(): boolean {
+    return this.gate.isOpen;
+  }
+
   /** Runs `operation` and holds its result or error until the ownership gate is open. */
   gated<T>(operation: () => MaybePromise<T>): MaybePromise<T> {
     try {

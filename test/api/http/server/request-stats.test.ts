@@ -58,6 +58,7 @@ describe("request stats", () => {
     const observer = {
       onResponse: fail,
       onError: fail,
+      onEntry: nothing,
       longPollBegan: nothing,
       longPollEnded: nothing,
       eventStreamBegan: nothing,

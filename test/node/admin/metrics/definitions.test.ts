@@ -44,6 +44,12 @@ function sqsStats(): SqsStats {
   return stats;
 }
 
+function picoStats(): RequestStats {
+  const stats = new RequestStats();
+  Object.assign(stats.entryCounts, { stored: 701, declined: 702, failed: 703 });
+  return stats;
+}
+
 function kafkaStats(): KafkaStats {
   const closes = { limit: 704, bad_request: 705, authentication: 706, timeout: 707, failure: 708 };
   const stats = Object.assign(new KafkaStats(), { connectionCount: 701, receivedBytes: 702, sentBytes: 703, closes });
@@ -57,7 +63,7 @@ const STATS: NodeStats = {
   startedAtMs: 1_760_000_000_500,
   version: "9.8.7",
   bunVersion: "6.5.4",
-  traffic: { pico: new RequestStats(), durable_streams: new RequestStats() },
+  traffic: { pico: picoStats(), durable_streams: new RequestStats() },
   kafka: kafkaStats(),
   sqs: sqsStats(),
   streams: Object.assign(new StreamStats(), { appendRecords: 101, appendBytes: 102, readRecords: 103, readBytes: 104 }),
@@ -190,6 +196,9 @@ const ESCAPED_GROUP = String.raw`a \"b\"\\c`;
 
 /** Every series except the HTTP traffic. Histograms are listed by count and sum. */
 const EXPECTED = {
+  'pico_shared_append_entries_total{"outcome":"stored"}': 701,
+  'pico_shared_append_entries_total{"outcome":"declined"}': 702,
+  'pico_shared_append_entries_total{"outcome":"failed"}': 703,
   'pico_sqs_requests_total{"action":"SendMessage"}': 2,
   'pico_sqs_errors_total{"action":"SendMessage","error":"OverLimit"}': 1,
   'pico_sqs_request_duration_seconds_count{"action":"SendMessage"}': 2,

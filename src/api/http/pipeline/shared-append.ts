@@ -1,0 +1,142 @@
+/**
+ * Serves the entries of one `POST /_sys/append`.
+ *
+ * - Only the plain case is served. Any other entry is declined, so errors, redirects and waits stay with the ordinary append.
+ * - A declined entry has stored nothing and costs its token nothing, because the ordinary request will be counted.
+ * - The response needs no ownership check. A write stays done whichever node owns the stream now, the stream service holds back a
+ *   duplicate until ownership is verified, and a declined entry reports no state of its stream.
+ * - Once the first entry is decided, nothing may fail the request: its sender would take that to mean that nothing was stored.
+ */
+import type { NewRecords } from "../../../engine/records/packed-records.ts";
+import { InvariantError } from "../../../lib/assert.ts";
+import type { MaybePromise } from "../../../lib/async/maybe-promise.ts";
+import { parseBody } from "../../../lib/async/work-queue.ts";
+import type { Grant } from "../../../services/auth/grant.ts";
+import type { AppendRequest, AppendResult } from "../../../services/streams/stream-service.ts";
+import { toRejection } from "../../../wire/error-table.ts";
+import { type AppendEntry, type AppendOutcome, type Declined, isPlainProducerId, type Stored } from "../../../wire/many-streams.ts";
+import { parseStreamName, reservedSegmentOf } from "../../../wire/stream-name.ts";
+import { appendEntrySteps, type DecodedEntry } from "../codec/append-entries.ts";
+import { absoluteName } from "../server/exchange.ts";
+import type { ProtocolContext } from "./context.ts";
+
+const DECLINED: Declined = { declined: true };
+const LASTING: Declined = { declined: true, lasting: true };
+
+export interface SharedAppendDeps extends Pick<ProtocolContext, "topics" | "work" | "log" | "observers" | "onInvariantBroken"> {
+  readonly service: Pick<ProtocolContext["service"], "tryAppend">;
+  readonly router: Pick<ProtocolContext["router"], "route">;
+  readonly bodies: Pick<ProtocolContext["bodies"], "bytesMax">;
+}
+
+export interface Sender {
+  /** Null if auth is off. */
+  readonly grant: Grant | null;
+  /** Whether it may be told to send an entry to the Pico listener of another node. */
+  readonly mayBeRedirected: boolean;
+}
+
+export class SharedAppend {
+  constructor(
+    private readonly deps: SharedAppendDeps,
+    private readonly sender: Sender,
+  ) {}
+
+  /** Resolves once all stored entries are durable. Fails only with `bad_request`, and has then stored nothing. */
+  async serve(body: Uint8Array): Promise<AppendOutcome[]> {
+    const subject = this.sender.grant?.subject ?? null;
+    const entries = await parseBody(this.deps.work, body, (bytes) => appendEntrySteps(bytes, subject));
+    return Promise.all(entries.map((entry) => this.#decide(entry)));
+  }
+
+  /** Never throws or rejects. */
+  #decide({ entry, records }: DecodedEntry): MaybePromise<AppendOutcome> {
+    try {
+      const name = this.#authorizedName(entry);
+      if (name === null) return this.#decline(LASTING);
+      const elsewhere = this.#findElsewhere(name);
+      if (elsewhere !== null) return this.#decline(elsewhere);
+      if (records === null || records.length === 0 || entry.batch.length > this.deps.bodies.bytesMax) return this.#decline();
+      if (entry.producer !== undefined && !isPlainProducerId(entry.producer.id)) return this.#decline();
+      if (this.sender.grant?.account.tryAdmitEntry(entry.batch.length) === false) return this.#decline();
+      return this.#append(entry, requestOf(name, entry, records));
+    } catch (error) {
+      return this.#fail(entry, error);
+    }
+  }
+
+  /** Returns null if a POST to the path would not be an append. Throws unless the token allows the entry. Looks up no stream. */
+  #authorizedName({ path, close }: AppendEntry): string | null {
+    if (path === "/" || path.includes("?") || reservedSegmentOf(path) !== null) return null;
+    const name = absoluteName(this.sender, parseStreamName(path));
+    if (reservedSegmentOf(name) !== null) return null;
+    this.sender.grant?.require("append", name);
+    if (close === true) this.sender.grant?.require("close", name);
+    return name;
+  }
+
+  /** Returns null if the name is not a topic's, and is routed to this node without a wait. */
+  #findElsewhere(name: string): Declined | null {
+    if (this.deps.topics.find(name) !== null) return LASTING;
+    const route = this.deps.router.route(name, "pico");
+    if (route instanceof Promise) {
+      // The ordinary request is routed again, and reports any error.
+      route.catch(() => {});
+      return DECLINED;
+    }
+    if (route.kind === "here") return null;
+    if (route.kind === "unavailable") return DECLINED;
+    // An older node may lack this route.
+    return this.sender.mayBeRedirected && route.olderVersion === undefined ? { declined: true, owner: route.address } : LASTING;
+  }
+
+  /** The entry has been counted against its token. The callbacks must not capture the records, which take far more memory than the body. */
+  #append(entry: AppendEntry, request: AppendRequest): MaybePromise<AppendOutcome> {
+    const onError = (error: unknown) => this.#refundIfDeclined(entry, this.#fail(entry, error));
+    try {
+      return this.deps.service.tryAppend(request)?.then(this.#acknowledge, onError) ?? this.#refundIfDeclined(entry, this.#decline());
+    } catch (error) {
+      return onError(error);
+    }
+  }
+
+  #refundIfDeclined({ batch }: AppendEntry, outcome: AppendOutcome): AppendOutcome {
+    if ("declined" in outcome) this.sender.grant?.account.withdraw("append", batch.length);
+    return outcome;
+  }
+
+  readonly #acknowledge = ({ startOffset, nextOffset, timestampMs, isClosed, producerSeq }: AppendResult): Stored => {
+    this.deps.observers?.pico.onEntry("stored");
+    return [startOffset, nextOffset, timestampMs, isClosed, producerSeq === null ? null : Number(producerSeq)];
+  };
+
+  #decline(outcome = DECLINED): Declined {
+    this.deps.observers?.pico.onEntry("declined");
+    return outcome;
+  }
+
+  /** Only a 500 leaves open whether the entry was stored. */
+  #fail({ path }: AppendEntry, error: unknown): AppendOutcome {
+    const { status, code, errorCode, message } = toRejection(error);
+    if (status !== 500) return this.#decline();
+    const { log, observers } = this.deps;
+    if (error instanceof InvariantError) this.deps.onInvariantBroken(error);
+    log.error("request failed", { method: "POST", path, error });
+    observers?.pico.onEntry("failed");
+    observers?.pico.onError(errorCode);
+    return { status, error: code, message };
+  }
+}
+
+function requestOf(name: string, { close = false, producer, expectedTail }: AppendEntry, records: NewRecords): AppendRequest {
+  return {
+    name,
+    close,
+    producer: producer === undefined ? null : { producerId: producer.id, producerEpoch: BigInt(producer.epoch), seq: BigInt(producer.seq) },
+    precondition: undefined,
+    matchTail: expectedTail === undefined ? null : BigInt(expectedTail),
+    streamSeq: null,
+    mimeType: null,
+    records,
+  };
+}
