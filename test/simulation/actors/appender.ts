@@ -1,10 +1,16 @@
-/** Appends without a producer: single records, batches, closes, conditional appends and `Stream-Seq`. Never retries. */
+/** Appends without a producer: single records, batches, closes, conditional appends, shared requests and `Stream-Seq`. Never retries. */
 import { ClientActor, type StreamPlan } from "../clients/stage.ts";
 
 export class Appender extends ClientActor {
   #streamSeq = 0;
 
   protected async act(): Promise<void> {
+    const isShared = this.drawIsShared();
+    const count = isShared ? this.prng.between(1, 4) : 1;
+    await Promise.all(Array.from({ length: count }, () => this.#append(isShared)));
+  }
+
+  async #append(isShared: boolean): Promise<void> {
     const plan = this.pickPlan();
     const closes = plan.isClosable && this.prng.chance(0.03);
     const isCloseOnly = closes && this.prng.chance(0.5);
@@ -21,6 +27,7 @@ export class Appender extends ClientActor {
       matchTail: this.prng.chance(0.1) ? await this.#guessTail(plan) : null,
       streamSeq: this.prng.chance(0.1) ? `${this.name} ${String(this.#streamSeq++).padStart(8, "0")}` : null,
       timeoutMs: this.prng.chance(0.1) ? 500 : 30_000,
+      isShared,
     });
   }
 

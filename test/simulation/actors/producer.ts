@@ -109,7 +109,8 @@ export class Producer extends ClientActor {
 
   #send(batch: Batch): Promise<ClientResponse<AppendResult>> {
     if (!this.#incarnationsAtSend.has(batch)) this.#incarnationsAtSend.set(batch, this.stage.model.incarnationCount(batch.plan.name));
-    return this.stage.requests.append(batch, { timeoutMs: this.prng.chance(0.2) ? this.prng.between(20, 2000) : 30_000 });
+    const timeoutMs = this.prng.chance(0.2) ? this.prng.between(20, 2000) : 30_000;
+    return this.stage.requests.append(batch, { timeoutMs, isShared: this.drawIsShared() });
   }
 
   async #repeat(batch: Batch | undefined): Promise<void> {

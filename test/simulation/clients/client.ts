@@ -6,6 +6,7 @@
  * stream at the moment, the client retries after a short delay.
  */
 
+import type { SharedAppend } from "../../../src/api/http/pipeline/shared-append.ts";
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { MaybePromise } from "../../../src/lib/async/maybe-promise.ts";
 import { type ErrorCode, isPicoError, PicoError } from "../../../src/lib/errors.ts";
@@ -39,6 +40,7 @@ export interface Serving {
   readonly built: {
     readonly router: Router | null;
     readonly registration: RegistrationName | null;
+    readonly sharedAppend: SharedAppend | null;
     readonly produce: ProducePipelined | null;
     readonly transactions: TransactionCalls | null;
     readonly committed: CommittedService | null;
@@ -75,6 +77,8 @@ export interface Subject {
   readonly isUnrouted?: boolean;
   /** The node to try first, after a redirect. */
   readonly address?: string;
+  /** For a request to many streams: those that the node has served, by the time of its response. @default only `name` */
+  readonly servedNames?: ReadonlySet<string>;
   /** A fork is created on the node that owns its source. */
   readonly sourceName?: string | null;
 }
@@ -190,10 +194,12 @@ export class Client {
     };
     const reply = (response: ClientResponse<T>): void => {
       const by = built.registration;
-      if (response.kind === "value") this.entrance.noteServed(subject.name, process);
       // A wait that saw records or a close is correct regardless of the current owner. Only a timeout can be stale.
       const needsOwnership = response.kind === "value" && (what !== "wait" || response.value === "timeout");
-      if (needsOwnership && by !== null && !process.isDead) this.onServed({ by, what, name: subject.name, arrivedMs });
+      for (const name of subject.servedNames ?? [subject.name]) {
+        if (response.kind === "value") this.entrance.noteServed(name, process);
+        if (needsOwnership && by !== null && !process.isDead) this.onServed({ by, what, name, arrivedMs });
+      }
       leave(() => end(response));
     };
     process.deliver(() => {

@@ -24,14 +24,17 @@ import { QUEUE_SOURCE } from "../scenario/queue-options.ts";
 import { TOPIC_PREFIX } from "../scenario/topic-options.ts";
 import type { World } from "../world/world.ts";
 import type { Client, ClientResponse } from "./client.ts";
+import { SharedAppends } from "./shared-appends.ts";
 
 export interface AppendConditions {
   readonly matchTail: bigint | null;
   readonly streamSeq: string | null;
   readonly timeoutMs: number;
+  /** Try a shared request first, unless there is a `streamSeq`. */
+  readonly isShared: boolean;
 }
 
-const NO_CONDITIONS: AppendConditions = { matchTail: null, streamSeq: null, timeoutMs: 30_000 };
+const NO_CONDITIONS: AppendConditions = { matchTail: null, streamSeq: null, timeoutMs: 30_000, isShared: false };
 
 export interface ReadBounds {
   readonly recordsMax: number;
@@ -43,12 +46,15 @@ const WHOLE_PAGES: ReadBounds = { recordsMax: 0, bytesMax: PAGE_BYTES_DEFAULT };
 export class Requests {
   /** The streams that each process has served a page of. */
   readonly #readIds = new WeakMap<StreamService, Set<number>>();
+  readonly #shared: SharedAppends;
 
   constructor(
     private readonly world: World,
     private readonly client: Client,
     private readonly model: Model,
-  ) {}
+  ) {
+    this.#shared = new SharedAppends(world, client);
+  }
 
   async create(request: CreateRequest, batch: Batch | null): Promise<ClientResponse<CreateResult>> {
     const { name } = request;
@@ -68,17 +74,20 @@ export class Requests {
 
   async append(batch: Batch, conditions: Partial<AppendConditions> = {}): Promise<ClientResponse<AppendResult>> {
     const { name, closes, producer } = batch.plan;
-    const { matchTail, streamSeq, timeoutMs } = { ...NO_CONDITIONS, ...conditions };
+    const { matchTail, streamSeq, timeoutMs, isShared } = { ...NO_CONDITIONS, ...conditions };
     const span = this.model.begin(name);
     batch.inFlight += 1;
     if (batch.status === "rejected") batch.status = "open";
     const request = { name, records: batch.records(), close: closes, producer, matchTail, streamSeq, mimeType: null };
-    const response = await this.client.ask(
-      "append",
-      { name, detail: detailOf(batch) },
-      (service) => this.model.noteAcknowledgement(span, service.append(request)),
-      timeoutMs,
-    );
+    const shared = isShared && streamSeq === null ? await this.#shared.append({ batch, matchTail, timeoutMs }) : null;
+    const response =
+      shared ??
+      (await this.client.ask(
+        "append",
+        { name, detail: detailOf(batch) },
+        (service) => this.model.noteAcknowledgement(span, service.append(request)),
+        timeoutMs,
+      ));
     noteResponse(batch, response);
     if (response.kind === "value") this.model.sawAppend(span, batch, response.value);
     else if (response.kind === "rejected") this.model.sawRejection(span, response.error, "append", batch);

@@ -84,6 +84,14 @@ export abstract class Actor {
 
 /** An actor that sends requests instead of injecting faults. */
 export abstract class ClientActor extends Actor {
+  /** True for all writers of about half of the runs. */
+  readonly #sharesAppends = this.stage.world.prng.branch("shared appends").chance(0.5);
+
+  /** Whether the next append goes in a shared request. */
+  protected drawIsShared(): boolean {
+    return this.#sharesAppends && this.prng.chance(0.6);
+  }
+
   protected override drawRestMs(): number {
     const { restMs, rushAtMs, world } = this.stage;
     const ms = this.prng.around(restMs);

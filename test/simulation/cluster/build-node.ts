@@ -3,6 +3,7 @@
  * variant is another function of the same type.
  */
 
+import type { SharedAppend } from "../../../src/api/http/pipeline/shared-append.ts";
 import type { RegistrationName } from "../../../src/domain/identity/registration.ts";
 import type { ScrubRequest, ScrubRun } from "../../../src/engine/scrub/report.ts";
 import type { FileService } from "../../../src/services/export/file-service.ts";
@@ -48,6 +49,7 @@ export interface BuiltNode {
   readonly payloads: PayloadService | null;
   readonly files: FileService | null;
   readonly peers: PeerChannel | null;
+  readonly sharedAppend: SharedAppend | null;
   readonly produce: ProducePipelined | null;
   readonly transactions: TransactionCalls | null;
   readonly committed: CommittedService | null;

@@ -29,6 +29,7 @@ import { addressOf, CLUSTER_ID, type NodeFactory } from "./cluster.ts";
 import { hastenSnapshots, hastenStateSnapshots } from "./hasten-snapshots.ts";
 import { connectKafka, type ProducePipelined } from "./kafka-connection.ts";
 import { connectTransactions } from "./kafka-transactions.ts";
+import { openSharedAppend } from "./shared-append-route.ts";
 import { traceLogger } from "./trace-logger.ts";
 import { watchSegments } from "./watch-segments.ts";
 
@@ -152,6 +153,9 @@ export function composeNodeFactory(substitutes: NodeSubstitutes = {}): NodeFacto
       },
       get files() {
         return core?.files ?? null;
+      },
+      get sharedAppend() {
+        return core === null ? null : openSharedAppend(core, clock, environment);
       },
       get produce() {
         if (core !== null) produce ??= connectKafka(core, clock, world);

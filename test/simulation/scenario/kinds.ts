@@ -14,6 +14,11 @@ const COMMON_KINDS: readonly string[] = [
   "operation set retention",
   "operation delete",
   "producer repeat",
+  "shared append to several streams",
+  "shared append lost",
+  "shared entry appended",
+  "shared entry duplicate",
+  "shared entry declined",
   "wait data",
   "wait closed",
   "wait timeout",
@@ -177,6 +182,7 @@ const SINGLE_KINDS: readonly string[] = [
 
 /** Kinds for cluster runs. */
 const CLUSTER_KINDS: readonly string[] = [
+  "shared entry redirected",
   "command fence",
   "command resize",
   "command remove_node",

@@ -38,6 +38,7 @@ import { appendAfterClose, sweepWithoutForks } from "./payload-faults.ts";
 import { ignoreReaders, loseWake, repeatDeadLetters, respondBeforeDurable, skipFailedMessage } from "./queue-faults.ts";
 import { removeBeforeApplied } from "./remove-before-applied.ts";
 import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
+import { acknowledgeEntryEarly, declineStoredEntry } from "./shared-append-faults.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
@@ -270,6 +271,18 @@ export const VARIANTS: readonly Variant[] = [
     fault: "an append is acknowledged when its segment write starts, before it is durable",
     factory: composeNodeFactory({ wal: (wal) => new AcknowledgeBeforeDurable(wal) }),
     install: nothing,
+  },
+  {
+    name: "shared-entry-before-durable",
+    fault: "an entry of a shared append is acknowledged before it is durable",
+    factory: composeNodeFactory(),
+    install: acknowledgeEntryEarly,
+  },
+  {
+    name: "stored-entry-declined",
+    fault: "an entry of a shared append is stored, but reported as declined",
+    factory: composeNodeFactory(),
+    install: declineStoredEntry,
   },
   {
     name: "session-dropped-before-upload",
