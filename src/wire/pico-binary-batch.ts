@@ -17,6 +17,8 @@ import { invalidBody, isPicoError } from "../lib/errors.ts";
 
 export const PICO_BINARY_VERSION = 1;
 export const PICO_BINARY_HEADER_BYTES = 5;
+/** The lengths of the key and the body, and the number of headers. */
+const RECORD_FRAME_BYTES = 12;
 /** Records and headers decoded per step. */
 const STEP_ITEMS = 256;
 
@@ -68,9 +70,11 @@ export function encodePicoBinaryAppend(records: readonly NewRecord[]): Uint8Arra
 
 /** Encodes one record of an append batch, without the batch header. */
 export function encodePicoNewRecord(record: NewRecord): Uint8Array {
-  const out = new ByteWriter();
+  // Without headers the size is known, which saves a copy.
+  const exactBytes = RECORD_FRAME_BYTES + (record.key?.length ?? 0) + (record.body?.length ?? 0);
+  const out = new ByteWriter(record.headers.length === 0 ? exactBytes : undefined);
   writeRecord(out, record);
-  return out.copy();
+  return out.length === out.buffer.length ? out.buffer : out.copy();
 }
 
 /** Builds an append batch from records encoded by `encodePicoNewRecord`. */

@@ -33,6 +33,43 @@ async function textsOf(stream: PicoStream): Promise<readonly (string | null)[]> 
 
 export const producerCases: readonly ClientCase[] = [
   {
+    name: "producer: those of many streams share requests, and store each record once through lost responses and a kill",
+    async run({ name, ownServer }) {
+      const server = await ownServer();
+      let sharedCount = 0;
+      const fetch: Fetch = async (url, init) => {
+        const response = await globalSeams.fetch(url, init);
+        const isShared = url.endsWith("/_sys/append") && (init.body?.length ?? 0) > 1;
+        if (!isShared || ++sharedCount % 4 !== 0) return response;
+        await response.arrayBuffer();
+        throw new Error("the response was lost");
+      };
+      const client = new PicoClient({ url: server.picoUrl, retry: { pauseMsMax: 100, attemptsMax: 1000 }, seams: { fetch } });
+      const streams = Array.from({ length: 6 }, (_, index) => client.stream(`${name}/${index}`));
+      let isOver = false;
+      const write = async (stream: PicoStream) => {
+        await stream.create();
+        const producer = stream.producer({ id: "p" });
+        const texts: string[] = [];
+        while (!isOver) {
+          const text = `${stream.name} ${texts.length}`;
+          await producer.append(text);
+          texts.push(text);
+        }
+        return texts;
+      };
+      const written = Promise.all(streams.map(write));
+      await eventually(() => sharedCount >= 6, WAIT_MS_MAX);
+      await server.restart();
+      const countAtRestart = sharedCount;
+      await eventually(() => sharedCount >= countAtRestart + 6, WAIT_MS_MAX);
+      isOver = true;
+      const read = async (stream: PicoStream) => (await all(stream.records({ live: "off" }))).map((record) => record.text());
+      const expected = await written;
+      equal(await Promise.all(streams.map(read)), expected, "records");
+    },
+  },
+  {
     name: "producer: writers that share an id fence each other without losing or duplicating records",
     async run({ pico, name }) {
       const stream = pico.stream(name);
