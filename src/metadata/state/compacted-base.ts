@@ -1,7 +1,7 @@
-/** What a stream's entry holds in addition once it has been compacted, and the fields that this adds to its row. */
+/** What a stream's entry holds in addition once it has been compacted or thinned, and the fields that this adds to its row. */
 import { optional, struct, type ValueOf, varint } from "../commands/field-format.ts";
 
-/** The records that compaction has left of a stream's oldest offsets. */
+/** The records that compaction or thinning has left of a stream's oldest offsets. */
 export const CompactedBase = struct({
   /** The id under which data objects hold them. No stream has it. Each cleaning takes a new one, so it is also the stream's generation. */
   streamId: varint,
@@ -12,3 +12,7 @@ export const CompactedBase = struct({
   tombstones: optional(struct({ offset: varint, atMs: varint })),
 });
 export type CompactedBase = ValueOf<typeof CompactedBase>;
+
+/** A base that comes from thinning has `recordCount` records from `fromOffset` on. A later trim changes neither field. */
+export const ThinnedBase = struct({ fromOffset: varint, recordCount: varint });
+export type ThinnedBase = ValueOf<typeof ThinnedBase>;

@@ -2,6 +2,10 @@
  * What any node knows about the queues from its view. The content type of a queue's hidden stream names the queue's source. So a token
  * can be checked, and the queues that share a source can be found, without loading any of them.
  */
+
+import { isThinnable } from "../../metadata/apply/thinning.ts";
+import { supports } from "../../metadata/commands/features.ts";
+import { liveEntry } from "../../metadata/live-entry.ts";
 import type { StreamEntry } from "../../metadata/state/entries.ts";
 import type { View } from "../../metadata/state/view.ts";
 
@@ -46,4 +50,14 @@ export function isKnownLetterStream(view: View, queueId: number, streamId: numbe
 /** Returns the hidden streams of the queues that have this source. */
 export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));
+}
+
+/** A queue counts its dead letters by their offsets, so a stream that receives any must get no gaps. */
+export function canThin(view: View, source: StreamEntry): boolean {
+  return supports(view, "thinning") && isThinnable(source) && letterSendersOf(source).every((queueId) => liveEntry(view, queueId) === null);
+}
+
+/** Whether the queue of this hidden stream has asked for its source to be thinned, and has to ask again. */
+export function awaitsThinning(entry: StreamEntry | null): boolean {
+  return entry?.settings.options?.awaitsThinning === true;
 }

@@ -243,6 +243,26 @@ const golden: readonly (readonly [Command, string])[] = [
     "7b01" + "070108" + "01016302" + "09050001" + "00",
   ],
   [
+    {
+      type: "thin_streams",
+      thinnings: [
+        {
+          streamId: 7,
+          previousBaseId: 8,
+          options: { c: true },
+          queueType: "t",
+          queueIds: [3, 4],
+          baseId: 9,
+          fromOffset: 1,
+          endOffset: 5,
+          recordCount: 2,
+        },
+      ],
+      objects: [],
+    },
+    "7c01" + "070108" + "01016302" + "0174" + "020304" + "09010502" + "00",
+  ],
+  [
     { type: "set_options", scopeId: 7, options: { f: "t", e: 0.5, d: 300, c: true, b: false, a: null }, retention: { ms: 5 } },
     "7807" + "06" + "016100" + "016201" + "016302" + "016403ac02" + "01650403302e35" + "0166050174" + "01010500",
   ],
@@ -317,7 +337,7 @@ test("a batch requires only the highest version among its commands, so older bui
     [160, 170, 171, 172, 173, 174, 175, 176, 177],
     [192],
     [193, 194, 200, 201, 202, 210, 211, 212],
-    [195, 220],
+    [124, 195, 220],
   ];
   for (const [command, bytes] of golden) {
     const version = numbersFromVersion2.findIndex((numbers) => numbers.includes(Number.parseInt(bytes.slice(0, 2), 16))) + 2;

@@ -31,3 +31,11 @@ test.each([
 test("a field with an unknown tag is from a newer version", () => {
   expect(() => decodeRow("s7", Uint8Array.fromHex(`${STREAM_HEX.slice(0, -2)}ff00`))).toThrow("unknown field 255; upgrade PicoMQ");
 });
+
+test("a thinned stream is written and read as the golden row of version 6", () => {
+  const base = { streamId: 9, endOffset: 5, cleanedAtMs: 8, tombstones: null };
+  const row: StateRow = { kind: "stream", entry: { ...stream.entry, base, thinned: { fromOffset: 1, recordCount: 2 } } };
+  const hex = "06012f01740000060100000200000000000000" + "00" + "0201016302" + "0309050800" + "040102" + "00";
+  expect(Buffer.from(encodeRowValue(row)).toString("hex")).toBe(hex);
+  expect(decodeRow("s7", Buffer.from(hex, "hex"))).toEqual(row);
+});

@@ -146,7 +146,7 @@ for (const [key, row, bytes] of golden) {
 
   test(`a ${row.kind} row of a newer version is incompatible`, () => {
     const value = encodeRowValue(row);
-    value[0] = row.kind === "stream" ? 6 : row.kind === "counters" ? 3 : 2;
+    value[0] = row.kind === "stream" ? 7 : row.kind === "counters" ? 3 : 2;
     expect(codeOf(() => decodeRow(key, value))).toBe("incompatible");
   });
 }

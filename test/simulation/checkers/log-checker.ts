@@ -244,6 +244,7 @@ export class LogChecker implements StreamHistory {
         for (const object of command.objects) this.#checkStored(object.objectId);
         break;
       case "clean_streams":
+      case "thin_streams":
         for (const object of command.objects) this.#checkStored(object.objectId);
         break;
       case "merge_objects":

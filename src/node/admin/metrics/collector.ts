@@ -161,6 +161,7 @@ function coreStats(core: NodeCore): CoreStats {
     watchedCount: streams.watchedCount,
     retention: streams.retentionStats,
     cleaner: core.cleaner.stats,
+    thinning: core.cleaner.thinner.stats,
     transactions: core.transactions.stats,
     topics: topicCounts(metadata.view.topics),
     files: core.exporter.stats,

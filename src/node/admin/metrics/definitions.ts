@@ -145,6 +145,11 @@ const STREAMS: readonly MetricDefinition[] = [
     "Bytes of data objects that the cleaner has written",
     ({ cleaner }) => cleaner.bytesWritten,
   ),
+  coreCounter("pico_thinning_passes_total", "Completed passes that thinned a queue's source", ({ thinning }) => thinning.passCount),
+  coreCounter("pico_thinning_failures_total", "Failed attempts to thin a queue's source", ({ thinning }) => thinning.failureCount),
+  coreCounter("pico_thinning_removed_records_total", "Finished jobs removed by thinning", ({ thinning }) => thinning.removedRecords),
+  coreCounter("pico_thinning_read_bytes_total", "Bytes of records that thinning has read", ({ thinning }) => thinning.bytesRead),
+  coreCounter("pico_thinning_written_bytes_total", "Bytes of data objects written by thinning", ({ thinning }) => thinning.bytesWritten),
   coreGauge("pico_held_requests", "Requests waiting for the failover of their stream's owner", ({ heldCount }) => heldCount),
   coreGauge("pico_parked_reads", "Live reads waiting for a record", ({ waiterCount }) => waiterCount),
 ];

@@ -20,6 +20,7 @@ import type { BalanceStats } from "../../../services/ownership/balance/balancer.
 import type { PayloadStats } from "../../../services/payloads/payloads.ts";
 import type { SweepStats } from "../../../services/payloads/sweeper.ts";
 import type { CleanerStats } from "../../../services/streams/cleaning/cleaner.ts";
+import type { ThinningStats } from "../../../services/streams/cleaning/thinner.ts";
 import type { RetentionStats } from "../../../services/streams/retention/trimmer.ts";
 import type { StreamStats } from "../../../services/streams/stats/stream-stats.ts";
 import type { SubscriptionStats } from "../../../services/subscriptions/subscriptions.ts";
@@ -52,6 +53,7 @@ export interface CoreStats {
   readonly watchedCount: number;
   readonly retention: RetentionStats;
   readonly cleaner: CleanerStats;
+  readonly thinning: ThinningStats;
   readonly transactions: TransactionStats;
   readonly topics: TopicCounts;
   readonly subscriptions: SubscriptionStats;

@@ -1,5 +1,6 @@
 /** Counts a queue's messages for its description. */
 
+import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import type { DeadLetters } from "../letters/dead-letters.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
@@ -25,7 +26,9 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
   let untaken = 0;
   for (const [streamId, cursor] of state.cursors) {
     const tail = cursor.kind === "letters" ? cursor.end : (sealedEndOf(streamId) ?? tails.get(streamId));
-    if (typeof tail === "number") untaken += state.marks.countLeft(streamId, cursor.position, tail);
+    if (typeof tail !== "number") continue;
+    const thinnedCount = thinnedCountIn(view.streamById(streamId), cursor.position, tail);
+    untaken += Math.max(0, state.marks.countLeft(streamId, cursor.position, tail) - thinnedCount);
   }
   const taken = state.count(nowMs());
   const { blocked } = state.entries.counts;

@@ -1,9 +1,11 @@
 /**
  * Watches the holds (`hold-format.ts`) of the queues that are not in memory. A queue may wait days for a reader, and leaves memory like any
- * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims.
+ * idle queue. It is loaded again once the reader has moved, is gone or is overdue, and its upkeep then trims. A queue that was waiting
+ * for its source to be thinned when its node stopped is loaded too.
  *
  * Each node watches the queues that it owns. The node that holds the cluster's lease also watches those without an owner.
  */
+
 import type { RegistrationName } from "../../../domain/identity/registration.ts";
 import { BackgroundLoop } from "../../../lib/async/background-loop.ts";
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
@@ -11,6 +13,7 @@ import { TimeSlicer } from "../../../lib/async/time-slicer.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { isPicoError } from "../../../lib/errors.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { awaitsThinning } from "../directory.ts";
 import { queueStreamName } from "../queue-service.ts";
 import { activeHoldsOf, type Hold, readerKeyOf } from "./hold-format.ts";
 import { isOverdue } from "./hold-rules.ts";
@@ -20,7 +23,7 @@ const INTERVAL_MS = 30_000;
 const PAGE_QUEUES = 1000;
 const CONCURRENT_LOADS_MAX = 16;
 
-export interface HoldWatchDeps extends TrimmerDeps {
+export interface HoldWatchDeps extends Pick<TrimmerDeps, "log" | "metadata" | "queues" | "readers"> {
   readonly clock: Clock;
   readonly isOwn: (registration: RegistrationName) => boolean;
   readonly isLoaded: (queueId: number) => boolean;
@@ -40,6 +43,7 @@ async function loadReleasedQueues(deps: HoldWatchDeps): Promise<void> {
   const releasedIds = new Set<number>();
   // All holds are checked at once, so that they share one survey of the readers.
   const checks = (await findWaitingQueues(deps)).flatMap((queue) => {
+    if (awaitsThinning(queue)) releasedIds.add(queue.streamId);
     const byReader = Map.groupBy(activeHoldsOf(queue), (hold) => `${readerKeyOf(hold)} ${hold.stream}`);
     return Array.from(byReader.values(), async (holds) => {
       if (await areOutdated(deps, holds)) releasedIds.add(queue.streamId);
@@ -68,7 +72,7 @@ async function findWaitingQueues({ clock, metadata, isOwn, isLoaded }: HoldWatch
   let after: string | null = null;
   for (;;) {
     const page = view.listStreams(queueStreamName(""), after, PAGE_QUEUES);
-    waiting.push(...page.filter((queue) => activeHoldsOf(queue).length > 0 && isWatchedHere(queue)));
+    waiting.push(...page.filter((queue) => (activeHoldsOf(queue).length > 0 || awaitsThinning(queue)) && isWatchedHere(queue)));
     if (page.length < PAGE_QUEUES) return waiting;
     after = page.at(-1)?.name ?? null;
     await slices.step(Number.POSITIVE_INFINITY);

@@ -1,33 +1,27 @@
 /**
  * Frees the storage of finished jobs. It trims the settled messages from a queue's source, and the redriven or purged letters from the
  * queue's own stream of dead letters. `trim-points.ts` says how far. This file trims, and stores which readers the queue is waiting for.
+ * `thinning-requests.ts` takes care of the finished jobs that a trim cannot reach.
  */
-import type { Logger } from "../../../lib/telemetry/log.ts";
+
 import { liveEntry } from "../../../metadata/live-entry.ts";
 import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import { ownsDeadLetters } from "../letters/owned-streams.ts";
-import type { Floors, QueueContext } from "../messages/context.ts";
+import type { Floors, Needs, QueueContext } from "../messages/context.ts";
 import { queueStreamName } from "../queue-service.ts";
 import { changeOfHolds, type Hold, holdsOf } from "./hold-format.ts";
 import { isOverdue, isVoid } from "./hold-rules.ts";
 import { LastHour } from "./last-hour.ts";
-import { findTrimPoints, type TrimPointDeps } from "./trim-points.ts";
+import { type ThinningDeps, ThinningRequests } from "./thinning-requests.ts";
+import { findTrimPoints, type TrimPointDeps, thinningPointOf } from "./trim-points.ts";
+import { durableNeeds } from "./unsettled.ts";
 
 /** Storing a hold takes a command. A healthy reader is behind at nearly every trim, but moves within this time, and so costs none. */
 const STORE_AFTER_MS = 120_000;
 const PASSED_OVER = "a queue stopped keeping records for a reader that has made no progress for 7 days; restart the reader, or delete it";
 
-export interface TrimmerDeps extends TrimPointDeps {
-  readonly log: Logger;
-}
-
-/** Resolves once the settlements behind the floors are durable. Until then a crash could bring a job back, which would need its record. */
-export async function durableFloors({ state, store }: QueueContext): Promise<Floors> {
-  const floors = Array.from(state.cursors.keys(), (streamId) => [streamId, state.floorOf(streamId)] as const);
-  await store();
-  return floors;
-}
+export type TrimmerDeps = TrimPointDeps & ThinningDeps;
 
 /** Whether the queue trims, and some records below its cursors are still stored. It is cheap, and does not check that they are settled. */
 export function mayNeedTrim({ state, view }: QueueContext): boolean {
@@ -42,6 +36,7 @@ export class Trimmer {
   #holdsBeforeDelete: readonly Hold[] = [];
   #mustStayLoaded = false;
   readonly #lastHour: LastHour;
+  readonly #thinning: ThinningRequests;
 
   constructor(
     private readonly context: QueueContext,
@@ -50,6 +45,7 @@ export class Trimmer {
     const { clock, view, queueId, ended } = context;
     this.#holds = holdsOf(view.streamById(queueId)).filter((hold) => !isVoid(view, hold));
     this.#lastHour = new LastHour(clock);
+    this.#thinning = new ThinningRequests(context, deps);
     ended.addEventListener("abort", () => this.#logUnreadAtDelete());
   }
 
@@ -58,9 +54,9 @@ export class Trimmer {
     return this.#holds.filter(({ isPassedOver }) => !isPassedOver);
   }
 
-  /** Whether a hold is not stored yet, so that nothing would load the queue again, or is in its last hour. */
+  /** Whether a hold is not stored yet, so that nothing would load the queue again, or is in its last hour, or thinning is pending. */
   get mustStayLoaded(): boolean {
-    return this.#mustStayLoaded;
+    return this.#mustStayLoaded || (this.#thinning.isPending && !this.deps.metadata.isRetentionPaused);
   }
 
   /**
@@ -72,22 +68,25 @@ export class Trimmer {
     const { state, view, cluster } = context;
     const { source, deadLetters } = state.config.settings;
     if (deps.metadata.isRetentionPaused) return;
-    const ownFloors = mayNeedTrim(context) ? await durableFloors(context) : [];
+    const ownNeeds = mayNeedTrim(context) ? await durableNeeds(context, deps.cleaningLimits.thinningWaitMs) : [];
     const nowMs = Math.floor(deps.metadata.databaseNowMs());
     const time = { nowMs, expiredUpToMs: this.#lastHour.update(this.#holdsThatCanExpire(), nowMs) };
     let current: Hold[] = [];
     for (const name of [source, deadLetters]) {
       const previous = this.#holds.filter(({ stream, streamId }) => stream === name && liveEntry(view, streamId) !== null);
-      const canTrim = hasSettledRecords(context, name, ownFloors) && (name === source || (await ownsDeadLetters(context)));
+      const canTrim = hasSettledRecords(context, name, ownNeeds) && (name === source || (await ownsDeadLetters(context)));
       if (!canTrim) {
         // No reader holds anything back, but the queue must remember the ones that it has passed over.
         current = current.concat(previous.filter(({ isPassedOver }) => isPassedOver));
+        if (name === source) this.#thinning.update(new Map());
         continue;
       }
-      const { offsets, holds, purgedReaders, unreachableIds } = await findTrimPoints(context, deps, { name, ownFloors, previous, time });
+      const points = await findTrimPoints(context, deps, { name, ownNeeds, previous, time });
+      const { offsets, thinning, holds, purgedReaders, unreachableIds } = points;
       this.#unreachableIds = unreachableIds;
       const due = [...offsets].filter(([streamId, offset]) => offset > (view.streamById(streamId)?.startOffset ?? offset));
       await Promise.all(due.map(([streamId, offset]) => cluster.trim(streamId, offset)));
+      if (name === source) this.#thinning.update(thinning);
       const justPassedOver = holds.filter(({ isPassedOver, sinceMs }) => isPassedOver && sinceMs === nowMs);
       this.#warn(PASSED_OVER, justPassedOver);
       this.#warn("a purge of a queue discarded records that a reader had not read", purgedReaders);
@@ -95,6 +94,17 @@ export class Trimmer {
     }
     this.#holds = current;
     await this.#storeLastingHolds(nowMs);
+  }
+
+  /** Works out again how far each stream of the source may be thinned. It changes no hold, and passes no further reader over. */
+  async thinningEnds(): Promise<Floors> {
+    const { context, deps } = this;
+    if (deps.metadata.isRetentionPaused || !mayNeedTrim(context)) return [];
+    const name = context.state.config.settings.source;
+    const ownNeeds = await durableNeeds(context, deps.cleaningLimits.thinningWaitMs);
+    const time = { nowMs: Math.floor(deps.metadata.databaseNowMs()), expiredUpToMs: Number.NEGATIVE_INFINITY };
+    const { thinning } = await findTrimPoints(context, deps, { name, ownNeeds, previous: this.#holds, time });
+    return Array.from(thinning, ([streamId, { end }]) => [streamId, end]);
   }
 
   /** Call it before a delete of the queue removes its streams. Like a purge, that does not wait for readers, but it logs them. */
@@ -136,7 +146,12 @@ export class Trimmer {
   }
 }
 
-function hasSettledRecords({ view }: QueueContext, name: string, floors: Floors): boolean {
-  const byStreamId = new Map(floors);
-  return streamsOf(view, name).some(({ streamId, startOffset }) => (byStreamId.get(streamId) ?? 0) > startOffset);
+/** Whether a trim or thinning could remove records, as far as this queue is concerned. */
+function hasSettledRecords({ state, view }: QueueContext, name: string, needs: Needs): boolean {
+  const streams = new Map(streamsOf(view, name).map((entry) => [entry.streamId, entry]));
+  return needs.some(([streamId, floor, reach]) => {
+    const entry = streams.get(streamId);
+    if (entry === undefined) return false;
+    return floor > entry.startOffset || (state.isSource(streamId) && reach !== undefined && thinningPointOf(view, entry, [reach]) !== null);
+  });
 }

@@ -1,0 +1,119 @@
+/**
+ * Asks the owners of a queue's source to *thin* it: to remove the finished jobs behind a sleeper, where no trim reaches them.
+ * `trim-points.ts` says how far, and `streams/cleaning/thinner.ts` does it.
+ *
+ * Invariant: a request keeps every job that any queue of the source has not durably settled. A settled job never needs its record in the
+ * source again, so an outdated request only keeps too much.
+ *
+ * A pass reaches only as far as the last upload, which may come after the queue's last use. So until the owner is done, the queue stays in
+ * memory, and has an option on its hidden stream by which `hold-watch.ts` loads it after a restart.
+ */
+import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
+import { encodeKept, mergeRuns, runsOf } from "../../../engine/cleaning/offset-runs.ts";
+import { isPicoError } from "../../../lib/errors.ts";
+import type { Logger } from "../../../lib/telemetry/log.ts";
+import { awaitOutcome } from "../../../metadata/log/await-outcome.ts";
+import type { Metadata } from "../../../metadata/log/metadata.ts";
+import type { OwnerCall } from "../../cluster/owner-calls.ts";
+import type { ThinningReply, ThinningRequest } from "../../streams/cleaning/thinner.ts";
+import { awaitsThinning, queueStreamType, queuesOf } from "../directory.ts";
+import type { OtherQueues, QueueContext } from "../messages/context.ts";
+import { queueStreamName } from "../queue-service.ts";
+import type { ThinningPoint } from "./trim-points.ts";
+import { durableUnsettled } from "./unsettled.ts";
+
+/** A request takes time in proportion to the unsettled jobs. So the pause between two doubles for as long as they lead to no pass. */
+const PAUSE_MS_MIN = 5000;
+const PAUSE_MS_MAX = 60_000;
+
+export interface ThinningDeps {
+  readonly log: Logger;
+  readonly metadata: Metadata;
+  readonly queues: OtherQueues;
+  readonly cleaningLimits: CleaningLimits;
+  readonly thinAtOwner: OwnerCall<ThinningRequest, ThinningReply>;
+}
+
+interface LastRequest {
+  readonly point: ThinningPoint;
+  readonly reply: ThinningReply;
+  readonly baseId: number | undefined;
+  /** Monotonic. */
+  readonly atMs: number;
+  readonly pauseMs: number;
+}
+
+export class ThinningRequests {
+  /** By stream id. */
+  readonly #last = new Map<number, LastRequest>();
+  #isAsking = false;
+
+  constructor(
+    private readonly context: QueueContext,
+    private readonly deps: ThinningDeps,
+  ) {}
+
+  get isPending(): boolean {
+    return this.#isAsking || awaitsThinning(this.context.view.streamById(this.context.queueId));
+  }
+
+  /** Call it after each trim, with the streams that may be thinned. It works in the background, so that a slow store delays no trim. */
+  update(points: ReadonlyMap<number, ThinningPoint>): void {
+    if (this.#isAsking) return;
+    for (const streamId of this.#last.keys()) if (!points.has(streamId)) this.#last.delete(streamId);
+    if (points.size === 0 && !this.isPending) return;
+    this.#isAsking = true;
+    const asked = this.#askAll(points).finally(() => {
+      this.#isAsking = false;
+    });
+    this.context.inBackground(asked);
+  }
+
+  async #askAll(points: ReadonlyMap<number, ThinningPoint>): Promise<void> {
+    const { clock, view, queue, queueId, ended } = this.context;
+    let isPending = false;
+    // One at a time, so that only one request is in memory.
+    for (const [streamId, point] of points) {
+      if ((await this.#askIfDue(streamId, point)) === "later") isPending = true;
+    }
+    if (ended.aborted || isPending === awaitsThinning(view.streamById(queueId))) return;
+    const options = { awaitsThinning: isPending ? true : null };
+    const proposal = this.deps.metadata.propose({ type: "set_options", scopeId: queueId, options, retention: {} });
+    await awaitOutcome(clock, proposal, queueStreamName(queue));
+  }
+
+  async #askIfDue(streamId: number, point: ThinningPoint): Promise<ThinningReply> {
+    const { clock, view, queue } = this.context;
+    const last = this.#last.get(streamId);
+    if (last?.reply === "done" && Bun.deepEquals(last.point, point)) return "done";
+    const baseId = view.streamById(streamId)?.base?.streamId;
+    const isRepeat = last?.reply === "later" && last.baseId === baseId;
+    const atMs = clock.monotonicMs();
+    if (isRepeat && atMs < last.atMs + last.pauseMs) return "later";
+    const reply = await this.#ask(streamId, point.end).catch((error: unknown): ThinningReply => {
+      if (!isPicoError(error)) throw error;
+      this.deps.log.debug("failed to ask for the source of a queue to be thinned", { queue, error });
+      return "later";
+    });
+    this.#last.set(streamId, { point, reply, baseId, atMs, pauseMs: isRepeat ? Math.min(2 * last.pauseMs, PAUSE_MS_MAX) : PAUSE_MS_MIN });
+    return reply;
+  }
+
+  async #ask(streamId: number, end: number): Promise<ThinningReply> {
+    const { state, view, queueId } = this.context;
+    const { queues, thinAtOwner, cleaningLimits } = this.deps;
+    const { source } = state.config.settings;
+    const bytesMax = cleaningLimits.thinningRequestBytesMax;
+    const queueIds = queuesOf(view, source).map((queue) => queue.streamId);
+    let kept = encodeKept([], end, bytesMax);
+    for (const id of queueIds) {
+      const unsettled =
+        id === queueId ? await durableUnsettled(this.context, streamId, bytesMax) : (await queues.unsettled(id, [streamId]))?.result;
+      // That queue has just been deleted.
+      if (unsettled === undefined) return "later";
+      kept = encodeKept(mergeRuns(runsOf(kept), runsOf(unsettled)), Math.min(kept.end, unsettled.end), bytesMax);
+    }
+    const response = await thinAtOwner(streamId, { queueId, queueType: queueStreamType(source), queueIds, kept });
+    return response?.result ?? "done";
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * Tells which records a queue still needs. Each function resolves once the settlements behind its result are durable. Until then a crash
+ * could bring a job back, which would need its record.
+ */
+import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engine/cleaning/offset-runs.ts";
+import type { Needs, QueueContext, Reach } from "../messages/context.ts";
+import { countOf, offsetsOf } from "../state/delayed-blocks.ts";
+import type { QueueState } from "../state/state.ts";
+
+/** `waitMs` is how long a job must wait to count as a sleeper. */
+export async function durableNeeds({ state, store, nowMs }: QueueContext, waitMs: number): Promise<Needs> {
+  const needs = Array.from(state.cursors.keys(), (streamId) => {
+    return [streamId, state.floorOf(streamId), reachOf(state, streamId, nowMs(), waitMs)] as const;
+  });
+  await store();
+  return needs;
+}
+
+/** Returns the offsets of the unsettled jobs in a stream of the source, and of its backlog. */
+export async function durableUnsettled({ state, store }: QueueContext, streamId: number, bytesMax: number): Promise<KeptOffsets> {
+  const runs = mergeRuns(runsOfEntries(state, streamId), runsOfBlocks(state, streamId));
+  const unsettled = encodeKept(runs, state.cursors.get(streamId)?.position ?? 0, bytesMax);
+  await store();
+  return unsettled;
+}
+
+/** A job's age counts from its first delivery. All jobs of a long backlog were sent long ago, but a trim soon gets past them. */
+function reachOf(state: QueueState, streamId: number, nowMs: number, waitMs: number): Reach {
+  let unsettledCount = 0;
+  let hasSleeper = false;
+  for (const entry of state.entries.of(streamId)) {
+    unsettledCount += 1;
+    hasSleeper ||= entry.state === "delayed" && entry.dueAtMs - nowMs >= waitMs;
+    hasSleeper ||= entry.firstReceivedAtMs > 0 && nowMs - entry.firstReceivedAtMs >= waitMs;
+  }
+  for (const block of state.blocks.of(streamId)) {
+    unsettledCount += countOf(block);
+    hasSleeper ||= Math.abs(block.dueAtMs - nowMs) >= waitMs;
+  }
+  return { cursor: state.cursors.get(streamId)?.position ?? 0, unsettledCount, hasSleeper };
+}
+
+function* runsOfEntries(state: QueueState, streamId: number): Generator<Run> {
+  const offsets = Float64Array.from(state.entries.of(streamId), ({ offset }) => offset).sort();
+  for (const offset of offsets) yield { from: offset, to: offset + 1 };
+}
+
+function* runsOfBlocks(state: QueueState, streamId: number): Generator<Run> {
+  const blocks = [...state.blocks.of(streamId)].sort((left, right) => left.base - right.base);
+  for (const block of blocks) {
+    for (const offset of offsetsOf(block)) yield { from: offset, to: offset + 1 };
+  }
+}

@@ -1,0 +1,45 @@
+/**
+ * Decides when a queue's source is worth thinning. Pure.
+ *
+ * A pass rewrites all that it keeps, so it must remove at least as many bytes. Only a read can tell that, because a queue does not know the
+ * sizes of its jobs. That read is called *weighing*. It is repeated only after a change in proportion to the stream's size, so that its total
+ * cost stays linear.
+ */
+import type { CleaningLimits } from "../../../engine/cleaning/base-writer.ts";
+import type { Weights } from "../../../engine/cleaning/thinning-pass.ts";
+import { MIB } from "../../../lib/units.ts";
+
+/** This is worth a pass however few records it takes. */
+const REMOVED_BYTES_MIN = MIB;
+/** A stream is weighed once it seems to be past the break-even point by this share of its size. */
+const MARGIN = 0.25;
+/** Estimates miss a few large jobs among many small ones. So any change is weighed after this long for each MiB of the stream. */
+const WAIT_MS_PER_MIB = 60_000;
+
+/** What is known about the records below `end` without reading them. */
+export interface Extent {
+  readonly end: number;
+  /** As stored. */
+  readonly sizeBytes: number;
+  readonly keptCount: number;
+}
+
+/** A stream as its last weighing or pass has left it. */
+export interface Weighing extends Extent {
+  /** The share of the bytes that belonged to kept records. */
+  readonly keptShare: number;
+  /** Monotonic. */
+  readonly atMs: number;
+}
+
+export function isWorthThinning({ keptBytes, removedBytes, removedCount }: Weights, limits: CleaningLimits): boolean {
+  return removedBytes >= keptBytes && (removedCount >= limits.thinningRecordsMin || removedBytes >= REMOVED_BYTES_MIN);
+}
+
+/** `stillKeptCount` says how many of the records that were kept at the last weighing are still needed. */
+export function isWorthWeighing(last: Weighing, sizeBytes: number, stillKeptCount: number, nowMs: number): boolean {
+  if (nowMs - last.atMs >= (sizeBytes / MIB) * WAIT_MS_PER_MIB) return true;
+  // This assumes that all new records are finished jobs.
+  const keptBytes = (last.sizeBytes * last.keptShare * stillKeptCount) / Math.max(1, last.keptCount);
+  return sizeBytes - 2 * keptBytes >= MARGIN * last.sizeBytes;
+}
