@@ -291,6 +291,16 @@ groups:
           remedy: pico queue describe names the cause.
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueuestalled
 
+      - alert: PicoQueueManySleepers
+        expr: max by (queue) (pico_queue_sleepers{job="picomq"} / pico_queue_sleepers_limit{job="picomq"}) >= 0.8
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.queue }} has used {{ $value | humanizePercentage }} of its room for jobs that sleep or wait for a retry."
+          remedy: At the limit it starts no new jobs. Give the nodes more memory. If they already have 2 GiB, also spread new jobs over several queues.
+          runbook: docs/operate/recovery/delivery-alerts.md#picoqueuemanysleepers
+
       - alert: PicoQueueBehind
         expr: max by (queue) (pico_queue_oldest_age_seconds{job="picomq"}) > 3600
         for: 5m

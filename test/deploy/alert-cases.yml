@@ -212,6 +212,22 @@ tests:
           - { labels: '{alertname="PicoQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PicoQueueLosingMessages"}', value: 1 }
 
+  - name: the alert on sleepers comes before the stall, and goes by the limit of the queue's node
+    interval: 1m
+    input_series:
+      - { series: 'pico_queue_sleepers{job="picomq", instance="a", queue="growing"}', values: 75000+1000x10 }
+      - { series: 'pico_queue_sleepers_limit{job="picomq", instance="a", queue="growing"}', values: 100000x10 }
+      - { series: 'pico_queue_sleepers{job="picomq", instance="b", queue="roomy"}', values: 300000x10 }
+      - { series: 'pico_queue_sleepers_limit{job="picomq", instance="b", queue="roomy"}', values: 400000x10 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="PicoQueueManySleepers"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (queue) (ALERTS{alertname="PicoQueueManySleepers", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{queue="growing"}', value: 1 }
+
   - name: the alert on kept bytes names the group that is behind
     interval: 1m
     input_series:

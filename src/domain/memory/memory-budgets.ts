@@ -92,8 +92,10 @@ const SIZES = {
 
   /** The ids that one queue remembers, and separately its unique names. It forgets the oldest first. */
   queueIds: count(50_000, 300_000, 1_000_000),
-  /** The messages that one queue holds singly: those that are leased, wait for a retry, or wait for an earlier one of their key. */
+  /** The messages that one queue holds singly: those that are leased, or wait for a worker or for an earlier one of their key. */
   queueEntries: count(50_000, 300_000, 1_000_000),
+  /** Besides those, the jobs of one queue that sleep or wait for a retry. Each takes about 470 bytes, and its stream of steps 160 more. */
+  queueSleepers: count(100_000, 400_000, 2_000_000),
   /** Uploads and downloads of payloads that pass through the node together. */
   payloadTransfers: count(64, PAYLOAD_TRANSFERS_MAX, PAYLOAD_TRANSFERS_MAX),
   /** One read of such a download. A slow client holds about two. */

@@ -58,6 +58,9 @@ export interface QueueCounts {
   /** Both are absent if the coordinator runs 0.6.0 or older. */
   readonly deduplicationKeptMs?: number;
   readonly forgottenIds?: number;
+  /** The use and the size of the budget for sleepers (`messages/capacity.ts`). Only the metrics show them. Both are absent likewise. */
+  readonly sleepers?: number;
+  readonly sleepersMax?: number;
   readonly stalled: string | null;
   /** Absent if the coordinator runs an older release. */
   readonly held?: Held | null;

@@ -30,6 +30,8 @@ export const QUEUE_METRICS: readonly MetricDefinition[] = [
   totalPerQueue("pico_queue_failed_total", "Attempts at a queue's jobs that failed", "failed"),
   totalPerQueue("pico_queue_forgotten_ids_total", "Ids and unique names that a queue forgot early for lack of room", "forgottenIds"),
   perQueue("pico_queue_lost_messages", "Messages that were removed from a queue's source before they were settled", ({ lost }) => lost),
+  perQueue("pico_queue_sleepers", "Jobs of a queue that sleep or wait for a retry", ({ sleepers = 0 }) => sleepers),
+  perQueue("pico_queue_sleepers_limit", "Number of sleepers at which a queue takes no new jobs", ({ sleepersMax = 0 }) => sleepersMax),
   perQueue("pico_queue_stalled", "1 if a queue cannot take messages or store dead letters", ({ stalled }) => Number(stalled !== null)),
   perQueue(
     "pico_queue_held_bytes",

@@ -4,6 +4,7 @@
  * in every round and have metrics too, so abandoned ones cannot hide them.
  */
 import { MIB } from "../../../lib/units.ts";
+import { isNearSleepersMax } from "../../../services/queues/messages/capacity.ts";
 import { type QueueCounts, type QueueService, queueStreamName } from "../../../services/queues/queue-service.ts";
 import { type Chosen, type CoordinatingCore, CoordinatorSampler, SAMPLED_MAX } from "./coordinator-sampler.ts";
 
@@ -76,9 +77,10 @@ export class QueueSampler extends CoordinatorSampler<SampledCore, Sample> {
   protected async sample({ queues }: SampledCore, queue: string): Promise<Sample> {
     const description = await queues.describe(queue);
     const { ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held = null, succeeded = 0, failed = 0, createdAtMs } = description;
-    const { forgottenIds = 0, slowestReader } = description;
+    const { forgottenIds = 0, slowestReader, sleepers = 0, sleepersMax = 0 } = description;
     const totals = { succeeded, failed, forgottenIds };
-    return { queue, ready, leased, delayed, dead, oldestAgeMs, lost, stalled, held, slowestReader, ...totals, createdAtMs };
+    const counts = { ready, leased, delayed, dead, sleepers, sleepersMax };
+    return { queue, ...counts, oldestAgeMs, lost, stalled, held, slowestReader, ...totals, createdAtMs };
   }
 
   protected override async sampleOthers(core: SampledCore, first: readonly string[]): Promise<Sample[]> {
@@ -130,8 +132,10 @@ function byUrgency(left: Checked, right: Checked): number {
 }
 
 /** Returns 2 for what raises a critical alert, 1 for what may raise a warning, and otherwise 0. */
-function severityOf({ sample: { stalled, lost, oldestAgeMs, held, slowestReader }, increase }: Checked): number {
+function severityOf({ sample, increase }: Checked): number {
+  const { stalled, lost, oldestAgeMs, held, slowestReader, sleepers = 0, sleepersMax = 0 } = sample;
   if (stalled !== null || lost > (increase?.from.lost ?? lost)) return 2;
+  if (sleepers > 0 && isNearSleepersMax(sleepers, sleepersMax)) return 1;
   const keptBytes = Math.max(held?.bytes ?? 0, slowestReader?.bytes ?? 0);
   return Number(increase !== null || oldestAgeMs > TROUBLE_AGE_MS || keptBytes > TROUBLE_HELD_BYTES);
 }

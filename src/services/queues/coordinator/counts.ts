@@ -31,7 +31,7 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     untaken += Math.max(0, state.marks.countLeft(streamId, cursor.position, tail) - thinnedCount);
   }
   const taken = state.count(nowMs());
-  const { blocked } = state.entries.counts;
+  const { blocked, delayed: sleepers } = state.entries.counts;
   const deduplication = {
     deduplicationKeptMs: state.ids.keptMs(state.config.settings.deduplicationMs, intake.horizonMs),
     forgottenIds: state.ids.forgottenEarly + state.uniques.forgottenEarly,
@@ -42,6 +42,8 @@ export async function countMessages(context: QueueContext, intake: Intake, deadL
     ...state.attempts,
     ready: taken.ready + untaken,
     blocked,
+    sleepers,
+    sleepersMax: state.sleepersMax,
     dead,
     lost: state.totals.lost,
     held,

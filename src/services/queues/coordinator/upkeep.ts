@@ -1,5 +1,6 @@
 /** The periodic work of a queue: it frees memory, trims the source, logs a stall, and lets an idle coordinator end. */
 import type { DeadLetters } from "../letters/dead-letters.ts";
+import { adviceForMoreRoom, isNearSleepersMax } from "../messages/capacity.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Intake } from "../messages/intake.ts";
 import type { Scheduler } from "../schedules/scheduler.ts";
@@ -10,6 +11,8 @@ import type { Receivers } from "./receivers.ts";
 
 /** The interval between two runs, while there is anything to do. */
 export const UPKEEP_MS = 10_000;
+/** A queue can stay near its limit of sleepers for weeks, so the warning is repeated. */
+const SLEEPERS_WARNING_INTERVAL_MS = 3_600_000;
 
 interface UpkeepParts {
   readonly intake: Intake;
@@ -26,6 +29,8 @@ export class Upkeep {
   #isTrimming = false;
   #lastStall: string | null = null;
   #hasLoggedForgottenIds = false;
+  /** A monotonic time. */
+  #nextSleepersWarningMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly context: QueueContext,
@@ -77,6 +82,7 @@ export class Upkeep {
     deadLetters.mark.setInBackground();
     this.#logForgottenIds();
     this.#forgetOldIds();
+    this.#logManySleepers();
     this.#logNewStall();
     this.#startTrim();
   }
@@ -98,6 +104,16 @@ export class Upkeep {
     const keptMs = ids.keptMs(deduplicationMs, this.parts.intake.horizonMs);
     const message = "a queue forgot ids or unique names early, so duplicates may run; give the node more memory, or use several queues";
     this.deps.log.warn(message, { queue, ids: ids.forgottenEarly, names: uniques.forgottenEarly, deduplicationMs, keptMs });
+  }
+
+  #logManySleepers(): void {
+    const { queue, state, clock } = this.context;
+    const { sleepersMax } = state;
+    const sleepers = state.entries.counts.delayed;
+    if (!isNearSleepersMax(sleepers, sleepersMax) || clock.monotonicMs() < this.#nextSleepersWarningMs) return;
+    this.#nextSleepersWarningMs = clock.monotonicMs() + SLEEPERS_WARNING_INTERVAL_MS;
+    const message = `a queue has many sleeping jobs, and starts no new jobs at its limit; ${adviceForMoreRoom(state)}`;
+    this.deps.log.warn(message, { queue, sleepers, sleepersMax });
   }
 
   #logNewStall(): void {

@@ -72,6 +72,11 @@ export class EntryTable {
     return this.#size;
   }
 
+  /** The number of entries that are not delayed. */
+  get awakeCount(): number {
+    return this.#size - this.counts.delayed;
+  }
+
   get changedCount(): number {
     return this.#changed.length;
   }

@@ -51,3 +51,16 @@ test("abandoned queues with old messages hide neither a queue in use nor one tha
   expect(shown).toContainValues(["busy", "late"]);
   expect(shown).toHaveLength(2 * SAMPLED_MAX + 1);
 });
+
+test("an unused queue beyond the first has metrics while it is near its limit of sleepers", async () => {
+  const names = [...Array.from({ length: SAMPLED_MAX + 1 }, (_, at) => `q${at}`), "sleepy"];
+  const listStreams = (prefix: string, _: null, limit: number) => names.slice(0, limit).map((name) => ({ name: prefix + name }));
+  const counts = { stalled: null, ready: 0, leased: 0, delayed: 80, dead: 0, lost: 0, oldestAgeMs: 0, createdAtMs: -1 };
+  const describe = async (queue: string) => ({ ...counts, sleepers: queue === "sleepy" ? 80 : 79, sleepersMax: 100 });
+  const core = { isReady: true, metadata: { view: { listStreams } }, router: { route: () => ({ kind: "here" }) }, queues: { describe } };
+  const clock = new ManualClock();
+  const sampler = new QueueSampler(clock, silentLog, () => core as unknown as SampledCore);
+  sampler.start();
+  for (let round = 0; round < 2; round++) await clock.advance(SAMPLE_INTERVAL_MS);
+  expect(sampler.latest.queues.slice(SAMPLED_MAX)).toMatchObject([{ queue: "sleepy", sleepers: 80, sleepersMax: 100 }]);
+});

@@ -1,0 +1,45 @@
+/**
+ * Decides whether a queue has room in memory for more jobs. Pure.
+ *
+ * A *sleeper* is a delayed entry: a job that sleeps, waits for a signal, or waits for a retry. Sleepers and the other entries have separate
+ * budgets, and the queue takes no new jobs while either is used up.
+ *
+ * The budgets limit only what is taken. A job may always fall asleep or wake, because it keeps its entry and so needs no more memory.
+ * Either count can therefore exceed its own budget, while the total stays within the sum of both, apart from the pages that were being read.
+ */
+import { QUEUE_BLOCKS_MAX } from "../../../wire/queue-settings.ts";
+import type { QueueState } from "../state/state.ts";
+
+/** The alert `PicoQueueManySleepers` has the same threshold. */
+const SLEEPERS_WARNING_SHARE = 0.8;
+
+export function hasRoomForEntries({ entries, entriesMax, sleepersMax }: QueueState): boolean {
+  return entries.awakeCount < entriesMax && entries.counts.delayed < sleepersMax;
+}
+
+export function isNearSleepersMax(sleepers: number, sleepersMax: number): boolean {
+  return sleepers >= sleepersMax * SLEEPERS_WARNING_SHARE;
+}
+
+/** Returns why the queue has no room, or null if it has. No text advises a purge, which would also discard every sleeper. */
+export function describeLackOfRoom(state: QueueState): string | null {
+  const { entries, entriesMax, sleepersMax, blocks } = state;
+  if (entries.awakeCount >= entriesMax) {
+    const problem = `${entriesMax} messages are leased, or wait for a worker or for their key, which is the limit`;
+    const mayWaitForSleepers = state.config.settings.ordered && entries.counts.delayed > 0 && entries.counts.blocked > 0;
+    const remedy = mayWaitForSleepers ? "wake the sleeping jobs that block their keys" : "let workers finish them";
+    return `${problem}; ${remedy}, or ${adviceForMoreRoom(state)}`;
+  }
+  if (entries.counts.delayed >= sleepersMax) {
+    const problem = `${entries.counts.delayed} jobs sleep or wait for a retry, and the limit is ${sleepersMax}`;
+    return `${problem}; they will still run, but to start new jobs before then, ${adviceForMoreRoom(state)}`;
+  }
+  return blocks.size >= QUEUE_BLOCKS_MAX
+    ? "the queue has reached its limit of delayed messages; wait for them, or use several queues"
+    : null;
+}
+
+/** The budgets stop growing once memory is ample. More memory then helps only together with further queues. */
+export function adviceForMoreRoom({ isMemoryScarce }: QueueState): string {
+  return isMemoryScarce ? "give the node more memory" : "use several queues, and give the nodes more memory for them";
+}
