@@ -8,6 +8,7 @@
 
 import { PAGE_BYTES_MAX } from "../../domain/limits.ts";
 import { decodeUtf8, utf8Encoder } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { isPicoError, PicoError, unavailable } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/telemetry/log.ts";
 import { KIB } from "../../lib/units.ts";
@@ -18,6 +19,8 @@ const SNAPSHOT_AFTER_BYTES = 256 * KIB;
 export interface StateLogDeps {
   readonly streams: Pick<StreamService, "append" | "head" | "read" | "trimWithoutPause">;
   readonly log: Pick<Logger, "debug">;
+  /** With a clock, a load lets other work run between two pages. Those that are cached would otherwise follow each other at once. */
+  readonly clock?: Clock;
 }
 
 /** Converts between a record and the object that is stored as JSON, for a format in which the two differ. */
@@ -87,11 +90,17 @@ export class StateLog<Change extends object> {
       }
       sizeBytes += page.sizeBytes;
       if (page.isUpToDate) return new StateLog(deps, name, encode, streamId, page.next, sizeBytes, lastWrittenAtMs);
+      const { clock } = deps;
+      if (clock !== undefined) await new Promise<void>((resolve) => clock.soon(resolve));
     }
   }
 
   get tail(): number {
     return this.#tail;
+  }
+
+  get isWritingSnapshot(): boolean {
+    return this.#isWritingParts;
   }
 
   get isSnapshotDue(): boolean {

@@ -53,17 +53,24 @@ export async function loadQueue(deps: LoadDeps, streamName: string): Promise<Loa
   log.snapshotAfterBytes = SNAPSHOT_AFTER_BYTES;
   const versions = new RecordVersions(metadata, clock, state);
   const time = new QueueTime(metadata, clock, state);
-  state.finishLoad(time.nowMs());
+  const loadedAtMs = time.nowMs();
+  for (const _ of state.addLoadedEntries(loadedAtMs)) await new Promise<void>((resolve) => clock.soon(resolve));
+  state.finishLoad(loadedAtMs);
   time.followStepBack();
   state.entries.prolongLeases(time.nowMs() + Math.min(LEASE_GRACE_MS, state.config.settings.leaseMs));
   const ledger = new LetterLedger(state);
   await repairAfterRestore(deps, log, state, ledger, time.nowMs());
   const historyBreak = breakSince(metadata.view, metadata.registration, log.lastWrittenAtMs);
-  if (isRestoreOrAcceptedLoss(historyBreak)) wakeAll(state, time.nowMs());
+  const store = (): Promise<unknown> => {
+    const change = state.takeChange(time.nowMs());
+    if (change !== null) log.write(change);
+    return log.whenDurable();
+  };
   if (mayHaveLostRecords(historyBreak)) forgetPurgePoints(state);
-  const change = state.takeChange(time.nowMs());
-  if (change !== null) log.write(change);
-  await log.whenDurable();
+  if (isRestoreOrAcceptedLoss(historyBreak) || state.config.isWakingAll) {
+    for (const _ of wakeAll(state, time.nowMs())) await store();
+  }
+  await store();
   return { log, state, ledger, time, versions };
 }
 

@@ -32,6 +32,10 @@ const SUSPECTS_MAX = { afterOneAttempt: 32, afterSeveral: 1000 };
  * cancel could not free a key whose handler hangs.
  */
 const KEY_HOLD_MS_MAX = 60_000;
+/** A change of all sleepers puts at most this many into one record. A million would exceed the size of a WAL segment. */
+export const SLEEPERS_PER_RECORD_MAX = 10_000;
+/** Waking a million sleepers in one call would block the node for seconds. `nextDueAtMs` stays in the past until the rest are awake. */
+const WAKES_PER_ADVANCE_MAX = 10_000;
 
 export const LEASE_EXPIRED = "the lease expired";
 
@@ -40,6 +44,8 @@ type Demand = Pick<ReceiveRequest, "max" | "keyRuns" | "isolatesSuspects">;
 export class EntryTable {
   /** How many more entries the queue's limits allow to be reserved now. */
   allowance = (): number => Number.POSITIVE_INFINITY;
+  /** Set if sleepers have changed that `takeChanged` does not return. The coordinator then writes a snapshot, and clears this. */
+  needsSnapshot = false;
   readonly slots = new KeySlots<Entry>();
   readonly holds = new KeyHolds();
   /** The entries whose dead letters have not been appended yet, in the order in which they died. */
@@ -137,9 +143,14 @@ export class EntryTable {
   /** Ends the holds and delays that are over. It passes each expired lease to `onExpired`, which must end it, or the loop never stops. */
   advance(nowMs: number, onExpired: (entry: Entry) => void): void {
     for (let hold = this.holds.earliest; hold !== undefined && hold.untilMs <= nowMs; hold = this.holds.earliest) this.releaseKey(hold);
+    let wakesLeft = WAKES_PER_ADVANCE_MAX;
     for (let entry = this.#timers.peek(); entry !== undefined && entry.dueAtMs <= nowMs; entry = this.#timers.peek()) {
       if (entry.state === "leased") onExpired(firstExpiredOfKey(entry, nowMs));
-      else this.#move(entry, this.#waitingState(entry, nowMs));
+      else if (wakesLeft === 0) return;
+      else {
+        wakesLeft -= 1;
+        this.#move(entry, this.#waitingState(entry, nowMs));
+      }
     }
   }
 
@@ -218,14 +229,19 @@ export class EntryTable {
   /**
    * Follows a step of the clock, by moving the end of each lease, hold, backoff and snooze. These are meant as durations. The delay of a
    * message that was never delivered stays, because its sender asked for a point in time.
+   *
+   * If the sleepers are too many for one record, a snapshot stores them. After a crash during that, the rest keep their earlier times, as if
+   * the clock had been stepped while no node was running.
    */
   shiftTimers(byMs: number): void {
+    const fitsOneRecord = this.counts.delayed <= SLEEPERS_PER_RECORD_MAX;
     for (const hold of [...this.holds.all()]) this.holds.put({ ...hold, untilMs: hold.untilMs + byMs });
     for (const entry of this.all()) {
       if (entry.leaseId === 0 || (entry.state !== "leased" && entry.state !== "delayed")) continue;
       if (entry.isSnoozed) entry.sinceMs += byMs;
       this.#move(entry, entry.state, entry.dueAtMs + byMs);
-      this.#noteChange(entry);
+      if (fitsOneRecord || entry.state === "leased") this.#noteChange(entry);
+      else this.needsSnapshot = true;
     }
   }
 
@@ -348,6 +364,7 @@ export class EntryTable {
     for (const { slotKey } of this.holds.all()) if (slotKey !== 0) this.slots.changeUsed(slotKey, 1);
     this.holds.takeChanged();
     // The head of a chain was added before the leased entries that follow it, so it may wrongly have become ready.
+    if (this.#chainTails.size === 0) return;
     for (const entry of this.all()) {
       const head = entry.state === "leased" ? headOf(entry) : entry;
       if (head !== entry && head.state === "ready") this.#move(head, "blocked");

@@ -38,7 +38,7 @@ export const QUEUE_RECORD_VERSION = 5;
  */
 export function versionOfRecord(record: QueueRecord): number {
   if (record.keyHolds !== undefined || record.losses !== undefined || record.config?.purgePoints !== undefined) return 5;
-  if (record.entries?.some(isWithdrawn)) return 5;
+  if (record.entries?.some(isWithdrawn) || record.config?.isWakingAll) return 5;
   if (record.ids?.some(hasCreationTime) || record.entries?.some(hasTraitsOfSteps)) return 4;
   if (needsVersion3(record)) return 3;
   return needsVersion2(record) ? 2 : 1;

@@ -28,6 +28,8 @@ export interface QueueConfig {
   readonly earlierDelays?: readonly EarlierDelay[];
   /** See `trimming/purge-points.ts`. Version 5, because an older node would keep the points after a restore. */
   readonly purgePoints?: readonly (readonly [streamId: number, offset: number])[];
+  /** See `wakeAll` in `steps/waits.ts`. Since version 5. */
+  readonly isWakingAll?: true;
   readonly createdAtMs: number;
   readonly updatedAtMs: number;
 }

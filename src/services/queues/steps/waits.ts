@@ -1,5 +1,6 @@
 /** The sleeps and waits of one job, as its records show them, and what they mean for its entry. Pure. */
 import type { JobWait } from "../../../wire/jobs.ts";
+import { SLEEPERS_PER_RECORD_MAX } from "../state/entries.ts";
 import type { Entry } from "../state/entry.ts";
 import type { QueueState } from "../state/state.ts";
 import type { StoredStep } from "./step-format.ts";
@@ -62,7 +63,17 @@ export function wake({ entries }: QueueState, entry: Entry, nowMs: number): void
 
 /**
  * Wakes every waiting job after a restore. A job's steps may have been backed up later than the queue's state, and hold a signal already.
+ *
+ * It yields whenever the caller must store the changes so far. The first such record hides the restore from later loads, so it sets
+ * `isWakingAll`, which makes them finish the work after a crash. Until that can be stored, all jobs go into one record.
  */
-export function wakeAll(state: QueueState, nowMs: number): void {
-  for (const entry of state.entries.all()) if (entry.traits?.wait !== undefined) wake(state, entry, nowMs);
+export function* wakeAll(state: QueueState, nowMs: number): Generator<void> {
+  for (const entry of state.entries.all()) {
+    if (entry.traits?.wait !== undefined) wake(state, entry, nowMs);
+    if (state.entries.changedCount < SLEEPERS_PER_RECORD_MAX || !state.canStoreVersion5) continue;
+    state.configure({ ...state.config, isWakingAll: true });
+    yield;
+  }
+  const { isWakingAll, ...config } = state.config;
+  if (isWakingAll) state.configure(config);
 }
