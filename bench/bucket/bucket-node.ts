@@ -70,6 +70,13 @@ export class BucketNode implements AsyncDisposable {
     this.server = await ServerProcess.start({ ...this.command, command }, join(this.directory, "log"));
   }
 
+  /** Kills the node with `kill -9`, and starts it again. */
+  async crash(): Promise<void> {
+    this.#earlierPeakBytes = this.peakBytes;
+    await this.server.kill();
+    this.server = await ServerProcess.start(this.command, join(this.directory, "log"));
+  }
+
   async awaitMerging(): Promise<void> {
     for (let before = -1; ; await Bun.sleep(QUIET_MS)) {
       const metrics = await this.metrics();

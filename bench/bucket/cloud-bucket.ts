@@ -53,6 +53,11 @@ export class CloudBucket implements AsyncDisposable {
     return (await (await fetch(`${this.endpoint}/`)).json()) as BucketCounts;
   }
 
+  /** Returns the size of all objects, by the part of their keys that follows the cluster's id, such as `wal`. */
+  async storedBytes(): Promise<Record<string, number>> {
+    return (await (await fetch(`${this.endpoint}/stored`)).json()) as Record<string, number>;
+  }
+
   /** Returns the latencies of small PUTs that are sent one after another. */
   async measurePuts(count: number): Promise<number[]> {
     const client = new BarePut(`${this.endpoint}/bench`, KEYS);
@@ -80,6 +85,7 @@ class BucketServer {
   async serve(request: Request): Promise<Response> {
     const { pathname, searchParams } = new URL(request.url);
     if (pathname === "/") return Response.json(this.#counts);
+    if (pathname === "/stored") return Response.json(this.#storedBytes());
     const key = decodeURIComponent(pathname.slice("/bench/".length));
     if (searchParams.has("list-type")) return this.#list(searchParams);
     if (searchParams.has("delete"))
@@ -88,6 +94,15 @@ class BucketServer {
     if (request.method === "PUT") return this.#put(key, request);
     if (request.method === "DELETE") return this.#delete([key]);
     return this.#get(key, request);
+  }
+
+  #storedBytes(): Record<string, number> {
+    const byKind: Record<string, number> = {};
+    for (const [key, { bytes }] of this.#objects) {
+      const kind = key.split("/")[1] ?? key;
+      byKind[kind] = (byKind[kind] ?? 0) + bytes.length;
+    }
+    return byKind;
   }
 
   async #put(key: string, request: Request): Promise<Response> {
