@@ -24,6 +24,7 @@ import { freezeDuring } from "./freeze.ts";
 import { OwnerLosses } from "./owner-losses.ts";
 import type { PostgresCluster } from "./postgres-cluster.ts";
 import { problemsOf } from "./problems-of.ts";
+import { SharingWriters } from "./sharing-writers.ts";
 
 const STREAMS = 24;
 /** Longer than any timeout of the nodes. */
@@ -81,17 +82,20 @@ process.exit(await runChaos(options, (chaos) => run(mode, chaos)));
 
 async function run(mode: keyof typeof MODES, { cluster, database, minio, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const load = await ClusterLoad.start(cluster, STREAMS);
+  const sharing = await SharingWriters.start(cluster);
   const losses = new OwnerLosses(load.producers);
   const endMs = performance.now() + seconds * 1000;
   const scenario = { cluster, load, losses, database, minio, random: new SeededRandom(seed), endMs };
   verdicts.judge(mode, await problemsOf(() => MODES[mode](scenario)));
   verdicts.judge("time without an owner", await problemsOf(() => losses.check(Number(flags.within) * 1000)));
   await load.stop();
+  verdicts.judge("appends that shared requests are stored once", await problemsOf(() => sharing.stopAndVerify()));
   verdicts.judge("clients saw only valid responses", load.problems);
   for (const at of cluster.nodes.keys()) {
     verdicts.judge(`all records are readable through node ${at + 1}`, await problemsOf(() => load.verify(at + 1)));
   }
   console.log(`${load.recordCount} records and ${load.createdCount} new streams acknowledged, ${load.reads} reads`);
+  console.log(`${sharing.sharedCount} requests were shared by several appends`);
 }
 
 function isMode(mode: string): mode is keyof typeof MODES {
