@@ -304,6 +304,9 @@ export interface StepExchange extends StepPage {
   readonly takesMarks?: true;
 }
 
+/** The requests of several jobs. One is null if the protocol has rejected it. */
+export type JobBatch<Request> = readonly (readonly [ref: string, request: Request] | null)[];
+
 export interface JobChange {
   readonly changed: boolean;
   readonly previousState: JobState;
@@ -323,15 +326,17 @@ export interface JobService {
   /** Returns the name of the stream. */
   openOutput(ref: string): Promise<string>;
   report(ref: string, report: Report): Promise<ReportStatus>;
+  /** Stores the reports of many jobs. A status is null if its request is null, has failed or is slow. The last two may still be stored. */
+  reportBatch(requests: JobBatch<Report>): Promise<(ReportStatus | null)[]>;
   /** Returns the JSON text of the response. */
   readOutput(ref: string, from: number | null, waitMs: number, signal: AbortSignal): Promise<string>;
   /** Here and in `listSteps`, a page ends once it has `pageBytes`. */
   exchangeSteps(ref: string, request: StepRequest, pageBytes?: number): Promise<StepExchange>;
   /**
-   * Exchanges the steps of many jobs. A response is null if it is too large, or if its request is null or has failed. A request that has
-   * failed may still have stored its step.
+   * Exchanges the steps of many jobs. A response is null if it is too large, or if its request is null, has failed or is slow. The last
+   * two may still store their steps.
    */
-  exchangeStepBatch(requests: readonly (readonly [ref: string, request: StepRequest] | null)[]): Promise<(StepExchange | null)[]>;
+  exchangeStepBatch(requests: JobBatch<StepRequest>): Promise<(StepExchange | null)[]>;
   listSteps(ref: string, from: number, pageBytes?: number): Promise<StepPage>;
   /** `value` is JSON text. Returns false if the job has ended, or if its wait has ended in another way. */
   signal(ref: string, name: string, value: string): Promise<boolean>;

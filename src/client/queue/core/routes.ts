@@ -238,10 +238,20 @@ export class QueueRoutes {
     return this.#call(this.#handlerRequest(`/messages/${ref}/steps`, json, undefined), readStepExchange);
   }
 
-  /** Sends several requests of `exchangeSteps` as one. If an item of the result is null, send that request again on its own. */
+  /** Sends several requests of `writeOutput` as one. */
+  async writeOutputBatch(json: string, signal: Signal): Promise<(ReportStatus | null)[]> {
+    return this.#callBatch(this.#handlerRequest("/reports", json, signal), readReportStatus);
+  }
+
+  /** Sends several requests of `exchangeSteps` as one. */
   async exchangeStepBatch(json: string): Promise<(StepExchange | null)[]> {
-    return this.#call(this.#handlerRequest("/steps", json, undefined), (document) =>
-      readObjects(document, "responses").map((item) => (item.status === "alone" ? null : readStepExchange(item))),
+    return this.#callBatch(this.#handlerRequest("/steps", json, undefined), readStepExchange);
+  }
+
+  /** If an item of the result is null, that request must be sent again on its own. */
+  #callBatch<T>(request: HttpRequest, read: (item: JsonObject) => T): Promise<(T | null)[]> {
+    return this.#call(request, (document) =>
+      readObjects(document, "responses").map((item) => (item.status === "alone" ? null : read(item))),
     );
   }
 

@@ -1,8 +1,10 @@
 /** Sends the requests for the steps of one queue's jobs, and decides which failures to retry. */
+
+import type { ClientClock } from "../../core/environment.ts";
 import { isStreamError, StreamError } from "../../core/stream-error.ts";
+import { JobBatches } from "../core/job-batches.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, StepExchange } from "../core/routes.ts";
-import { StepBatches } from "./step-batches.ts";
 
 /** A request gives up after this many responses with 500. The job's records may be damaged, and it must not hold its slot forever. */
 const INTERNAL_ERRORS_MAX = 5;
@@ -10,24 +12,30 @@ const INTERNAL_ERRORS_MAX = 5;
 const lacksOfSteps = new WeakSet<StreamError>();
 
 export class StepRequests {
-  readonly #batches: StepBatches;
+  readonly #batches: JobBatches<StepExchange>;
 
   constructor(
+    clock: ClientClock,
     private readonly routes: QueueRoutes,
     private readonly outages: Outages,
   ) {
-    this.#batches = new StepBatches(routes);
+    this.#batches = new JobBatches(clock, (json) => routes.exchangeStepBatch(json));
   }
 
   /** Retries through outages. Returns null if the queue has been deleted. */
   async send(ref: string, body: string): Promise<StepExchange | null> {
     if (ref === "") throw unsupported(null);
-    return (await this.#batches.exchange(ref, body)) ?? this.#repeatAlone(ref, body);
+    return (await this.#sendInBatch(ref, body)) ?? this.#repeatAlone(ref, body);
   }
 
   /** Like `send`, without the retries. */
   async sendOnce(ref: string, body: string): Promise<StepExchange | null> {
-    return (await this.#batches.exchange(ref, body)) ?? this.#sendAlone(ref, body);
+    return (await this.#sendInBatch(ref, body)) ?? this.#sendAlone(ref, body);
+  }
+
+  /** Returns null if the request must be sent alone, as it must after a timeout. */
+  #sendInBatch(ref: string, json: string): Promise<StepExchange | null> {
+    return this.#batches.exchange({ ref, json }).catch(() => null);
   }
 
   #repeatAlone(ref: string, body: string): Promise<StepExchange | null> {

@@ -4,6 +4,7 @@
  * - One request is in flight at a time, and what arrives meanwhile shares the next. So events keep their order.
  * - A request is retried like an acknowledgement, unless the server rejects it for a reason that no retry changes.
  * - The first request also reports the start, so a short job needs only one.
+ * - The first attempt at a request may travel with those of other jobs (`JobBatches`). Its retries go alone.
  */
 
 import { utf8Encoder } from "../../../lib/bytes.ts";
@@ -17,6 +18,7 @@ import { isStreamError, StreamError } from "../../core/stream-error.ts";
 import type { Transport } from "../../http/transport.ts";
 import type { Delivery } from "../core/delivery.ts";
 import { errorText, withBigInts } from "../core/error-text.ts";
+import { JobBatches } from "../core/job-batches.ts";
 import { isRejection, type Outages } from "../core/outages.ts";
 import type { QueueRoutes, ReportStatus } from "../core/routes.ts";
 
@@ -32,6 +34,8 @@ const START_WAIT_MS_MAX = 10_000;
 const STALL_MS = 2000;
 /** Beyond this many unwritten bytes, a report waits even during a stall, so that the handler cannot fill the memory. */
 const UNWRITTEN_BYTES_MAX = 8 * MIB;
+/** How long a request waits for those of other jobs to return. They may be stuck, and on a bucket the wait would double its delay. */
+const SHARING_WAIT_MS_MAX = 10;
 
 export type Written =
   /** `rejected` means that the value can never be stored, so running the job again would not help. */
@@ -60,6 +64,11 @@ export interface JobOutputDeps {
   readonly transport: Pick<Transport, "abortReason">;
   readonly routes: QueueRoutes;
   readonly outages: Outages;
+  readonly reportBatches: JobBatches<ReportStatus>;
+}
+
+export function createReportBatches(clock: ClientClock, routes: QueueRoutes): JobBatches<ReportStatus> {
+  return new JobBatches(clock, (json, signal) => routes.writeOutputBatch(json, signal), SHARING_WAIT_MS_MAX);
 }
 
 /** A worker's jobs in one queue share their dependencies, so this limits the warning about a `Map` or a `Set` to one for all of them. */
@@ -207,9 +216,10 @@ export class JobOutput {
     if (this.#open === batch) this.#open = null;
     const stallTimer = clock.schedule(STALL_MS, () => this.#stall());
     const body = this.#bodyOf(batch);
+    let attemptCount = 0;
     try {
       signal.throwIfAborted();
-      const status = await outages.repeat(() => this.#send(body), signal);
+      const status = await outages.repeat(() => this.#send(body, ++attemptCount), signal);
       this.#isStartStored = true;
       if (status === "stale") this.delivery.noteStale();
       return { status };
@@ -232,9 +242,16 @@ export class JobOutput {
     return `{${members.join(",")}}`;
   }
 
-  async #send(body: string): Promise<ReportStatus> {
+  async #send(body: string, attempt: number): Promise<ReportStatus> {
+    const { routes, reportBatches } = this.deps;
+    const { ref } = this.delivery.message;
+    const { signal } = this.#closing;
+    const isStart = !this.#isStartStored;
+    const sendAlone = (): Promise<ReportStatus> => routes.writeOutput(ref, body, isStart, signal);
     try {
-      return await this.deps.routes.writeOutput(this.delivery.message.ref, body, !this.#isStartStored, this.#closing.signal);
+      if (attempt > 1) return await sendAlone();
+      const json = isStart ? `{"started":true,${body.slice(1)}` : body;
+      return (await reportBatches.exchange({ ref, json, signal, sendAlone })) ?? (await sendAlone());
     } catch (error) {
       throw isStreamError(error) && !isRejection(error) ? error.with({}, { isRetryable: true }) : error;
     }

@@ -28,6 +28,7 @@ import { StepRequests } from "../steps/step-requests.ts";
 import { StepValues } from "../steps/step-values.ts";
 import { Attempt, type AttemptDeps } from "./attempt.ts";
 import { Isolation } from "./isolation.ts";
+import { createReportBatches } from "./job-output.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Leases } from "./leases.ts";
 import { Outcomes } from "./outcomes.ts";
@@ -302,7 +303,8 @@ export class QueueWorker implements WorkerLoop {
       isolation: this.#isolation,
       tracer: this.#tracer,
       outages: this.#outputOutages,
-      stepRequests: new StepRequests(routes, this.#outputOutages),
+      reportBatches: createReportBatches(this.#clock, routes),
+      stepRequests: new StepRequests(this.#clock, routes, this.#outputOutages),
       stepValues: new StepValues(),
     };
     this.#attemptDepsByQueue.set(routes, deps);

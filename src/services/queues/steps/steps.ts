@@ -11,9 +11,10 @@
 import { settlesWithin } from "../../../lib/clock.ts";
 import { isPicoError, PicoError } from "../../../lib/errors.ts";
 import { hasFeature } from "../../../metadata/commands/features.ts";
-import { isSameOrigin, type JobOrigin, type JobWait, STEP_BATCH_ITEM_BYTES_MAX, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
+import { isSameOrigin, JOB_BATCH_ITEM_BYTES_MAX, type JobOrigin, type JobWait, STEP_RECORDS_MAX } from "../../../wire/jobs.ts";
 import { originOfEntry } from "../endings/ending-job.ts";
 import { advance, unknownReceipt } from "../endings/settlement.ts";
+import { collectResponses } from "../job-batch.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { Job, NewStep, StepExchange, StepPage, StepRequest } from "../queue-service.ts";
 import { parseReceipt, type Receipt } from "../receipt.ts";
@@ -58,18 +59,13 @@ export class Steps {
     return { ...(result ?? ofEndedJob), nowMs: Math.floor(this.context.nowMs()), ...(takesMarks && { takesMarks }) };
   }
 
-  /** Runs `exchange` for many jobs. A response that fails or is large becomes null, and the worker then repeats that request by itself. */
+  /** Runs `exchange` for many jobs. A response that fails, is slow or is large becomes null, and the worker repeats that request alone. */
   async exchangeBatch(requests: readonly (readonly [JobOrigin, StepRequest])[]): Promise<(StepExchange | null)[]> {
-    const exchange = async (origin: JobOrigin, request: StepRequest): Promise<StepExchange | null> => {
-      try {
-        const response = await this.exchange(origin, request, STEP_BATCH_ITEM_BYTES_MAX);
-        return response.steps.reduce((sum, text) => sum + text.length, 0) < STEP_BATCH_ITEM_BYTES_MAX ? response : null;
-      } catch (error) {
-        if (isPicoError(error)) return null;
-        throw error;
-      }
-    };
-    const responses = await Promise.all(requests.map(([origin, request]) => exchange(origin, request)));
+    const exchanges = requests.map(async ([origin, request]) => {
+      const response = await this.exchange(origin, request, JOB_BATCH_ITEM_BYTES_MAX);
+      return response.steps.reduce((sum, text) => sum + text.length, 0) < JOB_BATCH_ITEM_BYTES_MAX ? response : null;
+    });
+    const responses = await collectResponses(this.context, exchanges);
     // Check the leases again, because one job may have been cancelled while the batch waited for another.
     return responses.map((response, at) => {
       const receipt = parseReceipt(requests[at]?.[1].receipt ?? "");

@@ -1,4 +1,4 @@
-/** The routes under `/_sys/queues/{queue}/messages/{ref}/output`, for a job's progress and result. */
+/** The routes for a job's progress and result. */
 import { Type as t } from "@sinclair/typebox";
 import { membersOf } from "../../../../lib/encoding/json-text.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
@@ -7,9 +7,11 @@ import { valuesOfReport } from "../../../../services/queues/output-streams.ts";
 import { JOB_OUTCOMES } from "../../../../wire/jobs.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, OneOf } from "../../../../wire/schemas/parts.ts";
+import { Ref } from "../../../../wire/schemas/queues.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
-import { FAMILY, jobsOf, OF_QUEUE, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
+import { Alone, BatchOf, readBatch } from "./job-batch.ts";
+import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
 
 const Value = (description: string) => t.Unknown({ description: `${description}, which may be any JSON value` });
 
@@ -33,6 +35,26 @@ const OutputPage = t.Object(
     end: t.Optional(t.Union([Result, Dead, Removed])),
   },
   { $id: "JobOutput" },
+);
+
+const reportFields = {
+  receipt: t.String(),
+  seq: t.Optional(Count("Numbers the request")),
+  progress: t.Optional(t.Array(t.Unknown(), { maxItems: 1000 })),
+  result: t.Optional(t.Unknown()),
+};
+const BatchItem = t.Object(
+  {
+    ref: Ref,
+    ...reportFields,
+    seq: Count("Numbers the request, so that it is safe to repeat after `alone`"),
+    started: t.Optional(t.Boolean({ description: "Also reports the start of the attempt" })),
+  },
+  { $id: "JobReportBatchItem", additionalProperties: false },
+);
+const Reported = t.Object(
+  { status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") },
+  { $id: "JobReported" },
 );
 
 const route = routeOf(FAMILY);
@@ -65,15 +87,7 @@ const report = route({
   body: {
     description:
       "Any JSON values, which are stored as they are written. With `seq`, which must increase within a delivery, a repeated request appends nothing.",
-    schema: t.Object(
-      {
-        receipt: t.String(),
-        seq: t.Optional(Count("Numbers the request")),
-        progress: t.Optional(t.Array(t.Unknown(), { maxItems: 1000 })),
-        result: t.Optional(t.Unknown()),
-      },
-      { $id: "JobReport", additionalProperties: false },
-    ),
+    schema: t.Object(reportFields, { $id: "JobReport", additionalProperties: false }),
     example: { receipt: "12-11-0-1", progress: [50] },
   },
   responses: {
@@ -81,10 +95,7 @@ const report = route({
     409: failure("Someone else has closed the stream", "conflict", "nothing was appended to /emails/output/c-0-0-2"),
     200: {
       description: "Any progress and result are durable, unless the receipt is stale",
-      schema: t.Object(
-        { status: OneOf(["running", "finished", "stale"], "`finished` if the job has a result, and must not run again") },
-        { $id: "JobReported" },
-      ),
+      schema: Reported,
       example: { status: "running" },
     },
   },
@@ -93,6 +104,37 @@ const report = route({
     const { body, text } = await call.bodyWithText();
     const report = { receipt: body.receipt, seq: body.seq ?? null, isStart, ...valuesOfReport(text) };
     return { status: await jobsOf(call).report(call.params.ref, report) };
+  },
+});
+
+const reportBatch = route({
+  method: "POST",
+  path: "/_sys/queues/{queue}/reports",
+  permission: requireConsume,
+  traffic: "append",
+  summary: "Report the progress or results of several jobs",
+  description: "Makes several requests of `POST /messages/{ref}/output` in one. One that fails or is slow gets `alone`.",
+  body: {
+    description: "The requests, which run concurrently. Each counts against the token's `requestsPerSec`.",
+    schema: BatchOf(BatchItem, "JobReportBatch"),
+    example: { requests: [{ ref: REF, receipt: "12-11-0-1", seq: 0, started: true, progress: [50] }] },
+  },
+  responses: {
+    ...WITH_BODY,
+    200: {
+      description: "The responses, in the same order",
+      schema: t.Object({ responses: t.Array(t.Union([Reported, Alone])) }, { $id: "JobReportBatchResponse" }),
+      example: { responses: [{ status: "running" }] },
+    },
+  },
+  async handle(call) {
+    const requests = readBatch(BatchItem, await call.bodyWithText(), ({ ref, receipt, seq, started = false }, text, at) => {
+      // The first has been counted as the HTTP request.
+      if (at > 0) admitReport(call, text);
+      return [ref, { receipt, seq, isStart: started, ...valuesOfReport(text) }] as const;
+    });
+    const statuses = await jobsOf(call).reportBatch(requests);
+    return { responses: statuses.map((status) => ({ status: status ?? ("alone" as const) })) };
   },
 });
 
@@ -126,10 +168,20 @@ const readOutput = route({
   },
 });
 
+/** Throws `rate_limited`. It then takes back the charge for the report's bytes, which the worker will send again. */
+function admitReport({ exchange: { grant } }: QueueCall, text: string): void {
+  try {
+    grant?.account.admitPart();
+  } catch (error) {
+    grant?.account.charge("append", -Buffer.byteLength(text));
+    throw error;
+  }
+}
+
 /** Whether a read that waits would have returned this page, which is JSON text, at once. */
 function endsWait(page: string, from: number | null): boolean {
   const members = membersOf(page);
   return members.has("end") || (from !== null && Number(members.get("next")) > from);
 }
 
-export const OUTPUT_ROUTES: RouteFamily["routes"] = [openOutput, report, readOutput];
+export const OUTPUT_ROUTES: RouteFamily["routes"] = [openOutput, report, reportBatch, readOutput];

@@ -1,11 +1,10 @@
 /** The routes for a job's steps and signals. */
 import { type Static, Type as t } from "@sinclair/typebox";
-import { depthOf, elementsOf, membersOf } from "../../../../lib/encoding/json-text.ts";
-import { isPicoError, PicoError } from "../../../../lib/errors.ts";
+import { depthOf, membersOf } from "../../../../lib/encoding/json-text.ts";
+import { PicoError } from "../../../../lib/errors.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import type { NewStep, StepPage, StepRequest } from "../../../../services/queues/queue-service.ts";
 import {
-  STEP_BATCH_MAX,
   STEP_NAME_CHARACTERS_MAX,
   STEP_TYPES,
   STEP_VALUE_BYTES_MAX,
@@ -15,10 +14,10 @@ import {
 import { quoteInput } from "../../../../wire/quote-input.ts";
 import { Count, OneOf, Timestamp } from "../../../../wire/schemas/parts.ts";
 import { Ref } from "../../../../wire/schemas/queues.ts";
-import { Expecting, readValue } from "../../../../wire/schemas/read-value.ts";
 import { budgetOf } from "../../server/response-budget.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
+import { Alone, BatchOf, readBatch } from "./job-batch.ts";
 import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, WITH_BODY } from "./queues.ts";
 
 const Name = t.String({ minLength: 1, maxLength: STEP_NAME_CHARACTERS_MAX, description: "Identifies the step or the wait within its job" });
@@ -73,8 +72,6 @@ const requestFields = {
   step: t.Optional(NewStepDocument),
 };
 const BatchItem = t.Object({ ref: Ref, ...requestFields }, { $id: "JobStepBatchItem", additionalProperties: false });
-/** `readBatchItem` checks each by itself, so that a bad one does not fail the others. */
-const UncheckedBatchItem = Expecting("a request", BatchItem, () => true);
 const StepResponse = t.Object(
   {
     status: OneOf(["running", "stale"], "`stale` if the lease is over, and the worker must start no further step"),
@@ -85,7 +82,6 @@ const StepResponse = t.Object(
   },
   { $id: "JobStepResponse" },
 );
-const Alone = t.Object({ status: t.Literal("alone") }, { $id: "JobStepAlone", description: "Repeat this request by itself" });
 const PAGE = { steps: [{ type: "step" as const, name: "charge", value: 7, atMs: 1_790_000_000_000 }], next: 1, more: false };
 const AT_LIMITS = {
   409: failure("The job has too many records", "conflict", "the job has 1000 records of steps, waits and signals, which is the limit"),
@@ -128,13 +124,11 @@ const exchangeBatch = route({
   permission: requireConsume,
   traffic: "append",
   summary: "Read or store the steps of several jobs",
-  description: "Makes several requests of `POST /messages/{ref}/steps` in one. One that fails, or whose response is large, gets `alone`.",
+  description:
+    "Makes several requests of `POST /messages/{ref}/steps` in one. One that fails, is slow or has a large response gets `alone`.",
   body: {
     description: "The requests, which run concurrently.",
-    schema: t.Object(
-      { requests: t.Array(UncheckedBatchItem, { maxItems: STEP_BATCH_MAX }) },
-      { $id: "JobStepBatch", additionalProperties: false },
-    ),
+    schema: BatchOf(BatchItem, "JobStepBatch"),
     example: { requests: [{ ref: REF, receipt: "12-11-0-1", from: 0 }] },
   },
   responses: {
@@ -146,9 +140,7 @@ const exchangeBatch = route({
     },
   },
   async handle(call) {
-    const { body, text } = await call.bodyWithText();
-    const texts = elementsOf(membersOf(text).get("requests") ?? "[]");
-    const requests = body.requests.map((item, at) => readBatchItem(item, texts[at] ?? "{}"));
+    const requests = readBatch(BatchItem, await call.bodyWithText(), (item, text) => [item.ref, toStepRequest(item, text)] as const);
     const responses = await jobsOf(call).exchangeStepBatch(requests);
     const items = responses.map((response) => (response === null ? '{"status":"alone"}' : formatPage(response)));
     return call.respondWithText(chargedAsRead(call, `{"responses":[${items.join(",")}]}`));
@@ -209,17 +201,6 @@ function chargedAsRead({ exchange: { grant } }: QueueCall, response: string): st
 /** Here and below, `text` is the JSON text of the same document. */
 function toStepRequest({ receipt, from, step }: Omit<Static<typeof BatchItem>, "ref">, text: string): StepRequest {
   return { receipt, from, step: step === undefined ? null : toNewStep(step, membersOf(text).get("step") ?? "{}") };
-}
-
-/** Returns null if the request is invalid. Its sender gets the error when it repeats the request alone. */
-function readBatchItem(item: unknown, text: string): [ref: string, request: StepRequest] | null {
-  try {
-    const request = readValue(BatchItem, item, "the request");
-    return [request.ref, toStepRequest(request, text)];
-  } catch (error) {
-    if (isPicoError(error)) return null;
-    throw error;
-  }
 }
 
 function toNewStep({ type, name, ms, seen, outer }: Static<typeof NewStepDocument>, text: string): NewStep {
