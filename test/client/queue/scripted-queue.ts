@@ -25,6 +25,10 @@ export class ScriptedQueue {
   readonly stale: string[] = [];
   /** Null lets the request succeed. */
   outputReply: Reply | null = null;
+  /** The reply to a batch of reports. By default the server is too old to have that route. */
+  batchReply: Reply = 404;
+  /** Each batch of reports, even if it has failed. */
+  readonly batches: { readonly requests: object[]; readonly signal: AbortSignal }[] = [];
   snoozeReply: Reply | null = null;
   checkReply: Reply | null = null;
   outputRequestCount = 0;
@@ -78,6 +82,10 @@ export class ScriptedQueue {
       return Response.json({ status: text.includes('"result"') ? "finished" : "running" });
     }
     const body = JSON.parse(text);
+    if (url.pathname.endsWith("/reports")) {
+      this.batches.push({ requests: body.requests, signal });
+      return respond(this.batchReply, signal);
+    }
     if (body.check !== undefined) {
       this.checks.push(body.check);
       if (this.checkReply !== null) return respond(this.checkReply, signal);

@@ -79,6 +79,10 @@ const ROWS: readonly Row[] = [
   { request: `POST ${QUEUE}/messages/{ref}/retry`, ref: "delayedRef" },
   { request: `PUT ${QUEUE}/messages/{ref}/output`, ref: "leasedRef" },
   { request: `POST ${QUEUE}/messages/{ref}/output`, ref: "leasedRef", input: ({ receipt }) => ({ receipt, progress: [1] }) },
+  {
+    request: `POST ${QUEUE}/reports`,
+    input: ({ receipt, leasedRef }) => ({ requests: [{ ref: leasedRef, receipt, seq: 0, progress: [1] }] }),
+  },
   { request: `POST ${QUEUE}/messages/{ref}/steps`, input: ({ receipt }) => ({ receipt, from: 0, step: STEP }) },
   { request: `POST ${QUEUE}/steps`, input: ({ receipt, leasedRef }) => ({ requests: [{ ref: leasedRef, receipt, from: 0, step: STEP }] }) },
   { request: `POST ${QUEUE}/messages/{ref}/signals`, input: () => ({ name: "approval" }) },

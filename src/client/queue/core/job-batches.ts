@@ -128,7 +128,9 @@ export class JobBatches<Response> {
     } catch (error) {
       if (!isStreamError(error)) return [];
       const hasTimedOut = error.cause instanceof TimedOut;
-      if (hasTimedOut || !error.isRetryable) this.#pausedUntilMs = this.clock.monotonicMs() + REFUSAL_PAUSE_MS;
+      // A gateway's 404 counts as retryable.
+      const isRefused = !error.isRetryable || error.status === 404;
+      if (hasTimedOut || isRefused) this.#pausedUntilMs = this.clock.monotonicMs() + REFUSAL_PAUSE_MS;
       if (hasTimedOut) throw error;
       return [];
     }
