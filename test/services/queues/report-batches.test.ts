@@ -85,19 +85,22 @@ test("a store that is slow for the whole batch causes no repeats", async () => {
   expect(await responses).toEqual([3000, 3400]);
 });
 
-test("a batch needs only read on the source, and each report counts as a request of the token", async () => {
-  await using node = await MemoryNode.start({ auth: AUTH });
-  const queue = new PicoClient({ url: node.pico, token: ROOT }).queue("jobs");
-  await queue.create({ leaseMs: 3_600_000 });
-  await queue.send(1, { output: true });
-  const [{ ref, receipt }] = await queue.receive();
-  const url = `${node.pico}/_sys/queues/jobs/reports`;
-  const post = { method: "POST", body: { requests: Array(100).fill({ ref, receipt, seq: 0, result: 7 }) } };
-  const tokenFor = (operation, exact) =>
-    issue(node, { audiences: ["pico"], ops: [operation], streams: [{ exact }], limits: { requestsPerSec: 1 } });
-  expect(await statusOf(await tokenFor("read", "/other"), url, post)).toBe(403);
-  expect(await statusOf(await tokenFor("append", "/jobs"), url, post)).toBe(403);
-  const statuses = statusesOf(await ok(await tokenFor("read", "/jobs"), url, post));
-  expect(statuses[0]).toBe("finished");
-  expect(statuses.filter((status) => status === "alone").length).toBeGreaterThan(50);
-});
+test.each(["requestsPerSec", "appendBytesPerSec"])(
+  "a batch needs only read on the source, and %s applies to each report",
+  async (limit) => {
+    await using node = await MemoryNode.start({ auth: AUTH });
+    const queue = new PicoClient({ url: node.pico, token: ROOT }).queue("jobs");
+    await queue.create({ leaseMs: 3_600_000 });
+    await queue.send(1, { output: true });
+    const [{ ref, receipt }] = await queue.receive();
+    const url = `${node.pico}/_sys/queues/jobs/reports`;
+    const post = { method: "POST", body: { requests: Array(100).fill({ ref, receipt, seq: 0, result: 7 }) } };
+    const tokenFor = (operation, exact) =>
+      issue(node, { audiences: ["pico"], ops: [operation], streams: [{ exact }], limits: { [limit]: 1 } });
+    expect(await statusOf(await tokenFor("read", "/other"), url, post)).toBe(403);
+    expect(await statusOf(await tokenFor("append", "/jobs"), url, post)).toBe(403);
+    const statuses = statusesOf(await ok(await tokenFor("read", "/jobs"), url, post));
+    expect(statuses[0]).toBe("finished");
+    expect(statuses.filter((status) => status === "alone").length).toBeGreaterThan(50);
+  },
+);

@@ -17,12 +17,12 @@ export function BatchOf<Item extends TSchema>(item: Item, $id: string) {
 export function readBatch<Item extends TSchema, Request>(
   schema: Item,
   { body, text }: { readonly body: { readonly requests: readonly unknown[] }; readonly text: string },
-  convert: (item: Static<Item>, text: string, at: number) => Request,
+  convert: (item: Static<Item>, text: string) => Request,
 ): (Request | null)[] {
   const texts = elementsOf(membersOf(text).get("requests") ?? "[]");
   return body.requests.map((item, at) => {
     try {
-      return convert(readValue(schema, item, "the request"), texts[at] ?? "{}", at);
+      return convert(readValue(schema, item, "the request"), texts[at] ?? "{}");
     } catch (error) {
       if (isPicoError(error)) return null;
       throw error;

@@ -1,9 +1,11 @@
 /** The routes for a job's progress and result. */
 import { Type as t } from "@sinclair/typebox";
 import { membersOf } from "../../../../lib/encoding/json-text.ts";
+import type { Account } from "../../../../services/auth/account.ts";
 import { requireConsume, requireViewOfConsumers } from "../../../../services/auth/grant.ts";
 import { GroupAccess } from "../../../../services/groups/group-access.ts";
 import { valuesOfReport } from "../../../../services/queues/output-streams.ts";
+import type { JobBatch, Report } from "../../../../services/queues/queue-service.ts";
 import { JOB_OUTCOMES } from "../../../../wire/jobs.ts";
 import { QUEUE_WAIT_MS_MAX } from "../../../../wire/queue-settings.ts";
 import { Count, OneOf } from "../../../../wire/schemas/parts.ts";
@@ -11,7 +13,7 @@ import { Ref } from "../../../../wire/schemas/queues.ts";
 import { failure } from "../framework/operation-spec.ts";
 import { type RouteFamily, routeOf } from "../framework/route.ts";
 import { Alone, BatchOf, readBatch } from "./job-batch.ts";
-import { FAMILY, jobsOf, OF_QUEUE, type QueueCall, REF, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
+import { FAMILY, jobsOf, OF_QUEUE, REF, requireInspect, TrueOrFalse, WITH_BODY } from "./queues.ts";
 
 const Value = (description: string) => t.Unknown({ description: `${description}, which may be any JSON value` });
 
@@ -128,12 +130,12 @@ const reportBatch = route({
     },
   },
   async handle(call) {
-    const requests = readBatch(BatchItem, await call.bodyWithText(), ({ ref, receipt, seq, started = false }, text, at) => {
-      // The first has been counted as the HTTP request.
-      if (at > 0) admitReport(call, text);
-      return [ref, { receipt, seq, isStart: started, ...valuesOfReport(text) }] as const;
-    });
-    const statuses = await jobsOf(call).reportBatch(requests);
+    const items = readBatch(BatchItem, await call.bodyWithText(), ({ ref, receipt, seq, started = false }, text) => ({
+      ref,
+      report: { receipt, seq, isStart: started, ...valuesOfReport(text) },
+      sizeBytes: Buffer.byteLength(text),
+    }));
+    const statuses = await jobsOf(call).reportBatch(admitReports(call.exchange.grant?.account, items));
     return { responses: statuses.map((status) => ({ status: status ?? ("alone" as const) })) };
   },
 });
@@ -168,14 +170,24 @@ const readOutput = route({
   },
 });
 
-/** Throws `rate_limited`. It then takes back the charge for the report's bytes, which the worker will send again. */
-function admitReport({ exchange: { grant } }: QueueCall, text: string): void {
-  try {
-    grant?.account.admitPart();
-  } catch (error) {
-    grant?.account.charge("append", -Buffer.byteLength(text));
-    throw error;
-  }
+interface SizedReport {
+  readonly ref: string;
+  readonly report: Report;
+  readonly sizeBytes: number;
+}
+
+/**
+ * Applies the token's limits as if each report were a request. The first has been admitted as the HTTP request, which was charged for the
+ * bytes of all. A report beyond a limit becomes null and costs nothing, because the worker will send it again.
+ */
+function admitReports(account: Account | undefined, items: readonly (SizedReport | null)[]): JobBatch<Report> {
+  const laterBytes = items.slice(1).reduce((sum, item) => sum + (item?.sizeBytes ?? 0), 0);
+  account?.charge("append", -laterBytes);
+  return items.map((item, at) => {
+    if (item === null) return null;
+    const isAdmitted = at === 0 || account === undefined || account.tryAdmitEntry(item.sizeBytes);
+    return isAdmitted ? [item.ref, item.report] : null;
+  });
 }
 
 /** Whether a read that waits would have returned this page, which is JSON text, at once. */
