@@ -189,7 +189,7 @@ class Run {
     this.#sleepers = options.sleepers === undefined ? null : new SleeperScenario(topicDeps, options.sleepers);
     this.#kafka = options.hasKafka ? new KafkaScenario(topicDeps, options) : null;
     this.#transactions = options.hasTransactions === true ? new TransactionScenario(topicDeps, options) : null;
-    this.#compaction = options.cleaning === undefined ? null : new CompactionScenario(topicDeps, options);
+    this.#compaction = options.hasCompaction === true ? new CompactionScenario(topicDeps, options) : null;
     this.#outbox = options.hasOutbox === true ? new OutboxScenario(topicDeps) : null;
     this.#copies = options.hasCopies === true ? new CopyScenario(topicDeps, options.thinkMs) : null;
     if (options.topics !== null) cluster.segmentObservers = { model: topicModel, ownership };
@@ -198,6 +198,7 @@ class Run {
   dispose(): void {
     this.#cluster.database.close();
     this.#queues?.dispose();
+    this.#sleepers?.dispose();
     this.#subscriptions?.dispose();
   }
 
@@ -273,6 +274,7 @@ class Run {
     this.#drain(this.#groups, "the groups");
     this.#drain(this.#queues, "the queue");
     this.#drain(sleepers, "the queues with sleepers");
+    this.#drainDozing(sleepers && { drain: () => sleepers.awaitRemovals() }, "thinning");
     this.#drain(this.#subscriptions, "the subscriptions");
     this.#drain(this.#outbox, "the outbox");
     this.#loseStore();
@@ -287,7 +289,14 @@ class Run {
     const { volume } = this.#cluster;
     if (volume !== null) this.#drain(new FullVolume(this.#stage, this.#cluster, volume), "the node on a full volume");
     if (this.#options.isMirrored && world.failure === null) {
-      loseDatabase({ stage: this.#stage, cluster: this.#cluster, checker: this.#checker, options: this.#options, topics: this.#topics });
+      loseDatabase({
+        stage: this.#stage,
+        cluster: this.#cluster,
+        checker: this.#checker,
+        options: this.#options,
+        topics: this.#topics,
+        sleepers,
+      });
       this.#files?.moveFilesAway();
       for (const node of this.#cluster.nodes) node.run();
       this.#untilUp("a restore");
@@ -360,8 +369,12 @@ class Run {
   }
 
   #drainFiles(): void {
+    this.#drainDozing(this.#files, "the export of files");
+  }
+
+  #drainDozing(scenario: { drain(): Promise<void> } | null, who: string): void {
     this.#world.scheduler.isDozing = true;
-    this.#drain(this.#files, "the export of files");
+    this.#drain(scenario, who);
     this.#world.scheduler.isDozing = false;
   }
 

@@ -42,7 +42,11 @@ function checkStreams(state: MetadataState): void {
     );
     if (entry.base !== undefined) {
       assert(state.streamOfBase(entry.base.streamId)?.streamId === entry.streamId, `the base of stream ${entry.streamId} is its own`);
-      assert(entry.fork === null && entry.forkCount === 0, `compacted stream ${entry.streamId} neither is nor has a fork`);
+      assert(entry.fork === null, `stream ${entry.streamId} has a base, and so is not a fork`);
+      for (const fork of state.forksOf(entry.streamId)) {
+        assert(entry.thinned !== undefined, `compacted stream ${entry.streamId} has no fork`);
+        assert(fork.startOffset >= entry.base.endOffset, `fork ${fork.streamId} starts after the base of its thinned source`);
+      }
     }
     if (entry.fork !== null) forks.set(entry.fork.sourceId, (forks.get(entry.fork.sourceId) ?? 0) + 1);
   }

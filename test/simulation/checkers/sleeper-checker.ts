@@ -21,6 +21,8 @@ import type { Latecomer, SleeperQueue } from "../scenario/sleeper-options.ts";
 import type { World } from "../world/world.ts";
 
 export const LABEL_HEADER = "label";
+/** At least what is stored for a record besides its key, body and headers. */
+const RECORD_OVERHEAD_BYTES = 32;
 
 /** What a worker does with a job. */
 export type Fate = "finish" | "snooze" | "wait" | "reject";
@@ -45,6 +47,10 @@ export interface SleeperJob extends Readonly<Record<SleeperQueue, JobInQueue>> {
   /** Null until a client has seen where it is stored. */
   origin: JobOrigin | null;
   isExported: boolean;
+  /** A late duplicate of its upload may have stored it again. */
+  wasPayloadDeleted: boolean;
+  /** Its record's key, body and headers, once that has been read. */
+  sizeBytes: number;
 }
 
 export class SleeperChecker {
@@ -72,9 +78,16 @@ export class SleeperChecker {
     return this.stored.filter((job) => isUnfinished(job, queue));
   }
 
-  /** Holds only once the queues have no ready or leased job, because an acknowledgement may have been lost. */
-  isFinished(job: SleeperJob): boolean {
-    return this.queues.every((queue) => job[queue].ackCount > 0 || job[queue].cancel === "confirmed");
+  /**
+   * Whether a stream with these jobs is as thin as it has to be. A pass keeps the last record, and must remove `recordsMin` records and as
+   * many bytes as it keeps. Call it only once no job is ready or leased, because an acknowledgement may have been lost.
+   */
+  isThin(jobs: readonly SleeperJob[], recordsMin: number): boolean {
+    const hasEnded = (job: SleeperJob) => this.queues.every((queue) => job[queue].ackCount > 0 || job[queue].cancel === "confirmed");
+    const bytesOf = (some: readonly SleeperJob[]) => some.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    const finished = jobs.slice(0, -1).filter(hasEnded);
+    const keptBytes = bytesOf(jobs) - bytesOf(finished) + (jobs.length - finished.length) * RECORD_OVERHEAD_BYTES;
+    return finished.length < recordsMin || bytesOf(finished) < keptBytes;
   }
 
   plan(paddingBytes: number, isDelayed: boolean, drawFate: () => Fate): SleeperJob {
@@ -88,6 +101,8 @@ export class SleeperChecker {
       payloadKey: null,
       origin: null,
       isExported: false,
+      wasPayloadDeleted: false,
+      sizeBytes: 0,
       first: inQueue(),
       second: inQueue(),
     };
@@ -116,6 +131,8 @@ export class SleeperChecker {
   /** Call it for a record of the source or of a fork. */
   sawRecord(segmentId: number, record: StoredRecord): SleeperJob {
     const job = this.#identify(segmentId, record);
+    const parts = [record.key, record.body, ...record.headers.flatMap(({ name, value }) => [name, value])];
+    job.sizeBytes = parts.reduce((sum, part) => sum + (part?.length ?? 0), 0);
     this.world.check(payloadKeyOf(record) === job.payloadKey, () => `the record of ${job.label} has lost the reference to its payload`);
     return job;
   }
@@ -164,8 +181,11 @@ export class SleeperChecker {
   }
 
   checkPayloadDelete(key: string): void {
-    const job = this.stored.find(({ payloadKey }) => payloadKey === key);
+    const job = this.#jobs.values().find(({ payloadKey }) => payloadKey === key);
     if (job === undefined) return;
+    job.wasPayloadDeleted = true;
+    // Its append may have failed. If not, the read that finds its record also checks its payload.
+    if (job.origin === null) return;
     const reader = awaitsExport(job) ? "the export" : this.#readerOf(job);
     this.world.check(reader === null, () => `the payload of ${job.label} is deleted, but ${reader} needs it`);
     this.world.trace.count("payload of a finished job swept");

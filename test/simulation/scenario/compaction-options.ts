@@ -9,5 +9,5 @@ export function withCompaction(options: SimulationOptions): SimulationOptions {
     objectBytesTarget: prng.pick([70_000, 1_000_000]),
     dedicatedBytesMin: Math.round(prng.magnitude(200, 50_000)),
   };
-  return { ...options, cleaning };
+  return { ...options, hasCompaction: true, cleaning };
 }

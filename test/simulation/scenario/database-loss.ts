@@ -17,6 +17,7 @@ import { traceLogger } from "../cluster/trace-logger.ts";
 import { SimProcess } from "../world/process.ts";
 import { SimClock } from "../world/sim-clock.ts";
 import type { SimulationOptions } from "./options.ts";
+import type { SleeperScenario } from "./sleeper-scenario.ts";
 import type { TopicScenario } from "./topic-scenario.ts";
 
 /** Long enough for the mirror to catch up. */
@@ -34,6 +35,7 @@ export interface DatabaseLossDeps {
   readonly checker: LogChecker;
   readonly options: SimulationOptions;
   readonly topics: TopicScenario | null;
+  readonly sleepers: SleeperScenario | null;
 }
 
 /** Whether a restore from that snapshot may report the stream as missing. */
@@ -64,6 +66,7 @@ export function loseDatabase(deps: DatabaseLossDeps): void {
       await world.scheduler.sleep(prng.below(THINK_MS_MAX), "appends while the mirror lags");
     }
     await deps.topics?.reshapeAndAppend();
+    await deps.sleepers?.thinWhileMirrorLags();
     isDone = true;
   };
   world.spawn(append());

@@ -44,7 +44,8 @@ export interface SimulationOptions {
   /** When the coordinators of transactions and groups write a snapshot, if not by the server's default. */
   readonly stateSnapshotAfterBytes?: number;
   readonly abortedPageRangesMin?: number;
-  /** Absent for a run without compacted streams. */
+  /** Whether some streams are compacted. @default false */
+  readonly hasCompaction?: boolean;
   readonly cleaning?: Partial<CleaningLimits>;
   /** Null for a run without payloads. */
   readonly payloads: PayloadOptions | null;

@@ -35,6 +35,8 @@ export interface QueueOptions {
   readonly hasDeadLetterQueue: boolean;
   /** Whether a consumer group reads the source. */
   readonly hasGroup: boolean;
+  /** Whether the queues trim and thin their sources more often than a server does. */
+  readonly hastensUpkeep: boolean;
 }
 
 /** Added to a run's operations, so that the other clients still get about their share. */
@@ -44,7 +46,7 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
   const prng = new Prng(`queue options ${options.seed}`);
   const sometimes = (): number => (prng.chance(0.7) ? prng.magnitude(0.01, 0.2) : 0);
   const elastic = { minSegments: 1, maxSegments: 4 };
-  const drawn: Omit<QueueOptions, "hasGroup"> = {
+  const drawn: Omit<QueueOptions, "hasGroup" | "hastensUpkeep"> = {
     shape: prng.pick([null, { partitions: 3 }, elastic, elastic]),
     settings: {
       leaseMs: Math.round(prng.magnitude(1000, 20_000)),
@@ -66,6 +68,14 @@ export function withQueues(options: SimulationOptions, fixed: Partial<QueueOptio
     hasDeadLetterQueue: prng.chance(0.5),
   };
   const limits = { concurrencyMax: prng.pick([null, null, 6]), keyConcurrencyMax: drawn.settings.ordered ? null : prng.pick([null, 1, 2]) };
-  const queues = { ...drawn, settings: { ...drawn.settings, ...limits }, hasGroup: prng.chance(0.3), ...fixed };
-  return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues };
+  const queues = {
+    ...drawn,
+    settings: { ...drawn.settings, ...limits },
+    hasGroup: prng.chance(0.3),
+    hastensUpkeep: prng.chance(0.5),
+    ...fixed,
+  };
+  // With these limits, a job that is delayed or retried counts as a sleeper, so the sources are thinned.
+  const cleaning = { thinningWaitMs: 100, thinningRecordsMin: 1 };
+  return { ...options, operations: options.operations + QUEUE_OPERATIONS, queues, cleaning };
 }

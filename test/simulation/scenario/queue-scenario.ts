@@ -15,6 +15,7 @@ import { QueueChecker } from "../checkers/queue-checker.ts";
 import { Operator } from "../clients/operator.ts";
 import { QueueRequests } from "../clients/queue-requests.ts";
 import type { Actor } from "../clients/stage.ts";
+import { hastenUpkeep } from "../cluster/hasten-upkeep.ts";
 import { patchMethod } from "../variants/patch-method.ts";
 import { QUEUE, QUEUE_SOURCE, type QueueOptions } from "./queue-options.ts";
 import { StepScenario } from "./step-scenario.ts";
@@ -27,7 +28,7 @@ const STUCK_MS = 180_000;
 const PARTITION_EVERY_MS = 30_000;
 
 export class QueueScenario {
-  /** Undoes the patch that makes snapshots frequent. */
+  /** Undoes the patches that make snapshots and upkeeps frequent. */
   readonly dispose: () => void;
   readonly #requests: QueueRequests;
   readonly #steps: StepScenario;
@@ -49,12 +50,17 @@ export class QueueScenario {
     const checkerDeps = { world, settings: options.settings, clockErrorMs: this.#clockErrorMs, isDeadLetterStream };
     this.#requests = new QueueRequests(world, client, new QueueChecker(checkerDeps), new OutcomeChecker(world, this.#clockErrorMs));
     this.#steps = new StepScenario(deps, options, this.#requests, () => STUCK_MS + this.#clockErrorMs());
-    this.dispose = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
+    const restoreLoad = patchMethod(Coordinator, "load", (load) => async (coordinatorDeps, streamName) => {
       if ((checker.state.streamByName(streamName)?.startOffset ?? 0) > 0) world.trace.count("queue loaded from a snapshot");
       const coordinator = await load(coordinatorDeps, streamName);
       coordinator.log.snapshotAfterBytes = options.snapshotAfterBytes;
       return coordinator;
     });
+    const restoreUpkeep = options.hastensUpkeep ? hastenUpkeep(world) : null;
+    this.dispose = () => {
+      restoreLoad();
+      restoreUpkeep?.();
+    };
   }
 
   createActors(): readonly Actor[] {

@@ -1,5 +1,6 @@
 /** The options of a run in which jobs sleep for weeks among others that finish, so that their source is thinned. */
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
+import { NO_DISK_FAULTS } from "../backends/disk-fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
@@ -29,6 +30,10 @@ export interface SleeperOptions {
   readonly sleepChance: number;
   /** The probability that a pass is disturbed. */
   readonly strikeChance: number;
+  /** A pass must remove this many records. */
+  readonly recordsMin: number;
+  /** Whether a request has room for only a few sleepers, so that the jobs behind the others stay. */
+  readonly hasShortRequests: boolean;
   /** Mean pause between the actions of a sender or worker. */
   readonly thinkMs: number;
 }
@@ -42,19 +47,48 @@ export function withSleepers(options: SimulationOptions, fixed: Partial<SleeperO
     exportIntervalMs: Math.round(prng.magnitude(2000, 40_000)),
     hasForks: prng.chance(0.5),
     hasPayloads: prng.chance(0.3),
-    sleepChance: prng.magnitude(0.02, 0.1),
-    strikeChance: prng.pick([0.3, 0.7]),
+    sleepChance: prng.magnitude(0.02, 0.07),
+    strikeChance: prng.pick([0.2, 0.6]),
     thinkMs: Math.round(prng.magnitude(500, 1500)),
+    recordsMin: prng.pick([1, 1, 5]),
+    hasShortRequests: prng.chance(0.15),
     ...fixed,
   };
   return {
-    ...options,
+    ...(prng.chance(0.75) ? withoutOutages(options) : options),
     // `withPayloads` says why.
     ...(sleepers.hasPayloads && { ttlChance: 0, retentionChance: 0, settling: "never" }),
-    // A pass needs an upload, and a coordinator that has lived until its upkeep.
-    uploadIntervalMs: Math.min(options.uploadIntervalMs, 5000),
+    // A pass needs an upload, and a coordinator that lives until its upkeep.
+    uploadIntervalMs: Math.min(options.uploadIntervalMs, 2000),
     crashEveryMs: Math.max(options.crashEveryMs, 25_000),
     keepsPace: false,
+    cleaning: {
+      thinningRecordsMin: sleepers.recordsMin,
+      ...(sleepers.hasShortRequests && { thinningRequestBytesMax: 24 }),
+      dedicatedBytesMin: Math.round(prng.magnitude(200, 50_000)),
+    },
     sleepers,
+  };
+}
+
+/** A pass needs all nodes and services at once, which the usual faults seldom allow. Crashes and the faults of single calls remain. */
+function withoutOutages(options: SimulationOptions): SimulationOptions {
+  const { cluster, store, database } = options;
+  return {
+    ...options,
+    cluster: cluster && {
+      ...cluster,
+      neverRestartChance: 0,
+      crashTogetherEveryMs: null,
+      partitionEveryMs: null,
+      databaseRestartEveryMs: null,
+    },
+    pauseEveryMs: null,
+    storeOutageEveryMs: null,
+    databaseOutageEveryMs: null,
+    fillEveryMs: null,
+    disk: NO_DISK_FAULTS,
+    store: { ...store, timeoutMs: Math.min(store.timeoutMs, 1000) },
+    database: { ...database, timeoutMs: Math.min(database.timeoutMs, 1000) },
   };
 }

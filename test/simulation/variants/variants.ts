@@ -14,6 +14,7 @@ import { type GroupOptions, withGroups } from "../scenario/group-options.ts";
 import { drawOptions, type SimulationOptions } from "../scenario/options.ts";
 import { withPayloads } from "../scenario/payload-options.ts";
 import { type QueueOptions, withQueues } from "../scenario/queue-options.ts";
+import { type SleeperOptions, withSleepers } from "../scenario/sleeper-options.ts";
 import { type SubscriptionOptions, withSubscriptions } from "../scenario/subscription-options.ts";
 import { TOPIC_PREFIX, type TopicOptions, withTopics } from "../scenario/topic-options.ts";
 import { withTransactions } from "../scenario/transaction-scenario.ts";
@@ -41,6 +42,7 @@ import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { acknowledgeEntryEarly, declineStoredEntry } from "./shared-append-faults.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
+import { dropReferenceFlag, endThinningEarly, shortenKeptRuns, thinPastGroup, thinPastOtherQueue } from "./thinning-faults.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
 import { readBeforeGrandparent, readBeforeSecondParent } from "./topic-read-order.ts";
@@ -65,6 +67,8 @@ export interface Variant {
   readonly subscriptions?: Partial<SubscriptionOptions>;
   /** Set if the fault only shows with a queue. Holds its options that all seeds share. */
   readonly queues?: Partial<QueueOptions>;
+  /** The same for jobs that sleep for weeks. */
+  readonly sleepers?: Partial<SleeperOptions>;
   readonly hasPayloads?: boolean;
   readonly hasKafka?: boolean;
   readonly hasTransactions?: boolean;
@@ -569,6 +573,41 @@ export const VARIANTS: readonly Variant[] = [
     install: ignoreReaders,
   },
   {
+    name: "thinning-ignores-queue",
+    fault: "thinning removes jobs that only another queue needs",
+    factory: composeNodeFactory(),
+    sleepers: { latecomers: ["second"], secondTrims: false },
+    install: thinPastOtherQueue,
+  },
+  {
+    name: "thinning-ignores-group",
+    fault: "thinning removes records that a group has not read",
+    factory: composeNodeFactory(),
+    sleepers: { latecomers: ["group"] },
+    install: thinPastGroup,
+  },
+  {
+    name: "thinning-short-runs",
+    fault: "thinning removes the last of several consecutive sleepers",
+    factory: composeNodeFactory(),
+    sleepers: { latecomers: [], sleepChance: 0.1 },
+    install: shortenKeptRuns,
+  },
+  {
+    name: "thinning-hides-payloads",
+    fault: "the batches of a thinned base do not show that they refer to payloads",
+    factory: composeNodeFactory(),
+    sleepers: { latecomers: [], hasPayloads: true },
+    install: dropReferenceFlag,
+  },
+  {
+    name: "thinning-ends-early",
+    fault: "a queue stops asking for a pass before its last jobs are removed",
+    factory: composeNodeFactory(),
+    sleepers: { latecomers: ["export"], hasPayloads: false },
+    install: endThinningEarly,
+  },
+  {
     name: "wake-lost",
     fault: "a job goes to sleep although its signal has come during the lease",
     factory: composeNodeFactory(),
@@ -681,6 +720,7 @@ export function drawVariantOptions(variant: Variant, seed: string, fixed: Partia
   const options =
     cluster === undefined ? drawOptions(seed, fixed) : drawClusterOptions(seed, { ...cluster.options, ...fixed }, cluster.cluster);
   if (variant.queues !== undefined) return withQueues(options, { hasGroup: false, ...variant.queues });
+  if (variant.sleepers !== undefined) return withSleepers(options, variant.sleepers);
   if (variant.hasPayloads === true) return withPayloads(options);
   if (variant.hasCompaction === true) return withCompaction(options);
   if (variant.hasTransactions === true) return withTransactions(options);

@@ -6,6 +6,7 @@ import { ObjectWal } from "../../../../src/engine/wal/stores/object.ts";
 import { MemoryObjectStore } from "../../../../src/io/storage/memory-object-store.ts";
 import { EXCLUSIVE_INCARNATION_LOCK } from "../../../../src/node/backends/incarnation-lock.ts";
 import { NodeCore } from "../../../../src/node/core/node-core.ts";
+import type { NodeCoreSettings } from "../../../../src/node/core/options.ts";
 import { buildSqsListener } from "../../../../src/node/sqs.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../../metadata/memory-sql-store.ts";
 import { WalStoreWrapper } from "../../../simulation/variants/wal-store-wrapper.ts";
@@ -55,6 +56,8 @@ export class ModelNode {
   /** The node crashes at this many more edges of WAL writes. Each write has two: before it is stored, and after. */
   crashesIn = Number.POSITIVE_INFINITY;
   isDown = true;
+  /** From now on until the next start, no write of the WAL is stored or gets a response. */
+  isWalStalled = false;
   readonly #store = new MemoryObjectStore(this.clock);
   readonly #database = new MemoryDatabase(this.clock);
   #starts = 0;
@@ -64,10 +67,13 @@ export class ModelNode {
   #stopping;
   #failure = null;
 
+  constructor(private readonly settings: Partial<NodeCoreSettings> = {}) {}
+
   async start() {
     const { clock } = this;
     this.crashesIn = Number.POSITIVE_INFINITY;
     this.isDown = false;
+    this.isWalStalled = false;
     this.#starts += 1;
     clock.stall(START_MS);
     this.#stopping = new AbortController();
@@ -79,7 +85,7 @@ export class ModelNode {
       sql: new MemorySqlStore(this.#database),
       store: this.#store,
       wal: new CrashingWal(new ObjectWal(this.#store, "c"), () => this.#passEdge()),
-      settings: coreSettings(),
+      settings: coreSettings(this.settings),
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
     });
     this.#core = core;
@@ -111,6 +117,10 @@ export class ModelNode {
   stepStreamOf(queue, ref) {
     const { streamId } = this.#core.metadata.view.streamByName(`queue ${queue}`);
     return `steps ${streamId.toString(36)}${ref.slice(ref.indexOf("-"))}`;
+  }
+
+  async upload() {
+    await this.finish(this.#core.engine.uploadNow());
   }
 
   async stop() {
@@ -167,7 +177,7 @@ export class ModelNode {
     this.#edges += 1;
     this.crashesIn -= 1;
     if (this.crashesIn === 0) this.crash();
-    return this.crashesIn === 0;
+    return this.crashesIn === 0 || this.isWalStalled;
   }
 
   /** Advances the clock only while the work waits for a timer. */

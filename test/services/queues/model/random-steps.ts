@@ -31,6 +31,8 @@ const WEIGHTS = {
   recreate: 1,
   schedule: 0.5,
   idle: 3,
+  churn: 10,
+  loseAck: 2,
   pause: 1,
   resend: 3,
   joinGroup: 8,
@@ -56,9 +58,10 @@ const BAD_HEADERS = [
   ["pico-attempts-max", "many"],
 ];
 
-const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "checkLease", "report", "result", "exchange"];
+const OF_DELIVERIES = ["ack", "reject", "retry", "release", "snooze", "extend", "checkLease", "report", "result", "exchange", "loseAck"];
 const OF_JOBS = ["signal", "follow", "cancel", "runNow", "trim", "lookUp", "await"];
 const OF_GROUP = ["joinGroup", "commit", "leaveGroup", "deleteGroup"];
+const OF_THINNING = ["churn", "loseAck"];
 const MAY_CRASH = [
   "commit",
   "send",
@@ -139,7 +142,7 @@ export class RandomSteps {
       return left < 0;
     });
     const { queues } = this.session.world;
-    const isOfMain = ["send", "schedule", ...OF_GROUP].includes(kind) || !this.#oneIn(3);
+    const isOfMain = ["send", "churn", "schedule", ...OF_GROUP].includes(kind) || !this.#oneIn(3);
     const queue = isOfMain ? queues.get("jobs") : random.pick([...queues.values()]);
     const members = this.#membersOf(kind, queue);
     return members === null ? null : { do: kind, queue: queue.name === "jobs" ? undefined : queue.name, ...members };
@@ -149,6 +152,7 @@ export class RandomSteps {
     const { random } = this;
     const via = queue.settings.ordered ? undefined : this.#sometimes(8, "sqs");
     if (OF_GROUP.includes(kind) && !this.session.setUp.group) return null;
+    if (OF_THINNING.includes(kind) && !this.session.setUp.thins) return null;
     if (kind === "exchange") return this.#exchange(queue);
     if (OF_DELIVERIES.includes(kind)) return this.#settlement(kind, queue);
     if (OF_JOBS.includes(kind)) {
@@ -159,6 +163,8 @@ export class RandomSteps {
     switch (kind) {
       case "send":
         return this.#send(via);
+      case "churn":
+        return this.#churn();
       case "resend":
         return this.session.senders.waiting.length > 0 ? {} : null;
       case "commit":
@@ -191,6 +197,16 @@ export class RandomSteps {
       default:
         return {};
     }
+  }
+
+  /** Plans the finished jobs and the time for a pass, and returns the send of a job that sleeps before them. */
+  #churn() {
+    const job = this.#nextName();
+    const snooze = { do: "snooze", job, forMs: VERY_LONG_MS };
+    const wait = { do: "exchange", job, type: "wait", name: "a" };
+    const toSleep = this.random.pick([[], [snooze], [wait, snooze]]);
+    this.#planned = [{ do: "churn", name: this.#nextName() }, ...toSleep, { do: "thin" }];
+    return { do: "send", name: job, key: "a", delayMs: toSleep.length === 0 ? VERY_LONG_MS : undefined };
   }
 
   #send(via) {

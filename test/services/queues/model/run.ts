@@ -9,7 +9,7 @@
 import { parseArgs } from "node:util";
 import { closeSuite } from "../../../support/test-report.ts";
 import { MORE_SET_UPS, placesAndEndings, SET_UPS } from "./places.ts";
-import { formatFailure, runSeed, runSteps, shorten } from "./search.ts";
+import { coverage, formatFailure, runSeed, runSteps, shorten } from "./search.ts";
 
 const { values } = parseArgs({
   options: {
@@ -20,6 +20,9 @@ const { values } = parseArgs({
     "every-set-up": { type: "boolean" },
   },
 });
+
+/** From this many seeds on, the run fails unless a source is thinned. */
+const SEEDS_FOR_THINNING = 40;
 
 let passed = 0;
 let failed = 0;
@@ -50,4 +53,6 @@ for (let seed = first; seed < first + Number(values.seeds); seed++) {
     await runSeed(seed),
   );
 }
+console.log(`the source was thinned in ${coverage.thinnedCount} sequences`);
+if (Number(values.seeds) >= SEEDS_FOR_THINNING && coverage.thinnedCount === 0) failed += 1;
 process.exit(closeSuite(passed, failed));

@@ -7,6 +7,9 @@ import { randomSetUp } from "./set-ups.ts";
 
 const STEPS_PER_SEED = 30;
 
+/** Counts the sequences of this process in which thinning has removed a record. */
+export const coverage = { thinnedCount: 0 };
+
 /** Returns null, or the failure: the `setUp`, the `steps` up to it, the `law` that is broken and a `message`. */
 export function runSteps(setUp, steps) {
   const left = [...steps];
@@ -39,6 +42,7 @@ async function run(setUp, sourceOf) {
     return { setUp, steps, law: isDifference ? error.law : "an error", message: isDifference ? error.message : error.stack };
   } finally {
     session.node.crash();
+    if (session.world.streams.get("/jobs")?.records.some(({ isThinned }) => isThinned)) coverage.thinnedCount += 1;
   }
 }
 

@@ -7,6 +7,7 @@ import { checkStoredSteps } from "./job-steps.ts";
 import { Crashed, ModelNode } from "./node.ts";
 import { Senders } from "./senders.ts";
 import { arrange, HOUR_MS } from "./set-ups.ts";
+import { checkSourceIsThinned } from "./sleeper-steps.ts";
 import { STEPS } from "./steps.ts";
 import { World } from "./world.ts";
 
@@ -14,14 +15,19 @@ import { World } from "./world.ts";
 const STEPS_OF_LETTERS = ["cancel", "runNow", "redrive", "purgeDead", "set"];
 /** No send waits through these to be repeated, because they take hours or replace the source. */
 const STEPS_AFTER_RESEND = ["wait", "weekend", "recreate"];
+const EAGER_THINNING = { uploadIntervalMs: 5000, cleaning: { thinningWaitMs: 5000, thinningRecordsMin: 1 } };
 
 export class Session {
-  readonly node = new ModelNode();
-  readonly world = new World(this.node);
-  readonly senders = new Senders(this.node, this.world);
+  readonly node;
+  readonly world;
+  readonly senders;
   #crashAt;
 
-  constructor(readonly setUp) {}
+  constructor(readonly setUp) {
+    this.node = new ModelNode(setUp.thins ? EAGER_THINNING : {});
+    this.world = new World(this.node);
+    this.senders = new Senders(this.node, this.world);
+  }
 
   async start() {
     const { clock } = this.node;
@@ -89,6 +95,7 @@ export class Session {
     // "twin" comes last, because it also gets the jobs that are sent to "jobs" here.
     const queues = ["letters", "jobs", "twin"].flatMap((name) => this.world.queues.get(name) ?? []);
     await this.#readInvalidJobs();
+    if (this.setUp.thins) await checkSourceIsThinned(this);
     for (const queue of queues) await checkEverything(this.api(queue.name), queue);
     await checkStoredSteps(this);
     for (const queue of queues) {

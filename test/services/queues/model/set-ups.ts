@@ -24,6 +24,7 @@ const SETTINGS = { leaseMs: SHORT_MS, backoffMs: SHORT_MS, backoffMaxMs: SHORT_M
  * - `historyMax`: it remembers only this many.
  * - `group`: "jobs" trims its source, whoever has created that, and random steps include those of a consumer group on it.
  * - `losesResponses`: most random sends use the real client, and many of those lose their responses.
+ * - `thins`: "jobs" trims its source, the node thins that as soon as it can, and random steps leave finished jobs behind sleepers.
  */
 export function randomSetUp(random) {
   const setUp = { source: random.pick(["own", "own", "stream", "topic"]) };
@@ -35,6 +36,7 @@ export function randomSetUp(random) {
   else if (random.below(4) === 0) setUp.historyMax = 2;
   if (random.below(4) === 0) setUp.group = true;
   if (random.below(4) === 0) setUp.losesResponses = true;
+  if (random.below(3) === 0) setUp.thins = true;
   // SQS asks that both queues be of one kind.
   if (setUp.letters === "policy") delete setUp.ordered;
   return setUp;
@@ -71,7 +73,8 @@ export async function createQueue(session, name) {
 }
 
 function settingsOf(setUp, name) {
-  if (name === "jobs") return { ordered: setUp.ordered === true, historyMax: setUp.forgets ? 0 : setUp.historyMax, trim: setUp.group };
+  if (name === "jobs")
+    return { ordered: setUp.ordered === true, historyMax: setUp.forgets ? 0 : setUp.historyMax, trim: setUp.group ?? setUp.thins };
   if (name === "twin") return { source: "/jobs", deadLetters: setUp.twin === "shared letters" ? "/jobs/dead" : "/twin-dead" };
   if (setUp.letters === "policy") return {};
   return { source: "/jobs/dead", trim: setUp.letters !== "keeps", start: setUp.letters === "late" ? "now" : "oldest" };

@@ -10,6 +10,7 @@ import { expectEqual, fail } from "./difference.ts";
 import { GROUP_STEPS } from "./group-steps.ts";
 import { checkStoredSteps, JOB_STEPS } from "./job-steps.ts";
 import { createQueue, HOUR_MS } from "./set-ups.ts";
+import { SLEEPER_STEPS } from "./sleeper-steps.ts";
 
 /** A queue does its upkeep, such as trimming, every 10 s. */
 const UPKEEP_MS = 11_000;
@@ -108,6 +109,7 @@ export const STEPS = {
 
   ...GROUP_STEPS,
   ...JOB_STEPS,
+  ...SLEEPER_STEPS,
   checkStoredSteps,
 
   async follow(session, { api, job }) {

@@ -5,13 +5,22 @@ import { SLEEPER_FORK_PREFIX, SLEEPER_SOURCE } from "../../scenario/sleeper-opti
 import { pickParents } from "../queues/queue-keeper.ts";
 import type { SleeperStage } from "./sleeper-stage.ts";
 
-/** Longer than the time between two passes. */
-const FORK_LIFE_MS_MAX = 15_000;
-
 export class Source {
   #forkCount = 0;
+  /** By name, the number of offsets that a fork had when it was created. */
+  readonly #forkSizes = new Map<string, number>();
 
   constructor(private readonly shared: SleeperStage) {}
+
+  get canFork(): boolean {
+    const { hasForks, shape } = this.shared.options;
+    return hasForks && shape === null;
+  }
+
+  get canReshape(): boolean {
+    const { shape } = this.shared.options;
+    return shape !== null && !("partitions" in shape);
+  }
 
   /** Checks that the source has every record that is needed. Returns the jobs in each stream, or null if a request has failed. */
   async audit(): Promise<SleeperJob[][] | null> {
@@ -27,39 +36,35 @@ export class Source {
     return found;
   }
 
-  /** Forks the source at its tail, checks after a while that the fork has no gap, and deletes it. */
+  /** Forks the source at its tail. */
   async fork(): Promise<void> {
     const { shared } = this;
-    const { world, prng, checker, options } = shared;
-    if (!options.hasForks || options.shape !== null) return;
     const name = `${SLEEPER_FORK_PREFIX}${this.#forkCount++}`;
     const fork = { sourceName: SLEEPER_SOURCE, offset: null, subOffset: 0 };
     const request = { name, contentType: null, ttlSeconds: null, expiresAtMs: null, isClosed: false, records: [], fork };
     const created = await shared.ask("fork", { name, sourceName: SLEEPER_SOURCE }, ({ service }) => service.create(request));
-    if (created !== null && shared.streams[0]?.base !== undefined) world.trace.count("fork of a thinned source");
-    await world.scheduler.sleep(prng.below(FORK_LIFE_MS_MAX), "a fork of the source lives");
-    const records = await shared.read(name);
-    if (created !== null && records !== null) {
-      const { startOffset, nextOffset } = created.info;
-      for (const record of records) checker.sawRecord(0, record);
-      world.check(
-        records.length === nextOffset - startOffset,
-        () => `${name} has ${records.length} records from ${startOffset} to ${nextOffset}`,
-      );
-    }
-    await this.deleteForks();
+    if (created === null) return;
+    this.#forkSizes.set(name, created.info.nextOffset - created.info.startOffset);
+    if (shared.streams[0]?.base !== undefined) shared.world.trace.count("fork of a thinned source");
   }
 
-  /** Returns whether there were none. */
+  /** Checks that no fork has a gap, and deletes them. Returns whether there were none. */
   async deleteForks(): Promise<boolean> {
-    const forks = this.shared.deps.checker.state.listStreams(SLEEPER_FORK_PREFIX, null, Number.POSITIVE_INFINITY);
-    for (const { name } of forks) await this.shared.ask("delete fork", { name }, ({ service }) => service.delete(name));
+    const { deps, checker, world } = this.shared;
+    const forks = deps.checker.state.listStreams(SLEEPER_FORK_PREFIX, null, Number.POSITIVE_INFINITY);
+    for (const { name } of forks) {
+      const records = await this.shared.read(name);
+      if (records === null) continue;
+      for (const record of records) checker.sawRecord(0, record);
+      const size = this.#forkSizes.get(name) ?? records.length;
+      world.check(records.length === size, () => `${name} has ${records.length} of its ${size} records`);
+      await this.shared.ask("delete fork", { name }, ({ service }) => service.delete(name));
+    }
     return forks.length === 0;
   }
 
   async reshape(): Promise<void> {
-    const { options, prng, streams } = this.shared;
-    if (options.shape === null || "partitions" in options.shape) return;
+    const { prng, streams } = this.shared;
     const segmentIds = pickParents(prng, streams);
     await this.shared.ask("reshape", { detail: segmentIds.join() }, ({ topics }) => topics.reshape(SLEEPER_SOURCE, segmentIds));
   }
