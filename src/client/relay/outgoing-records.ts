@@ -2,6 +2,7 @@
 import type { ClientClock } from "../core/environment.ts";
 import { PRODUCER_BATCH_BYTES, PRODUCER_BATCH_RECORDS } from "../core/limits.ts";
 import type { RelayRecord } from "./format.ts";
+import { IdleTimer } from "./idle-timer.ts";
 import { ALIVE_MS } from "./timing.ts";
 
 export class OutgoingRecords {
@@ -10,52 +11,71 @@ export class OutgoingRecords {
   #isClosed = false;
   /** True if the batch is full, or is the last. */
   #isUrgent = false;
-  #onRecord: (() => void) | null = null;
-  #onUrgent: (() => void) | null = null;
+  #isLingering = false;
+  /** Resolves the `take` that is waiting. */
+  #onDue: (() => void) | null = null;
   #onSpace: (() => void) | null = null;
+  readonly #lingerTimer: IdleTimer | null;
+  readonly #aliveTimer: IdleTimer;
 
-  constructor(
-    private readonly clock: ClientClock,
-    private readonly lingerMs: number,
-  ) {}
+  constructor(clock: ClientClock, lingerMs: number) {
+    this.#lingerTimer = lingerMs === 0 ? null : new IdleTimer(clock, lingerMs, () => this.#endLinger());
+    this.#aliveTimer = new IdleTimer(clock, ALIVE_MS, () => this.#onDue?.());
+  }
 
-  /** Resolves once the record is in the next batch, or is not needed any more. A batch always has room for one record. */
-  async add(record: RelayRecord): Promise<void> {
-    if (!this.#isClosed && !this.#hasRoomFor(record)) {
-      this.#endLinger();
-      await new Promise<void>((resolve) => (this.#onSpace = resolve));
+  /** Returns a promise only if the batch is full. The caller must await it before it adds more. A batch always has room for one record. */
+  add(record: RelayRecord): Promise<unknown> | null {
+    if (this.#isClosed) return null;
+    if (!this.#hasRoomFor(record)) {
+      this.#hurry();
+      return new Promise<void>((resolve) => (this.#onSpace = resolve)).then(() => this.add(record));
     }
-    if (this.#isClosed) return;
     this.#records.push(record);
     this.#sizeBytes += record.body.length;
-    this.#onRecord?.();
+    if (!this.#isLingering) this.#onDue?.();
+    return null;
   }
 
   /** Adds the last record, even to a full batch, and drops all later ones. */
   finish(record: RelayRecord): void {
     if (this.#isClosed) return;
-    this.#isClosed = true;
+    this.#refuseMore();
     this.#records.push(record);
-    this.#endLinger();
-    this.#onRecord?.();
+    this.#hurry();
   }
 
   /** Returns the next batch as soon as it has lingered and has a record, or an empty one when the run must show that it is alive. */
   async take(): Promise<readonly RelayRecord[]> {
-    if (this.lingerMs > 0 && !this.#isUrgent) await this.#wait(this.lingerMs, (end) => (this.#onUrgent = end));
-    if (this.#records.length === 0) await this.#wait(ALIVE_MS - this.lingerMs, (end) => (this.#onRecord = end));
+    this.#isLingering = this.#lingerTimer !== null && !this.#isUrgent;
+    if (this.#isLingering || this.#records.length === 0) {
+      this.#lingerTimer?.restart();
+      this.#aliveTimer.restart();
+      await new Promise<void>((resolve) => (this.#onDue = resolve));
+      this.#onDue = null;
+    }
     return this.#empty();
   }
 
   /** Drops the waiting records, and all later ones. */
   close(): void {
-    this.#isClosed = true;
+    this.#refuseMore();
     this.#empty();
   }
 
-  #endLinger(): void {
+  #refuseMore(): void {
+    this.#isClosed = true;
+    this.#lingerTimer?.cancel();
+    this.#aliveTimer.cancel();
+  }
+
+  #hurry(): void {
     this.#isUrgent = true;
-    this.#onUrgent?.();
+    this.#endLinger();
+  }
+
+  #endLinger(): void {
+    this.#isLingering = false;
+    if (this.#records.length > 0) this.#onDue?.();
   }
 
   #hasRoomFor({ body }: RelayRecord): boolean {
@@ -71,18 +91,5 @@ export class OutgoingRecords {
     this.#onSpace?.();
     this.#onSpace = null;
     return records;
-  }
-
-  /** `register` gets a function that ends the wait early, and null afterwards. */
-  #wait(waitMs: number, register: (end: (() => void) | null) => void): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        register(null);
-        resolve();
-      };
-      const timer = this.clock.schedule(waitMs, end);
-      register(end);
-    });
   }
 }

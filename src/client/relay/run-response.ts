@@ -61,8 +61,8 @@ class RunEvents {
     const part = await this.reader.read();
     this.#isWaitingForRun = false;
     if (this.#isOver) return;
-    const lastEvents = part.ending === null ? [] : lastEventsOf(part.ending, this.sdk, this.reader.messageId);
-    controller.enqueue(utf8Encoder.encode([...part.values, ...lastEvents].map(eventOf).join("")));
+    const data = part.ending === null ? part.values : [...part.values, ...lastEventsOf(part.ending, this.sdk, this.reader.messageId)];
+    controller.enqueue(utf8Encoder.encode(data.map(eventOf).join("")));
     if (part.ending === null) return;
     this.end();
     controller.close();
