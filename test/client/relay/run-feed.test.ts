@@ -98,6 +98,8 @@ describe("the response of start", () => {
     held.release();
     source.push(3).end();
     expect(await page.ended).toEqual(["1", "2", "3", DONE]);
+    // A Worker's response always makes these requests, and its guide counts them.
+    expect(backend.requests.filter((line) => /^(GET|HEAD)/.test(line))).toHaveLength(2);
   });
 
   test.each([

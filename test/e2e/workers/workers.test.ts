@@ -130,10 +130,14 @@ describe("a relay", () => {
     expect(await second.ended).toEqual(['"first"', '"last"', "[DONE]"]);
   });
 
-  test("is stopped from another copy, and its source can still save", async () => {
-    await using stage = await WorkerStage.start(workerd, { copies: 2 });
+  test.each([
+    ["the same", 1],
+    ["another", 2],
+  ])("is stopped from %s copy, and its source can still save", async (_which, copies) => {
+    await using stage = await WorkerStage.start(workerd, { copies });
     const page = new Page(await stage.chat("start", "first"));
     await page.shows(1);
+    expect(stage.requests).toContain("GET /chat");
     expect(await (await stage.chat("stop")).json()).toBe(true);
     expect(await page.ended).toEqual(['"first"', '{"type":"finish","finishReason":"interrupted"}', "[DONE]"]);
     const { value: saved } = await stage.client.stream("/stream").records().next();
