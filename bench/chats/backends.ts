@@ -58,9 +58,24 @@ export function relayBackend(connect: () => PicoClient, options: RelayStartOptio
   const writer = connect();
   const reader = connect();
   return {
-    start: async (chatId, tokens) => (await writer.relay(`/chats/${chatId}`).start(() => tokens, options)).body,
-    resume: async (chatId) => (await reader.relay(`/chats/${chatId}`).resume()).body,
+    start: async (chatId, tokens) => (await writer.relay(streamOf(chatId)).start(() => tokens, options)).body,
+    resume: async (chatId) => (await reader.relay(streamOf(chatId)).resume()).body,
   };
+}
+
+/** A stream belongs to the node that creates it. So each is first created at one of `nodes` in turn, as behind a load balancer. */
+export function spreadOver(nodes: readonly PicoClient[], backend: Backend): Backend {
+  return {
+    ...backend,
+    async start(chatId, tokens) {
+      await nodes[Number(chatId) % nodes.length]?.stream(streamOf(chatId)).create({ contentType: "application/json", ttlSeconds: 86_400 });
+      return backend.start(chatId, tokens);
+    },
+  };
+}
+
+function streamOf(chatId: string): string {
+  return `/chats/${chatId}`;
 }
 
 export async function redisBackend(port: number, clients: AsyncDisposableStack): Promise<Backend> {

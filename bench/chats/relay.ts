@@ -6,7 +6,7 @@
  *     [--rounds 3] [--warm-ups 1] [--seconds 3] [--answer-seconds 10] EXECUTABLE
  *
  * - `relay`: one node on its local disk. The reader has the response of `start`.
- * - `cluster`: three nodes on the stand-in bucket.
+ * - `cluster`: three nodes on the stand-in bucket. Each owns a third of the streams, and the client has the URL of the first.
  * - `unshared`, `cluster-unshared`: the same with `shareAppends: false`.
  * - `redis`: `resumable-stream`, which needs `redis-server`. It keeps the tokens in the writer's memory, so they end with that process.
  * - `baseline`: the client and the server of another checkout. `--baseline` adds it.
@@ -24,7 +24,7 @@ import { startRedis } from "../lib/redis.ts";
 import { sum } from "../lib/statistics.ts";
 import { ourServer } from "../lib/subjects.ts";
 import { type OpenAnswer, playAnswers } from "./answer-load.ts";
-import { answersOf, type Backend, redisBackend, relayBackend } from "./backends.ts";
+import { answersOf, type Backend, redisBackend, relayBackend, spreadOver } from "./backends.ts";
 import { compare, type Figures } from "./rounds.ts";
 import { type RunningServer, Servers, startBucketCluster } from "./servers.ts";
 
@@ -67,7 +67,9 @@ async function onCluster(options: Partial<PicoClientOptions>): Promise<System> {
   cluster ??= await startBucketCluster(executable, resources);
   const url = cluster.first.pico;
   const serverPids = cluster.nodes.map(({ server }) => server.pid);
-  return { backend: relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS), serverPids };
+  const nodes = cluster.nodes.map(({ pico }) => new PicoClient({ url: pico }));
+  const backend = relayBackend(() => new PicoClient({ ...options, url }), CHAT_OPTIONS);
+  return { backend: spreadOver(nodes, backend), serverPids };
 }
 
 async function onRedis(): Promise<System> {

@@ -23,7 +23,12 @@ export async function compare(title: string, contenders: readonly Contender[], r
   const results = contenders.map((contender) => ({ contender, turns: [] as Figures[] }));
   for (let round = 0; round < rounds.warmUpCount + rounds.count; round++) {
     const takeTurn = async ({ contender, turns }: (typeof results)[number]): Promise<void> => {
-      const figures = await contender.measure();
+      const figures = await contender.measure().catch((error: unknown): Figures => {
+        // An overloaded contender must not cost the others their figures.
+        console.error(`${title}: ${contender.label} failed:`, error);
+        process.exitCode = 1;
+        return {};
+      });
       if (round >= rounds.warmUpCount) turns.push(figures);
     };
     const first = round % results.length;
@@ -31,7 +36,7 @@ export async function compare(title: string, contenders: readonly Contender[], r
     else for (const result of [...results.slice(first), ...results.slice(0, first)]) await takeTurn(result);
   }
   const references = results[0]?.turns ?? [];
-  const columns = Object.keys(references[0] ?? {});
+  const columns = [...new Set(results.flatMap(({ turns }) => turns.flatMap(Object.keys)))];
   const rows = results.map(({ contender, turns }) => [contender.label, ...columns.flatMap((column) => cellsOf(column, turns, references))]);
   console.log(`${renderTable([[title, ...columns.flatMap((column) => [column, "ratio"])], ...rows])}\n`);
 }
@@ -44,5 +49,6 @@ function cellsOf(column: string, turns: readonly Figures[], references: readonly
 }
 
 function cellOf(values: readonly number[], digits: number): string {
+  if (values.some(Number.isNaN)) return "-";
   return `${median(values).toFixed(digits)} ± ${Math.round(100 * spread(values))} %`;
 }
