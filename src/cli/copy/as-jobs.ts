@@ -46,10 +46,11 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
     for (const { queue } of here) report(`queue ${queue} runs every appended record as a job, even one that has run before`);
     return { ...plan, original };
   }
-  noteJobsWithoutRecords(plan, jobs);
   await noteUntrimmedJobs(plan, original, jobs, here);
   await (ownLayout === null ? noteWhatStaysBehind(plan, here, there) : noteLettersSince({ ...plan, original }, here, jobs));
-  const partitions = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, (partition) => fromFirstJob(plan, partition, jobs));
+  const scans = await mapConcurrently(original.partitions, PARTITIONS_AT_ONCE, (partition) => scanForJobs(plan, partition, jobs));
+  const partitions = scans.map(({ partition }) => partition);
+  noteJobsWithoutRecords(plan, jobs, scans);
   if (here.length > 0 && !hasRecords({ partitions }) && plan.problems.length === 0) {
     throw new Refusal(`this backup of ${source.name} has no unfinished job that ${target.name} lacks; ${EARLIER_GENERATION}`, []);
   }
@@ -66,12 +67,13 @@ export function describeWorkflows({ workflowQueues }: CopyOptions, queues: reado
   return `${problem}; finish them on a copy from pico restore --rehearsal`;
 }
 
-/** The record of a redriven job is its dead letter, and the source may have trimmed the one that was sent. */
-function noteJobsWithoutRecords({ source, original, problems }: CopyPlan, jobs: UnfinishedJobs): void {
+/** The record of a redriven job is its dead letter, and the source may have trimmed or thinned the one that was sent. */
+function noteJobsWithoutRecords({ source, problems }: CopyPlan, jobs: UnfinishedJobs, scans: readonly JobScan[]): void {
   let count = 0;
   for (const [partitionId, sent] of jobs.sentAtMs) {
-    const start = original.partitions.find(({ id }) => id === partitionId)?.start ?? Number.POSITIVE_INFINITY;
-    for (const offset of sent.keys()) if (offset < start) count += 1;
+    const scan = scans.find(({ partition }) => partition.id === partitionId);
+    for (const offset of sent.keys()) if (scan === undefined || offset < scan.partition.tail) count += 1;
+    count -= scan?.foundCount ?? 0;
   }
   if (count === 0) return;
   const problem = `the backup has ${formatCount(count, "unfinished job")} with no record in ${source.name}, as after a redrive`;
@@ -99,21 +101,38 @@ async function noteUntrimmedJobs(plan: CopyPlan, trimmed: Original, jobs: Unfini
   }
 }
 
-/** A backup from just after a purge begins with the purged jobs. A run must not cover those, or it would hide them in an earlier backup. */
-async function fromFirstJob(
-  { pageBytes, progress }: CopyPlan,
-  partition: OriginalPartition,
-  jobs: UnfinishedJobs,
-): Promise<OriginalPartition> {
-  let start: number | null = null;
+interface JobScan {
+  /** Starts at its first unfinished job. */
+  readonly partition: OriginalPartition;
+  /** The unfinished jobs that have a record in it. */
+  readonly foundCount: number;
+}
+
+/**
+ * A backup from just after a purge begins with the purged jobs. A run must not cover those, or it would hide them in an earlier backup.
+ * Such a backup may also have the jobs that thinning has removed since, so a gap counts as skipped.
+ */
+async function scanForJobs({ pageBytes, progress }: CopyPlan, partition: OriginalPartition, jobs: UnfinishedJobs): Promise<JobScan> {
+  const jobCount = jobs.sentAtMs.get(partition.id)?.size ?? 0;
+  let start = partition.tail;
+  let foundCount = 0;
+  /** The unfinished jobs at consecutive offsets from `start` on. */
+  let unbrokenCount = 0;
+  let hasSkipped = false;
   for await (const { records } of readParts(partition.remote, partition.start, partition.tail, pageBytes)) {
     for (const record of records) {
-      if (jobs.includes(partition, record)) start ??= record.seq;
-      else if (start === null) progress.finishedJobCount += 1;
-      else return { ...partition, start, firstSkippedOffset: record.seq };
+      const isUnfinished = jobs.includes(partition, record);
+      if (isUnfinished) {
+        start = Math.min(start, record.seq);
+        foundCount += 1;
+      }
+      if (foundCount === 0) progress.finishedJobCount += 1;
+      else if (isUnfinished && record.seq === start + unbrokenCount) unbrokenCount += 1;
+      else hasSkipped = true;
     }
+    if (hasSkipped && foundCount >= jobCount) break;
   }
-  return { ...partition, start: start ?? partition.tail };
+  return { partition: { ...partition, start, ...(hasSkipped && { firstSkippedOffset: start + unbrokenCount }) }, foundCount };
 }
 
 /**

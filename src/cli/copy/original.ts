@@ -32,7 +32,7 @@ export interface OriginalPartition extends Extent {
   readonly producer: string;
   /** An open transaction starts at `tail`, and may hide acknowledged records. */
   readonly isHeldBack: boolean;
-  /** The first record after `start` that is left out because its job had ended, if there is one. */
+  /** The first offset after `start` that is left out because its job had ended, or because it has no record, if there is one. */
   readonly firstSkippedOffset?: number;
 }
 
