@@ -324,7 +324,7 @@ groups:
             {{ if $labels.reader }}for the {{ $labels.kind }} {{ $labels.reader }}{{ else }}after a delayed or stuck one{{ end }}.
           remedy: >-
             {{ if $labels.reader }}Let the {{ $labels.kind }} catch up, or run pico {{ $labels.kind }} delete if it is no longer used.
-            {{- else }}Send messages with long delays to a queue of their own.{{ end }} pico queue describe has the details.
+            {{- else }}Find out why its source is not thinned, or run or cancel that message.{{ end }} pico queue describe has the details.
           runbook: docs/operate/recovery/delivery-alerts.md#picoqueueholdsstorage
 
       # This alert and the next last for an hour after a count exceeds its previous value, on whichever node. A queue without a previous

@@ -1,5 +1,7 @@
 /** Selects the settings that a node's core needs. */
+
 import { FAILOVER_TIMEOUT_MS_DEFAULT } from "../domain/limits.ts";
+import { CLEANING_LIMITS } from "../engine/cleaning/base-writer.ts";
 import { isFilesRootGiven } from "./backends/file-store.ts";
 import { backlogBytesOf, budgetsOf, isWalInMetadata, type Settings } from "./config/settings.ts";
 import type { NodeCoreSettings } from "./core/options.ts";
@@ -31,6 +33,8 @@ export function coreSettings(settings: Settings): NodeCoreSettings {
     logCacheBytes: settings.logCacheBytes,
     blockCacheBytes: settings.blockCacheBytes,
     budgets: budgetsOf(settings),
+    // The request may go to another node, and base64 makes it a third larger.
+    cleaning: { thinningRequestBytesMax: Math.min(CLEANING_LIMITS.thinningRequestBytesMax, 0.75 * settings.requestBytesMax) },
     routing: settings.routing,
     isMirrored: settings.isMirrored,
     acceptsMissing: settings.acceptsMissing,

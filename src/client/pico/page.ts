@@ -6,7 +6,7 @@ import type { PicoRecord } from "./records.ts";
 export interface PicoPage extends Page<number> {
   /** The records, in order. Their sequence numbers are consecutive unless `skipped` is set. */
   readonly records: readonly PicoRecord[];
-  /** How many sequence numbers up to `next` have no record, because of compaction or an aborted transaction. Absent if none. */
+  /** How many sequence numbers up to `next` have no record, because of compaction, thinning or an aborted transaction. Absent if none. */
   readonly skipped?: number;
 }
 

@@ -15,7 +15,8 @@ import { OwnerDownError } from "../../../src/services/ownership/owner-down.ts";
 import { MemoryDatabase, MemorySqlStore } from "../../metadata/memory-sql-store.ts";
 import { coreSettings } from "../../support/core-settings.ts";
 import { FaultyStore } from "../../support/faulty-store.ts";
-import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { startCore } from "../../support/memory-core.ts";
 import { collectedLog } from "../../support/node-logs.ts";
 import { digestOf } from "../../support/payload-bytes.ts";
 import { SeededRandom } from "../../support/seeded-random.ts";
@@ -139,6 +140,7 @@ export class PayloadCluster {
   /** Set these before a node starts. */
   log = collectedLog;
   budgets = AMPLE_BUDGETS;
+  acceptsMissing = false;
   readonly #database = new MemoryDatabase(this.clock);
   readonly #cores = new Map<number, NodeCore>();
   readonly #listeners: HttpListener[] = [];
@@ -157,7 +159,7 @@ export class PayloadCluster {
       sql,
       store,
       wal: new ObjectWal(store, "c"),
-      settings: coreSettings({ nodeId, budgets: this.budgets }),
+      settings: coreSettings({ nodeId, budgets: this.budgets, acceptsMissing: this.acceptsMissing }),
       secret: () => "the cluster's secret",
       incarnationLock: EXCLUSIVE_INCARNATION_LOCK,
       peers: { send: async ({ node }, message, signal) => this.#peer(node).peers.serve(message, signal) },
@@ -178,7 +180,7 @@ export class PayloadCluster {
     const listeners = [createPicoListener(context), createDurableStreamsListener(context)];
     this.#listeners.push(...listeners);
     const [pico = "", durableStreams = ""] = listeners.map((listener) => listener.listen({ hostname: "127.0.0.1", port: 0 }).address);
-    await settled(core.start({ pico, durableStreams, admin: null }));
+    await startCore(clock, core, { pico, durableStreams, admin: null });
     await clock.advance(3000);
     return new PayloadNode(core, pico, durableStreams);
   }

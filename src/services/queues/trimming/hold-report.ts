@@ -1,10 +1,14 @@
 /** Tells a queue's description which reader keeps finished jobs stored. It asks no reader, so it is as recent as the queue's last trim. */
+
 import { isPicoError } from "../../../lib/errors.ts";
+import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import { streamsOf } from "../../cluster/units.ts";
 import type { ClusterReaders } from "../../readers/cluster-readers.ts";
 import type { QueueContext } from "../messages/context.ts";
 import type { SlowestReader } from "../queue-service.ts";
 import { type Hold, readerKeyOf } from "./hold-format.ts";
+import { countBehindFloor } from "./unsettled.ts";
 
 /** The records of one stream, partition or segment that the queue has finished and not trimmed. */
 interface Kept {
@@ -19,6 +23,8 @@ export class HoldReport {
   constructor(
     private readonly context: QueueContext,
     private readonly readers: Pick<ClusterReaders, "nameOf">,
+    /** Whether the queue would thin the stream, so that readers also hold back the finished jobs behind its floor. */
+    private readonly wouldThin: (streamId: number) => boolean,
   ) {}
 
   /** If readers hold both the source and the dead letters, this reports the stream with more kept records. */
@@ -33,7 +39,7 @@ export class HoldReport {
       return [...Map.groupBy(holds, readerKeyOf).values()].flatMap((ofReader) => {
         const oldest = ofReader.reduce((left, right) => (left.sinceMs <= right.sinceMs ? left : right));
         const reader = this.readers.nameOf(oldest.readerId);
-        const lag = ofReader.reduce((sum, hold) => sum + state.floorOf(hold.streamId) - Math.max(hold.position, hold.skippedTo), 0);
+        const lag = ofReader.reduce((sum, hold) => sum + this.#endOf(hold.streamId) - Math.max(hold.position, hold.skippedTo), 0);
         return reader === null || largest === undefined ? [] : [{ oldest, reader, messages, lag, largest }];
       });
     });
@@ -50,11 +56,23 @@ export class HoldReport {
 
   /** Largest first. */
   #keptIn(name: string): Kept[] {
-    const { state, view } = this.context;
-    return streamsOf(view, name)
-      .map(({ streamId, startOffset }) => ({ streamId, count: state.floorOf(streamId) - startOffset }))
+    return streamsOf(this.context.view, name)
+      .map((entry) => ({ streamId: entry.streamId, count: this.#countFinished(entry) }))
       .filter(({ count }) => count > 0)
       .sort((left, right) => right.count - left.count);
+  }
+
+  /** Returns the offset up to which the queue would remove records. */
+  #endOf(streamId: number): number {
+    const { state } = this.context;
+    return this.wouldThin(streamId) ? (state.cursors.get(streamId)?.position ?? 0) : state.floorOf(streamId);
+  }
+
+  #countFinished(entry: StreamEntry): number {
+    const { streamId, startOffset } = entry;
+    const floor = this.context.state.floorOf(streamId);
+    const behindFloor = this.wouldThin(streamId) ? countBehindFloor(this.context, streamId).settled : 0;
+    return floor - startOffset - thinnedCountIn(entry, startOffset, floor) + behindFloor;
   }
 
   /** Measuring may read the store, and metrics describe a queue often. So it is repeated only once a quarter more records are kept. */

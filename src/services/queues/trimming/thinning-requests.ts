@@ -46,6 +46,7 @@ interface LastRequest {
 export class ThinningRequests {
   /** By stream id. */
   readonly #last = new Map<number, LastRequest>();
+  #points: ReadonlyMap<number, ThinningPoint> = new Map();
   #isAsking = false;
 
   constructor(
@@ -57,8 +58,13 @@ export class ThinningRequests {
     return this.#isAsking || awaitsThinning(this.context.view.streamById(this.context.queueId));
   }
 
+  isWanted(streamId: number): boolean {
+    return this.#points.has(streamId);
+  }
+
   /** Call it after each trim, with the streams that may be thinned. It works in the background, so that a slow store delays no trim. */
   update(points: ReadonlyMap<number, ThinningPoint>): void {
+    this.#points = points;
     if (this.#isAsking) return;
     for (const streamId of this.#last.keys()) if (!points.has(streamId)) this.#last.delete(streamId);
     if (points.size === 0 && !this.isPending) return;
@@ -85,6 +91,7 @@ export class ThinningRequests {
   async #askIfDue(streamId: number, point: ThinningPoint): Promise<ThinningReply> {
     const { clock, view, queue } = this.context;
     const last = this.#last.get(streamId);
+    if (point.end === 0) return "done";
     if (last?.reply === "done" && Bun.deepEquals(last.point, point)) return "done";
     const baseId = view.streamById(streamId)?.base?.streamId;
     const isRepeat = last?.reply === "later" && last.baseId === baseId;

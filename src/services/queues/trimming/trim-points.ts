@@ -37,7 +37,7 @@ export interface TrimPointDeps {
 }
 
 export interface ThinningPoint {
-  /** Below this offset, only the unsettled jobs are needed. */
+  /** Below this offset, only the unsettled jobs are needed. It is 0 while a reader has not got past the first of them. */
   readonly end: number;
   /** The sum over the stream's queues. It shows whether a job has been settled since the last request. */
   readonly settledCount: number;
@@ -119,7 +119,7 @@ export async function findTrimPoints(context: QueueContext, deps: TrimPointDeps,
   for (const { streamId, floor, point } of ranges) {
     const end = ends.get(streamId) ?? 0;
     offsets.set(streamId, Math.min(floor, end));
-    if (point !== null && end > floor) thinning.set(streamId, { ...point, end });
+    if (point !== null) thinning.set(streamId, { ...point, end: end > floor ? end : 0 });
   }
   return { offsets, thinning, holds, purgedReaders: [...purgedReaders], unreachableIds };
 }

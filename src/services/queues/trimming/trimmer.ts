@@ -96,6 +96,11 @@ export class Trimmer {
     await this.#storeLastingHolds(nowMs);
   }
 
+  /** Whether the last trim has found a sleeper with finished jobs behind it, in a stream that can be thinned. */
+  wouldThin(streamId: number): boolean {
+    return this.#thinning.isWanted(streamId);
+  }
+
   /** Works out again how far each stream of the source may be thinned. It changes no hold, and passes no further reader over. */
   async thinningEnds(): Promise<Floors> {
     const { context, deps } = this;

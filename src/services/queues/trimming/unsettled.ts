@@ -1,8 +1,10 @@
 /**
- * Tells which records a queue still needs. Each function resolves once the settlements behind its result are durable. Until then a crash
- * could bring a job back, which would need its record.
+ * Tells which records a queue still needs. Records may be removed only on the word of the `durable` functions, which wait until the
+ * settlements behind their results are stored. Until then a crash could bring a job back, which would need its record.
  */
+
 import { encodeKept, type KeptOffsets, mergeRuns, type Run } from "../../../engine/cleaning/offset-runs.ts";
+import { thinnedCountIn } from "../../../metadata/state/thinned-base.ts";
 import type { Needs, QueueContext, Reach } from "../messages/context.ts";
 import { countOf, offsetsOf } from "../state/delayed-blocks.ts";
 import type { QueueState } from "../state/state.ts";
@@ -22,6 +24,20 @@ export async function durableUnsettled({ state, store }: QueueContext, streamId:
   const unsettled = encodeKept(runs, state.cursors.get(streamId)?.position ?? 0, bytesMax);
   await store();
   return unsettled;
+}
+
+/** Counts the unsettled jobs of a stream, and estimates the settled ones that are stored between the floor and the cursor. */
+export function countBehindFloor(
+  { state, view }: QueueContext,
+  streamId: number,
+): { readonly settled: number; readonly unsettled: number } {
+  const floor = state.floorOf(streamId);
+  const cursor = state.cursors.get(streamId)?.position ?? 0;
+  let unsettled = 0;
+  for (const _ of state.entries.of(streamId)) unsettled += 1;
+  for (const block of state.blocks.of(streamId)) unsettled += countOf(block);
+  const stored = cursor - floor - thinnedCountIn(view.streamById(streamId), floor, cursor);
+  return { settled: Math.max(0, stored - unsettled), unsettled };
 }
 
 /** A job's age counts from its first delivery. All jobs of a long backlog were sent long ago, but a trim soon gets past them. */

@@ -36,7 +36,7 @@ export const entriesOf = ({ node, source }: JobRequests) => streamsOf(node.core.
 export const upload = ({ node }: JobRequests): Promise<void> => settled(node.core.engine.uploadNow());
 
 export async function storedOffsets({ node, source }: JobRequests, name = source): Promise<number[]> {
-  return (await node.records(name)).map(({ seq }) => Number(seq));
+  return (await node.records(`${name}?since=0&bytes=0`)).map(({ seq }) => Number(seq));
 }
 
 export async function until({ cluster }: JobRequests, what: string, condition: () => boolean): Promise<void> {
