@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { listAll } from "../../../../src/io/storage/object-store.ts";
 import { SWEEP_INTERVAL_MS } from "../../../../src/services/payloads/sweeper.ts";
+import { advanceUntil } from "../../../support/manual-clock.ts";
 import { TransactionWriter } from "../../../support/transaction-writer.ts";
 import { append, create, propose } from "../../ownership/node-group.ts";
 import { HOUR_MS, PayloadCluster } from "../../payloads/payload-cluster.ts";
@@ -16,6 +17,7 @@ import {
   entriesOf,
   FINISHED,
   nextPass,
+  PASS_WAIT,
   passesAfterUpkeep,
   runJobs,
   SLEEP_MS,
@@ -23,7 +25,6 @@ import {
   startWithSleeper,
   statsOf,
   storedOffsets,
-  until,
   upload,
 } from "./stage.ts";
 
@@ -125,7 +126,7 @@ test("thinning stops at a group, names it, and passes it over after 7 days", asy
   expect(await queue.describe()).toMatchObject({ slowestReader: { name: "audit", messages: FINISHED + 2 } });
   await cluster.clock.advance(STORE_MS);
   await waitDays(cluster, 7);
-  await until(queue, "the rest is thinned", () => statsOf(queue).passCount === 2);
+  await advanceUntil(cluster.clock, () => statsOf(queue).passCount === 2, { ...PASS_WAIT, what: "the rest is thinned" });
   expect(await storedOffsets(queue)).toEqual([0, 2 * FINISHED]);
 });
 
@@ -147,7 +148,10 @@ test("only exported records are thinned", async () => {
   await startExport(queue);
   expect(await passesAfterUpkeep(queue)).toBe(0);
   await propose(queue.node.core, { type: "flush_files", scopeId: scopeOf(queue) });
-  await until(queue, "the file is written", () => entriesOf(queue)[0]?.files?.exportedOffset === FINISHED + 1);
+  await advanceUntil(cluster.clock, () => entriesOf(queue)[0]?.files?.exportedOffset === FINISHED + 1, {
+    ...PASS_WAIT,
+    what: "the file is written",
+  });
   await runJobs(queue, 2);
   await nextPass(queue);
   expect(await storedOffsets(queue)).toEqual([0, FINISHED, FINISHED + 1, FINISHED + 2]);
@@ -174,7 +178,7 @@ test("compaction of a thinned source also compacts the base", async () => {
   await nextPass(queue);
   await setOptions(queue.node.core, { compact: true, compactMaxLagMs: 1 }, "/jobs");
   await put(queue.node.core, "other=1", "/jobs");
-  await until(queue, "the source is compacted", () => entriesOf(queue)[0]?.thinned === undefined);
+  await advanceUntil(cluster.clock, () => entriesOf(queue)[0]?.thinned === undefined, { ...PASS_WAIT, what: "the source is compacted" });
   expect(await storedOffsets(queue)).toEqual([1, FINISHED + 1, FINISHED + 2]);
 });
 
@@ -307,7 +311,7 @@ test("a queue that loses its acknowledgements with the WAL counts the thinned jo
   const walKeys = async () => (await Array.fromAsync(listAll(cluster.store, "c/wal/"))).map(({ key }) => key);
   const before = await walKeys();
   await queue.settle({ ack: receiptsOf(messages) });
-  await until(queue, "a pass has ended", () => statsOf(queue).passCount === 1);
+  await advanceUntil(cluster.clock, () => statsOf(queue).passCount === 1, { ...PASS_WAIT, what: "a pass has ended" });
   queue.node.core.abandon();
   await cluster.store.delete((await walKeys()).filter((key) => !before.includes(key)));
 

@@ -2,7 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { awaitsThinning } from "../../../../src/services/queues/directory.ts";
 import { failure } from "../../../support/faulty-store.ts";
-import { settled } from "../../../support/manual-clock.ts";
+import { advanceUntil, settled } from "../../../support/manual-clock.ts";
 import { ownerOf } from "../../ownership/node-group.ts";
 import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
@@ -11,6 +11,7 @@ import {
   duringPass,
   FINISHED,
   nextPass,
+  PASS_WAIT,
   passesAfterUpkeep,
   runJobs,
   SLEEP_MS,
@@ -18,7 +19,6 @@ import {
   startWithSleeper,
   statsOf,
   storedOffsets,
-  until,
   upload,
 } from "./stage.ts";
 
@@ -117,7 +117,7 @@ test("a failed pass is logged and counted, changes nothing, and is repeated", as
     if (key.includes("/data/") && queue.node.core.cleaner.thinner.hasWork) throw failure();
   };
   await passesAfterUpkeep(queue);
-  await until(queue, "a pass has failed", () => statsOf(queue).failureCount > 0);
+  await advanceUntil(cluster.clock, () => statsOf(queue).failureCount > 0, { ...PASS_WAIT, what: "a pass has failed" });
   expect(warnings[0]).toMatchObject({ stream: "/jobs" });
   expect(await storedOffsets(queue)).toHaveLength(FINISHED + 1);
   cluster.store.onCreate = () => {};
@@ -133,7 +133,7 @@ test("an idle queue asks less and less often while it waits for an upload, and t
   expect(requests.mock.calls.length).toBeWithin(3, 8);
   tailState.mockRestore();
   await nextPass(queue);
-  await until(queue, "the queue no longer waits", () => !isAwaiting(queue));
+  await advanceUntil(cluster.clock, () => !isAwaiting(queue), { ...PASS_WAIT, what: "the queue no longer waits" });
 });
 
 test("a pass that a crash has interrupted is repeated, although nobody uses the queue", async () => {

@@ -7,6 +7,8 @@ import { DAY_MS, TRIM_MS } from "../reader-steps.ts";
 
 export const SLEEP_MS = 30 * DAY_MS;
 export const FINISHED = 120;
+/** Longer than a queue takes to be loaded, and to ask for a pass again. */
+export const PASS_WAIT = { stepMs: 1000, limitMs: 300_000 };
 
 export function sendSleeper(queue: JobRequests, job: object = {}): Promise<string> {
   return queue.post({ body: "sleeper", delayMs: SLEEP_MS, ...job });
@@ -39,14 +41,10 @@ export async function storedOffsets({ node, source }: JobRequests, name = source
   return (await node.records(`${name}?since=0&bytes=0`)).map(({ seq }) => Number(seq));
 }
 
-export async function until({ cluster }: JobRequests, what: string, condition: () => boolean): Promise<void> {
-  await advanceUntil(cluster.clock, condition, { stepMs: 1000, limitMs: 300_000, what });
-}
-
 export async function nextPass(queue: JobRequests): Promise<void> {
   const { passCount } = statsOf(queue);
   await upload(queue);
-  await until(queue, "a pass has ended", () => statsOf(queue).passCount > passCount);
+  await advanceUntil(queue.cluster.clock, () => statsOf(queue).passCount > passCount, { ...PASS_WAIT, what: "a pass has ended" });
 }
 
 /** Gives the queue the chance to have its source thinned, and returns the number of passes so far. */
@@ -67,7 +65,7 @@ export async function duringPass(queue: JobRequests, work: () => Promise<unknown
     isHeld = true;
     await gate.promise;
   };
-  await until(queue, "a pass stores its base", () => isHeld);
+  await advanceUntil(queue.cluster.clock, () => isHeld, { ...PASS_WAIT, what: "a pass stores its base" });
   await work();
   gate.resolve();
   await clock.advance(2000);
@@ -86,7 +84,7 @@ export async function beforeCommand(queue: JobRequests, work: () => Promise<unkn
     return ends;
   };
   await upload(queue);
-  await until(queue, "a pass is about to commit", () => isHeld);
+  await advanceUntil(queue.cluster.clock, () => isHeld, { ...PASS_WAIT, what: "a pass is about to commit" });
   await work();
   gate.resolve();
   await queue.cluster.clock.advance(2000);
