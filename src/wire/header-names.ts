@@ -91,6 +91,12 @@ export const LIMIT_HEADER = "pico-limit";
 /** On every listener, tells apart errors that share a code (`error-subcodes.ts`). */
 export const SUBCODE_HEADER = "pico-subcode";
 
+/** Marks the response to an append of a binary batch that this node has forwarded. A shared append would have been declined. */
+export const PROXIED_HEADER = "pico-proxied";
+
+/** Marks the response to a shared append that arrived with credentials. */
+export const CREDENTIALS_HEADER = "pico-credentials";
+
 /** Content types of bodies that contain several records. */
 export const PICO_JSON_BATCH_TYPE = "application/vnd.picomq.batch+json";
 export const PICO_BINARY_BATCH_TYPE = "application/vnd.picomq.batch";

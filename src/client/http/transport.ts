@@ -148,6 +148,10 @@ export class Transport {
     this.#toError = toError;
   }
 
+  get hasToken(): boolean {
+    return this.#tokens !== null;
+  }
+
   /** Sends a request, with retries if it is idempotent. */
   request(request: HttpRequest): Promise<HttpResponse> {
     return request.isRepeatable ? this.repeat(() => this.attempt(request), request.signal) : this.attempt(request);

@@ -15,12 +15,14 @@ export interface Append extends EntryTerms {
   readonly path: string;
   /** Each is from `encodePicoNewRecord`. */
   readonly records: readonly Uint8Array[];
+  /** Set if the append creates its stream in case there is none. */
+  readonly creation?: { readonly contentType: string | undefined };
   readonly isRepeatable: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
 /** The request that an append makes by itself. */
-export function ordinaryRequestOf({ path, records, producer, close, expectedTail, isRepeatable, signal }: Append): HttpRequest {
+export function ordinaryRequestOf({ path, records, producer, close, expectedTail, creation, isRepeatable, signal }: Append): HttpRequest {
   // If the stream grows into a topic, only partition 0 knows the producer and recognizes its retries. A close is for the whole topic.
   const isPinned = producer !== undefined && close !== true && !path.includes("?");
   return {
@@ -33,6 +35,8 @@ export function ordinaryRequestOf({ path, records, producer, close, expectedTail
       [NAMES.producerId]: producer?.id,
       [NAMES.producerEpoch]: producer?.epoch.toString(),
       [NAMES.producerSeq]: producer?.seq.toString(),
+      [NAMES.create]: creation === undefined ? undefined : "true",
+      [NAMES.contentType]: creation?.contentType,
     },
     body: records.length === 0 ? undefined : joinPicoBinaryAppend(records),
     isRepeatable,
@@ -42,8 +46,8 @@ export function ordinaryRequestOf({ path, records, producer, close, expectedTail
 
 /** Anything doubtful is left to the ordinary request, which has the checks and their errors. */
 export function canShare(append: Append): boolean {
-  const { path, records, producer, expectedTail = 0, signal } = append;
-  if (records.length === 0 || path.includes("?") || !isCount(expectedTail)) return false;
+  const { path, records, producer, expectedTail = 0, creation, signal } = append;
+  if (records.length === 0 || creation !== undefined || path.includes("?") || !isCount(expectedTail)) return false;
   if (signal !== undefined && !(signal instanceof AbortSignal)) return false;
   if (producer !== undefined) {
     const hasPlainId = typeof producer?.id === "string" && isPlainProducerId(producer.id);

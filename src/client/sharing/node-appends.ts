@@ -76,11 +76,11 @@ export class NodeAppends {
     }
   }
 
-  /** Sends the waiting appends now if one of them is for this stream. Returns false if none is. */
-  hurry(path: string): boolean {
-    if (!this.#waiting.some(({ append }) => append.path === path)) return false;
-    this.#sendWaiting();
-    return true;
+  /** Has the waiting appends of this stream make their ordinary requests now. */
+  release(path: string): void {
+    const released = this.#waiting.filter(({ append }) => append.path === path);
+    if (released.length > 0) this.#waiting = this.#waiting.filter(({ append }) => append.path !== path);
+    for (const { resolve } of released) resolve(null);
   }
 
   #planRequest(): void {

@@ -5,6 +5,8 @@
  *   ordinary request, which waits, is redirected or fails as always. So does an append that finds no company.
  * - Each call here is one attempt. The caller retries it as it would an ordinary request.
  */
+
+import { PROXIED_HEADER } from "../../wire/header-names.ts";
 import type { Failed, Stored } from "../../wire/many-streams.ts";
 import { afterMicrotasks } from "../core/after-microtasks.ts";
 import type { StreamError } from "../core/stream-error.ts";
@@ -35,7 +37,8 @@ export class SharedAppends {
   async #sendAt(node: NodeAppends, append: Append): Promise<Stored | HttpResponse> {
     const outcome = node.isSharing ? await node.share(append) : null;
     if (outcome !== null && "declined" in outcome) {
-      this.#places.noteDeclined(append.path, { isLasting: outcome.lasting === true });
+      if (outcome.lasting === true) this.#places.exclude(append.path);
+      else this.#places.forget(append.path);
       const owner = this.#ownerNamedBy(node, outcome.owner);
       if (owner !== null) return this.#sendAt(owner, append);
     } else if (outcome !== null && "status" in outcome) {
@@ -49,7 +52,9 @@ export class SharedAppends {
 
   /** Concurrent appends have no order. But a close or a large append should not leave before the earlier appends of its stream. */
   async #sendUnshared(append: Append): Promise<HttpResponse> {
-    for (const node of this.#nodes.values()) if (node.hurry(append.path)) await afterMicrotasks();
+    const sharingNodes = [...this.#nodes.values()].filter((node) => node.isSharing);
+    for (const node of sharingNodes) node.release(append.path);
+    if (sharingNodes.length > 0) await afterMicrotasks();
     return this.#notePlace(append, await this.#transport.attempt(ordinaryRequestOf(append)));
   }
 
@@ -64,7 +69,8 @@ export class SharedAppends {
   /** An ordinary request ends at the stream's owner, or at a node that forwards it. */
   #notePlace({ path }: Append, response: HttpResponse): HttpResponse {
     const [url = ""] = response.url.split("?", 1);
-    if (url.endsWith(path)) this.#places.noteStored(path, url.slice(0, -path.length));
+    if (response.headers.has(PROXIED_HEADER)) this.#places.noteForwarded(path);
+    else if (url.endsWith(path)) this.#places.noteStored(path, url.slice(0, -path.length));
     return response;
   }
 

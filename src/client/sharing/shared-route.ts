@@ -6,6 +6,7 @@
  */
 import { ByteWriter, utf8Decoder } from "../../lib/bytes.ts";
 import { isObject } from "../../lib/encoding/json-value.ts";
+import { CREDENTIALS_HEADER } from "../../wire/header-names.ts";
 import {
   type AppendOutcome,
   MANY_APPENDS_PATH,
@@ -25,11 +26,15 @@ const PROBE_AFTER_OUTAGE_MS = 1000;
 const PROBE_TIMEOUT_MS = 3000;
 /** A proxy's rule gives these. It may also give a 404, but so does a gateway that has lost its server in the middle of a request. */
 const RULE_STATUSES: readonly (number | null)[] = [403, 405];
+/** A proxy gives these for what a request contains. */
+const CONTENT_STATUSES: readonly (number | null)[] = [400, 403, 406, 415];
 
 export class SharedRoute {
   readonly #transport: Transport;
   readonly #address: string;
   #isUsable = false;
+  /** True if a `fetch` or a proxy adds credentials. It may choose them for each caller or path, so that no two appends may share them. */
+  #getsCredentials = false;
   #probeAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(transport: Transport, address: string) {
@@ -39,7 +44,7 @@ export class SharedRoute {
 
   /** True from a successful probe until a request fails in a way that the next one might too. */
   get isUsable(): boolean {
-    return this.#isUsable;
+    return this.#isUsable && !this.#getsCredentials;
   }
 
   /** Starts a probe if one is due. */
@@ -66,6 +71,8 @@ export class SharedRoute {
       if (isRefusal(error)) this.#suspend(PROBE_AFTER_REFUSAL_MS);
       else if (error.isOutcomeUnknown) this.#suspend(0);
       if (!error.isOutcomeUnknown || (await this.#isRuleOfProxy(error))) return null;
+      // A firewall that refuses only some bodies would otherwise fail the appends beside them every minute.
+      if (CONTENT_STATUSES.includes(error.status)) this.#suspend(Number.POSITIVE_INFINITY);
       // The next attempt is an ordinary request, which may pass where this one did not.
       throw error.with({}, { isRetryable: true });
     }
@@ -88,7 +95,7 @@ export class SharedRoute {
   async #request(appends: readonly Append[], signal?: AbortSignal): Promise<readonly AppendOutcome[]> {
     const { timeoutMs } = this.#transport;
     // Each append waits for a limit of the token by itself, so that it can be aborted meanwhile.
-    const { body } = await this.#transport.attemptWithoutWaiting({
+    const { body, headers } = await this.#transport.attemptWithoutWaiting({
       method: "POST",
       path: MANY_APPENDS_PATH,
       address: this.#address,
@@ -98,6 +105,7 @@ export class SharedRoute {
       timeoutMs: appends.length === 0 ? Math.min(PROBE_TIMEOUT_MS, timeoutMs) : timeoutMs,
       signal,
     });
+    this.#getsCredentials ||= headers.has(CREDENTIALS_HEADER) && !this.#transport.hasToken;
     const outcomes = readOutcomes(body);
     if (outcomes?.length === appends.length) return outcomes;
     const message = `the response to POST ${MANY_APPENDS_PATH} does not have the outcomes of ${appends.length} appends`;

@@ -7,8 +7,8 @@ import type { ClientClock } from "../core/environment.ts";
 const STREAMS_MAX = 10_000;
 /** Shorter than a failover. An ordinary request would then find the new owner, while the old one may never respond. */
 const PLACE_MS = 3000;
-/** For this long after a decline, more of the same kind are expected. */
-const DECLINE_MS = 10_000;
+/** How long a topic, or a stream whose requests are forwarded, keeps to ordinary requests. */
+const EXCLUSION_MS = 10_000;
 
 interface Place {
   /** Null if the stream needs ordinary requests. */
@@ -20,8 +20,8 @@ export class StreamPlaces {
   readonly #clock: ClientClock;
   readonly #base: string;
   readonly #byPath = new Map<string, Place>();
-  /** Until this time, the place of an unknown stream is not guessed. Its ordinary request opens it, and finds its owner. */
-  #guessesFromMs = Number.NEGATIVE_INFINITY;
+  /** In a cluster, the place of an unknown stream is not guessed. Its ordinary request finds its owner. */
+  #isCluster = false;
 
   /** `base` is the client's URL. */
   constructor(clock: ClientClock, base: string) {
@@ -34,22 +34,31 @@ export class StreamPlaces {
     const nowMs = this.#clock.monotonicMs();
     const place = this.#byPath.get(path);
     if (place !== undefined && nowMs < place.untilMs) return place.address;
-    return nowMs < this.#guessesFromMs ? null : this.#base;
+    return this.#isCluster ? null : this.#base;
   }
 
   noteStored(path: string, address: string): void {
     const nowMs = this.#clock.monotonicMs();
     const place = this.#placeOf(path);
+    this.#isCluster ||= address !== this.#base;
     if (place.address === null && nowMs < place.untilMs) return;
     place.address = address;
     place.untilMs = nowMs + PLACE_MS;
   }
 
-  /** A lasting decline is for a topic, or for a stream whose requests the node forwards. */
-  noteDeclined(path: string, { isLasting }: { readonly isLasting: boolean }): void {
-    this.#guessesFromMs = this.#clock.monotonicMs() + DECLINE_MS;
+  noteForwarded(path: string): void {
+    this.#isCluster = true;
+    this.exclude(path);
+  }
+
+  exclude(path: string): void {
+    const place = this.#placeOf(path);
+    place.address = null;
+    place.untilMs = this.#clock.monotonicMs() + EXCLUSION_MS;
+  }
+
+  forget(path: string): void {
     this.#byPath.delete(path);
-    if (isLasting) this.#placeOf(path).untilMs = this.#guessesFromMs;
   }
 
   #placeOf(path: string): Place {

@@ -73,6 +73,16 @@ test.each([
   for (const stream of [plain, produced]) expect(await textsOf(stream)).toEqual(["first", "a"]);
 });
 
+test("a firewall that passes probes and refuses a body ends sharing", async () => {
+  const sharing = await SharingClient.probed(node.pico);
+  const streams = await sharing.newStreams(2);
+  sharing.intercept = (send, { kind }) => (kind === "probe" ? send() : gatewayPage(403)());
+  await Promise.allSettled(streams.map((stream) => stream.append("a")));
+  expect(sharing.takeKinds()).toEqual(["shared 2", "probe"]);
+  await sharing.clock.advance(3_600_000);
+  expect(await sharing.appendToEach(streams)).toEqual(["ordinary", "ordinary"]);
+});
+
 test("a path in the client's URL that no proxy removes stays part of each stream's name", async () => {
   const sharing = await SharingClient.probed(`${node.pico}/tenant`);
   const streams = await sharing.newStreams(2);

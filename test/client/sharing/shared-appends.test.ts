@@ -73,8 +73,17 @@ describe("requests", () => {
   test("a close does not leave before the waiting appends of its stream", async () => {
     const sharing = await SharingClient.probed(node.pico);
     const [stream] = await sharing.newStreams(1);
-    await Promise.allSettled([stream.append("a"), stream.append("b"), stream.close()]);
-    expect(sharing.takeKinds().slice(0, 2)).toEqual(["shared 2", "ordinary"]);
+    const calls = [stream.append("a"), stream.append("bb"), stream.append("c".repeat(20_000)), stream.append("dddd", { create: true })];
+    await Promise.allSettled([...calls, stream.close()]);
+    expect(sharing.bodyLengths.slice(-5)).toEqual([18, 19, 20_017, 21, 0]);
+  });
+
+  test("appends do not share credentials that a fetch adds for each caller", async () => {
+    const sharing = new SharingClient(node.pico, { token: undefined });
+    sharing.addedToken = ROOT;
+    const streams = await sharing.newStreams(2);
+    expect(await sharing.appendToEach(streams)).toContain("probe");
+    expect(await sharing.appendToEach(streams)).toEqual(["ordinary", "ordinary"]);
   });
 
   test("producers share requests, and each keeps its order", async () => {
@@ -205,5 +214,9 @@ test("in a cluster, appends go to their owners with redirect, and only the node'
   const throughProxy = names.map((name) => forwarded.client.stream(name));
   expect(await forwarded.appendToEach(throughProxy)).toEqual(["shared 5", "ordinary", "ordinary"]);
   expect(await forwarded.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
-  expect(await Promise.all(streams.map(async (stream) => (await stream.head()).tail))).toEqual([5, 5, 6, 6, 6]);
+  // The client now knows that this is a cluster, and risks no further decline.
+  await forwarded.clock.advance(60_000);
+  expect(await forwarded.appendToEach(throughProxy)).toEqual(Array(5).fill("ordinary"));
+  expect(await forwarded.appendToEach(throughProxy)).toEqual(["ordinary", "ordinary", "shared 3"]);
+  expect(await Promise.all(streams.map(async (stream) => (await stream.head()).tail))).toEqual([7, 7, 8, 8, 8]);
 });

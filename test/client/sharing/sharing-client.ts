@@ -18,6 +18,9 @@ export class SharingClient {
   readonly client: PicoClient;
   /** Replaces the requests to the shared route, including probes. */
   intercept: Intercept = (send) => send();
+  /** A token that `fetch` adds to each request. */
+  addedToken: string | null = null;
+  readonly bodyLengths: number[] = [];
   #seen: SeenAppend[] = [];
   #openProbes = 0;
 
@@ -68,6 +71,8 @@ export class SharingClient {
   }
 
   readonly #fetch: Fetch = async (url, init) => {
+    if (this.addedToken !== null) init.headers.set("authorization", `Bearer ${this.addedToken}`);
+    this.bodyLengths.push(init.body?.length ?? 0);
     const { origin, pathname } = new URL(url);
     if (!pathname.endsWith(MANY_APPENDS_PATH)) {
       if (init.method === "POST") this.#seen.push({ origin, kind: "ordinary" });

@@ -2,7 +2,7 @@
  * Serves the entries of one `POST /_sys/append`.
  *
  * - Only the plain case is served. Any other entry is declined, so errors, redirects and waits stay with the ordinary append.
- * - A declined entry has stored nothing and costs its token nothing, because the ordinary request will be counted.
+ * - A declined entry has stored nothing and does not count as an append of its token, because the ordinary request will be counted.
  * - The response needs no ownership check. A write stays done whichever node owns the stream now, the stream service holds back a
  *   duplicate until ownership is verified, and a declined entry reports no state of its stream.
  * - Once the first entry is decided, nothing may fail the request: its sender would take that to mean that nothing was stored.
@@ -46,7 +46,14 @@ export class SharedAppend {
   async serve(body: Uint8Array): Promise<AppendOutcome[]> {
     const subject = this.sender.grant?.subject ?? null;
     const entries = await parseBody(this.deps.work, body, (bytes) => appendEntrySteps(bytes, subject));
-    return Promise.all(entries.map((entry) => this.#decide(entry)));
+    const sizes = entries.map(({ entry }) => entry.batch.length);
+    return Promise.all(entries.map((entry) => this.#decide(entry))).then((outcomes) => this.#chargeDeclined(outcomes, sizes));
+  }
+
+  #chargeDeclined(outcomes: AppendOutcome[], sizes: readonly number[]): AppendOutcome[] {
+    const declinedBytes = outcomes.reduce((sum, outcome, index) => ("declined" in outcome ? sum + (sizes[index] ?? 0) : sum), 0);
+    if (declinedBytes > 0) this.sender.grant?.account.chargeDeclined(declinedBytes);
+    return outcomes;
   }
 
   /** Never throws or rejects. */

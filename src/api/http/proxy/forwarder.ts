@@ -18,6 +18,7 @@ import { messageOf, PicoError, unavailable } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/telemetry/log.ts";
 import { OwnerDownError } from "../../../services/ownership/owner-down.ts";
 import type { RouteElsewhere, Router } from "../../../services/ownership/router.ts";
+import { PICO_BINARY_BATCH_TYPE, PROXIED_HEADER } from "../../../wire/header-names.ts";
 import { type Exchange, needsContentLength, targetOf } from "../server/exchange.ts";
 import type { ForwardHeaders } from "../server/forward-headers.ts";
 import { suspendIdleTimer } from "../server/listener.ts";
@@ -155,6 +156,7 @@ export class RequestForwarder {
     const { exchange } = forward;
     const isHead = exchange.method === "HEAD";
     const init = { status: response.statusCode ?? 502, headers: responseHeaders(response, isHead) };
+    if (exchange.headers["content-type"] === PICO_BINARY_BATCH_TYPE && init.status === 200) init.headers.set(PROXIED_HEADER, "true");
     const length = isHead || init.status === 204 || init.status === 304 ? 0 : Number(response.headers["content-length"]);
     // The runtime sends a length only with a body that is complete.
     if (length <= PAGE_BYTES_DEFAULT || (!Number.isNaN(length) && needsContentLength(exchange))) {

@@ -144,6 +144,13 @@ test("shared requests have an allowance of their own, and only their entries use
   expect(() => account.admit("append")).toThrow("requestsPerSec");
 });
 
+test("large declined entries use up the allowance of shared requests, and nothing else", () => {
+  const account = new Account({ clock: new ManualClock(), onLimited: () => {} }, "t", { requestsPerSec: 2 }, null);
+  account.chargeDeclined(MANY_APPENDS_BYTES_MAX);
+  expect(() => account.admit("shared")).toThrow("requestsPerSec");
+  expect(account.tryAdmitEntry(1)).toBe(true);
+});
+
 describe("in a cluster with auth", () => {
   let cluster: SecureCluster;
   let node: MemoryNode;
