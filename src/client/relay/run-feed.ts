@@ -9,7 +9,7 @@
 import type { ClientClock } from "../core/environment.ts";
 import { type Entry, entryOfAppended, type RelayRecord } from "./format.ts";
 import { IdleTimer } from "./idle-timer.ts";
-import { SILENCE_MS } from "./timing.ts";
+import { DEAD_MS } from "./timing.ts";
 
 const UNREAD_BYTES_MAX = 2 ** 20;
 /** Roughly the memory of an entry without its text, so that the limit also holds for tiny values. */
@@ -21,7 +21,10 @@ export type OpenFeeds = Map<string, RunFeed>;
 export class RunFeed {
   /** The position after the run's last record, if another writer has ended the run. */
   interruptedAt: number | null = null;
-  /** An append that gets no response may still be stored, and a stop may follow it. Only the stream can tell. */
+  /**
+   * An append that gets no response may still be stored, and a stop may follow it. The run's retry usually finds that out, so the feed
+   * waits long. Otherwise all responses would begin to read just when their node is overloaded or failing over.
+   */
   readonly #silence: IdleTimer;
   #unread: Entry[] = [];
   #unreadBytes = 0;
@@ -33,7 +36,7 @@ export class RunFeed {
     clock: ClientClock,
     private readonly onClose: () => void,
   ) {
-    this.#silence = new IdleTimer(clock, SILENCE_MS, () => this.close());
+    this.#silence = new IdleTimer(clock, DEAD_MS, () => this.close());
   }
 
   /** `first` is the position at which the batch is stored. */

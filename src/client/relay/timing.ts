@@ -2,8 +2,6 @@
 
 /** A living run appends at least this often. */
 export const ALIVE_MS = 1000;
-/** How long a reader waits before it looks for the cause. That is long enough for the next `alive` of a living run to arrive. */
-export const SILENCE_MS = 3 * ALIVE_MS;
 /** A run that has appended nothing for this long is taken for dead. */
 export const DEAD_MS = 12 * ALIVE_MS;
 /** How long a source is waited for after a stop or a timeout, so that it can save what it has. */

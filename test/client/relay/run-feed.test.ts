@@ -80,7 +80,7 @@ describe("the response of start", () => {
     const held = holdAcknowledgement(backend);
     source.push(2);
     await held.stored;
-    await backend.pass(2750);
+    await backend.pass(11_750);
     expect(page.events).toEqual(["1"]);
     held.release();
     source.end();
@@ -88,12 +88,12 @@ describe("the response of start", () => {
     expect(readsOf(backend)).toEqual([]);
   });
 
-  test("goes on from the stream if an append hangs for 3 s, and shows nothing twice", async () => {
+  test("goes on from the stream if an append hangs for 12 s, and shows nothing twice", async () => {
     const { backend, source, page } = await setUpRun();
     const held = holdAcknowledgement(backend);
     source.push(2);
     await held.stored;
-    await backend.pass(3000);
+    await backend.pass(12_000);
     await page.shows(2);
     held.release();
     source.push(3).end();
