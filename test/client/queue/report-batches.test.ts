@@ -39,6 +39,13 @@ test.each([401, 403, 404, 405, { page: "login" }])("after the reply %j to a batc
   expect([server.batches.length, server.written.length, server.errors]).toEqual([2, 6, []]);
 });
 
+test("one 500 does not stop later batches", async () => {
+  const server = workerWith(500);
+  await server.deliver(["0.1", "1.1"], WITH_OUTPUT);
+  await server.deliver(["2.1", "3.1"], WITH_OUTPUT);
+  expect([server.batches.length, server.written.length, server.errors]).toEqual([2, 4, []]);
+});
+
 test.each(["reset", "hang", 503])("after %p, each report of the batch is repeated with the same seq", async (reply) => {
   const server = workerWith(reply);
   await server.deliver(["0.1", "1.1"], WITH_OUTPUT);

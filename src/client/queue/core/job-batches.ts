@@ -128,8 +128,8 @@ export class JobBatches<Response> {
     } catch (error) {
       if (!isStreamError(error)) return [];
       const hasTimedOut = error.cause instanceof TimedOut;
-      // A gateway's 404 counts as retryable.
-      const isRefused = !error.isRetryable || error.status === 404;
+      // A gateway's 404 counts as retryable. A 500 does not, but says nothing about the next batch.
+      const isRefused = (!error.isRetryable && error.status !== 500) || error.status === 404;
       if (hasTimedOut || isRefused) this.#pausedUntilMs = this.clock.monotonicMs() + REFUSAL_PAUSE_MS;
       if (hasTimedOut) throw error;
       return [];
