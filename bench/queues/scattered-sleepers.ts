@@ -26,7 +26,7 @@ const SEND_BATCH = 2000;
 /** The sender stays this close to the worker, as in a queue that keeps up. */
 const BACKLOG_MAX = 6000;
 const CONCURRENT_SIGNALS = 200;
-/** Longer than a queue's longest pause between two requests for thinning, so no further pass is about to start. */
+/** Longer than a queue's longest pause between two requests for thinning, and than the delay before a replaced object is deleted. */
 const QUIET_MS = 75_000;
 const WAIT_MS_MAX = 1_200_000;
 
@@ -128,7 +128,7 @@ async function untilOnlySleepers(count: number): Promise<void> {
   );
 }
 
-/** Waits until everything is uploaded, the live objects have stopped changing, and the others have been deleted. */
+/** Waits until everything is uploaded, and the live objects have stopped changing. */
 async function settle(): Promise<void> {
   let liveBytes = -1;
   let changedMs = 0;
@@ -136,8 +136,7 @@ async function settle(): Promise<void> {
     const metrics = await node.metrics();
     if (metrics.value("pico_object_bytes") !== liveBytes) changedMs = performance.now();
     liveBytes = metrics.value("pico_object_bytes");
-    const isBusy = metrics.value("pico_wal_unuploaded_bytes") > 0 || metrics.value('pico_objects{state="destroyed"}') > 0;
-    return !isBusy && performance.now() - changedMs >= QUIET_MS;
+    return metrics.value("pico_wal_unuploaded_bytes") === 0 && performance.now() - changedMs >= QUIET_MS;
   };
   await eventually("the bucket has settled", hasSettled, WAIT_MS_MAX, 1000);
 }
@@ -160,6 +159,7 @@ async function noteWork(): Promise<void> {
   const removedBytes = metrics.value("pico_uploaded_bytes_total") - metrics.value("pico_object_bytes");
   const { puts, walPuts, gets, writtenBytes, readBytes } = await node.bucket.counts();
   rows.push(
+    ["live data objects", mebibytes(metrics.value("pico_object_bytes"))],
     ["uploaded, and since removed", mebibytes(removedBytes)],
     ["rewritten", `${mebibytes(rewrittenBytes)}, ${(rewrittenBytes / Math.max(1, removedBytes)).toFixed(2)} times what was removed`],
     ["  by thinning", `${mebibytes(thinnedBytes)} in ${metrics.value("pico_thinning_passes_total")} passes`],
