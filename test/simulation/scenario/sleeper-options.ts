@@ -1,6 +1,7 @@
 /** The options of a run in which jobs sleep for weeks among others that finish, so that their source is thinned. */
 import type { TopicShape } from "../../../src/services/topics/topic-service.ts";
 import { NO_DISK_FAULTS } from "../backends/disk-fault-profile.ts";
+import { NO_FAULTS } from "../backends/fault-profile.ts";
 import { Prng } from "../world/prng.ts";
 import type { SimulationOptions } from "./options.ts";
 import { QUEUE_SOURCE } from "./queue-options.ts";
@@ -55,7 +56,7 @@ export function withSleepers(options: SimulationOptions, fixed: Partial<SleeperO
     ...fixed,
   };
   return {
-    ...(prng.chance(0.75) ? withoutOutages(options) : options),
+    ...(prng.chance(0.6) ? withReliableServices(options) : options),
     // `withPayloads` says why.
     ...(sleepers.hasPayloads && { ttlChance: 0, retentionChance: 0, settling: "never" }),
     // A pass needs an upload, and a coordinator that lives until its upkeep.
@@ -71,8 +72,8 @@ export function withSleepers(options: SimulationOptions, fixed: Partial<SleeperO
   };
 }
 
-/** A pass needs all nodes and services at once, which the usual faults seldom allow. Crashes and the faults of single calls remain. */
-function withoutOutages(options: SimulationOptions): SimulationOptions {
+/** A pass needs all nodes and services at once, which the usual faults seldom allow. Crashes, stops and moves remain. */
+function withReliableServices(options: SimulationOptions): SimulationOptions {
   const { cluster, store, database } = options;
   return {
     ...options,
@@ -88,7 +89,7 @@ function withoutOutages(options: SimulationOptions): SimulationOptions {
     databaseOutageEveryMs: null,
     fillEveryMs: null,
     disk: NO_DISK_FAULTS,
-    store: { ...store, timeoutMs: Math.min(store.timeoutMs, 1000) },
-    database: { ...database, timeoutMs: Math.min(database.timeoutMs, 1000) },
+    store: { ...NO_FAULTS, delayMs: store.delayMs },
+    database: { ...NO_FAULTS, delayMs: database.delayMs },
   };
 }

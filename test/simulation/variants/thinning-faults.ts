@@ -84,15 +84,14 @@ export function dropReferenceFlag(): () => void {
   );
 }
 
-/** The owner replies that it is done, even if the last jobs are not uploaded yet. */
-export function endThinningEarly(): () => void {
+/** The owner takes any base for that of a compacted stream, which must not be thinned. */
+export function thinOnlyOnce(): () => void {
   return patchMethod(
     Thinner.prototype,
     "request",
     (real) =>
       async function (this: Thinner, entry, request) {
-        await real.call(this, entry, request);
-        return "done";
+        return entry.base === undefined ? real.call(this, entry, request) : "done";
       },
   );
 }

@@ -42,7 +42,7 @@ import { trimOneMore, trimUnderOldLimits } from "./retention-trims.ts";
 import { acknowledgeEntryEarly, declineStoredEntry } from "./shared-append-faults.ts";
 import { confirmAckEarly, lookUpTailsOnce, showWakeEarly } from "./subscription-faults.ts";
 import { chooseTailStateByCommitOrder } from "./tail-state-by-commit-order.ts";
-import { dropReferenceFlag, endThinningEarly, shortenKeptRuns, thinPastGroup, thinPastOtherQueue } from "./thinning-faults.ts";
+import { dropReferenceFlag, shortenKeptRuns, thinOnlyOnce, thinPastGroup, thinPastOtherQueue } from "./thinning-faults.ts";
 import { TombstoneLeaves } from "./tombstone-leaves.ts";
 import { inheritNoMarks, mergeMarksByMaximum, rerouteOnlyTurnedAway } from "./topic-marks.ts";
 import { readBeforeGrandparent, readBeforeSecondParent } from "./topic-read-order.ts";
@@ -601,11 +601,11 @@ export const VARIANTS: readonly Variant[] = [
     install: dropReferenceFlag,
   },
   {
-    name: "thinning-ends-early",
-    fault: "a queue stops asking for a pass before its last jobs are removed",
+    name: "thinning-only-once",
+    fault: "a source that has been thinned keeps all later finished jobs",
     factory: composeNodeFactory(),
-    sleepers: { latecomers: ["export"], hasPayloads: false },
-    install: endThinningEarly,
+    sleepers: { latecomers: [], hasShortRequests: false },
+    install: thinOnlyOnce,
   },
   {
     name: "wake-lost",
