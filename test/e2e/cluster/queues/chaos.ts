@@ -2,6 +2,7 @@
  * Runs three nodes on a real Postgres and MinIO, and three worker processes whose handlers are slow or throw now and then. They work off
  * a queue with a stream of its own, and an ordered one on an elastic topic whose segments are split, merged and moved throughout. The jobs
  * of a third have steps and wait for signals. Each round kills a worker, pauses another, and kills, pauses or restarts a queue's coordinator.
+ * Some jobs of the first queue sleep until the end, so its source is thinned.
  *
  *   bun test/e2e/cluster/queues/chaos.ts [--seconds N] [--seed N]
  *
@@ -23,6 +24,7 @@ import { FLOW_QUEUE, type FlowEvent, type SentFlow, sendFlow } from "./flow.ts";
 import { describeRepeats, findFlowProblems } from "./flow-check.ts";
 import { type Entry, findProblems, type Job } from "./job-check.ts";
 import { findOutcomeProblems, hasOutput, type SentJob } from "./outcome-check.ts";
+import { Sleepers } from "./sleepers.ts";
 
 const QUEUES = ["plain", "ordered"] as const;
 const FAULTS: readonly Fault[] = ["kill -9 until fenced", "pause until fenced", "graceful restart", "kill -9"];
@@ -31,14 +33,16 @@ const SEND_PAUSE_MS = 60;
 const FLOW_SENDERS = 6;
 /** Longer than a lease. */
 const WORKER_PAUSE_MS = 2500;
-/** A shorter run does not wait for the upkeep that deletes the steps of ended jobs. It deletes their queue instead. */
+/** A shorter run does not wait for the upkeep that deletes the steps of ended jobs. It deletes their queue instead. Nor does it wait for thinning. */
 const UPKEEP_SECONDS_MIN = 30;
+/** Thinning reaches only as far as the last upload. */
+const NODE_FLAGS = ["--wal-upload-interval-ms", "5000"];
 const PROGRESS_MS_MAX = 120_000;
 const RETRY = { attemptsMax: Number.POSITIVE_INFINITY, totalMs: PROGRESS_MS_MAX, pauseMsMax: 500 };
 
 const { values: flags } = parseArgs({ options: CHAOS_FLAGS });
 
-process.exit(await runChaos({ title: "queue chaos:", flags }, run));
+process.exit(await runChaos({ title: "queue chaos:", flags, flagsOf: () => NODE_FLAGS }, run));
 
 async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void> {
   const random = new SeededRandom(seed);
@@ -66,6 +70,8 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
   const operator = new Operator(cluster, random, { elastic: "/ordered" });
   const stopping = new AbortController();
   const sent: Record<string, SentJob[]> = { plain: [], ordered: [] };
+  const sleepers = new Sleepers(clientAt(0), "plain");
+  const sleeperSender = sleepers.send(stopping.signal);
   const senders = QUEUES.flatMap((name) =>
     Array.from({ length: KEYS }, (_, at) => sendJobs(clientAt(at).queue(name), `k${at}`, sent[name] ?? [], stopping.signal)),
   );
@@ -75,7 +81,7 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
     const delays = new SeededRandom(seed + at + 1);
     for (let number = 0; !stopping.signal.aborted; number++) flows.push(await sendFlow(`${at}/${number}`, queues, delays));
   });
-  const sending = problemsOf(() => Promise.all([...senders, ...flowSenders]).then(() => []));
+  const sending = problemsOf(() => Promise.all([sleeperSender, ...senders, ...flowSenders]).then(() => []));
   const readEntries = (): Entry[] => readLines(path);
   const untilRecovered = (what: string, condition: () => Promise<boolean>) => {
     const poll = () =>
@@ -127,6 +133,11 @@ async function run({ cluster, verdicts, seconds, seed }: ChaosRun): Promise<void
       stopping.abort();
       return whileRecovering("the senders stop", Promise.all([operator.stop(), sending]));
     });
+    if (seconds >= UPKEEP_SECONDS_MIN) {
+      await untilRecovered("the source is thinned", () => whileRecovering("the source is read", sleepers.isSourceThinned()));
+    }
+    verdicts.judge("sleeping jobs keep their references and values", await whileRecovering("the sleepers wake", sleepers.wake()));
+    sent[sleepers.queueName]?.push(...sleepers.sent);
     for (const name of [...QUEUES, FLOW_QUEUE]) await untilRecovered(`the queue ${name} is empty`, () => isEmpty(name));
     for (const worker of workers) worker.kill("SIGTERM");
     const exitCodes = await Promise.all(workers.map(({ exited }) => exited));
