@@ -16,6 +16,11 @@ export class TokenSource {
     this.#token = typeof token === "function" ? null : token;
   }
 
+  /** True if `current` would wait for the token function. */
+  get isAwaited(): boolean {
+    return this.#token === null;
+  }
+
   /** Throws `unauthenticated` if the function fails, or `signal` aborts first. */
   async current(signal: AbortSignal): Promise<string> {
     if (this.#token !== null) return this.#token;

@@ -49,6 +49,8 @@ export interface HttpRequest {
   readonly needsNewConnection?: boolean;
   /** A redirect leads to the object store, which must not get the token. @default false */
   readonly mayLeaveCluster?: boolean;
+  /** After a 401, the request is sent again with a new token. @default true */
+  readonly mayRenewToken?: boolean;
   /** Replaces the client's timeout in `attempt`. */
   readonly timeoutMs?: number;
   /** The request keeps a lease or a session alive. @default false */
@@ -150,6 +152,11 @@ export class Transport {
 
   get hasToken(): boolean {
     return this.#tokens !== null;
+  }
+
+  /** True if a request would first have to wait for the token function. */
+  get awaitsToken(): boolean {
+    return this.#tokens?.isAwaited === true;
   }
 
   /** Sends a request, with retries if it is idempotent. */
@@ -282,7 +289,7 @@ export class Transport {
   async #send(request: HttpRequest, signal: AbortSignal, trail: Trail): Promise<Response> {
     const hops: string[] = [];
     let url = (request.address ?? this.base) + request.path;
-    let mayRenew = true;
+    let mayRenew = request.mayRenewToken !== false;
     trail.urls.push(url);
     for (;;) {
       const isOutside = hops.length > 0 && request.mayLeaveCluster === true;

@@ -44,7 +44,7 @@ export class SharedRoute {
 
   /** True from a successful probe until a request fails in a way that the next one might too. */
   get isUsable(): boolean {
-    return this.#isUsable && !this.#getsCredentials;
+    return this.#isUsable && !this.#getsCredentials && !this.#transport.awaitsToken;
   }
 
   /** Starts a probe if one is due. */
@@ -68,8 +68,9 @@ export class SharedRoute {
       return await this.#request(appends, signal);
     } catch (error) {
       if (signal?.aborted || !isStreamError(error)) throw error;
-      if (isRefusal(error)) this.#suspend(PROBE_AFTER_REFUSAL_MS);
-      else if (error.isOutcomeUnknown) this.#suspend(0);
+      const mayBeOldToken = error.status === 401;
+      if (isRefusal(error) && !mayBeOldToken) this.#suspend(PROBE_AFTER_REFUSAL_MS);
+      else if (error.isOutcomeUnknown || mayBeOldToken) this.#suspend(0);
       if (!error.isOutcomeUnknown || (await this.#isRuleOfProxy(error))) return null;
       // A firewall that refuses only some bodies would otherwise fail the appends beside them every minute.
       if (CONTENT_STATUSES.includes(error.status)) this.#suspend(Number.POSITIVE_INFINITY);
@@ -94,7 +95,7 @@ export class SharedRoute {
 
   async #request(appends: readonly Append[], signal?: AbortSignal): Promise<readonly AppendOutcome[]> {
     const { timeoutMs } = this.#transport;
-    // Each append waits for a limit of the token by itself, so that it can be aborted meanwhile.
+    // Each append waits for a limit of the token, or for a new token, by itself, so that it can be aborted meanwhile.
     const { body, headers } = await this.#transport.attemptWithoutWaiting({
       method: "POST",
       path: MANY_APPENDS_PATH,
@@ -102,6 +103,7 @@ export class SharedRoute {
       headers: { "content-type": MANY_APPENDS_TYPE },
       body: encodeAppends(appends),
       isRepeatable: true,
+      mayRenewToken: appends.length === 0,
       timeoutMs: appends.length === 0 ? Math.min(PROBE_TIMEOUT_MS, timeoutMs) : timeoutMs,
       signal,
     });

@@ -1,7 +1,7 @@
 /** Which appends share a request, and that each call behaves as if it had its own. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { PicoClient, type PicoStream } from "../../../src/client/index.ts";
-import { AUTH, ROOT, startSecureCluster } from "../../services/auth/secure-cluster.ts";
+import { AUTH, issue, READ_WRITE, ROOT, revoke, startSecureCluster } from "../../services/auth/secure-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 import { quiet } from "../../support/manual-clock.ts";
 import { MemoryNode } from "../../support/memory-node.ts";
@@ -174,6 +174,24 @@ describe("an abort", () => {
     expect(await failures[1]).toBe(aborts[1].signal.reason);
     expect(requestSignal.aborted).toBe(true);
     held.release();
+  });
+
+  test("of an append that waits for a new token stores nothing, and sharing goes on with that token", async () => {
+    const renewed = Promise.withResolvers<string>();
+    const tokens = [issue(node, { ...READ_WRITE, streams: [{ prefix: "/" }] }, "revoked"), renewed.promise];
+    const sharing = await SharingClient.probed(node.pico, { token: () => tokens.shift() ?? renewed.promise });
+    const [stream, ...company] = await sharing.newStreams(3);
+    await revoke(node, "revoked");
+    const abort = new AbortController();
+    const aborted = failureOf(stream.append("a", { signal: abort.signal }));
+    const others = sharing.appendToEach(company);
+    await eventually(() => tokens.length === 0);
+    abort.abort();
+    expect(await aborted).toBe(abort.signal.reason);
+    renewed.resolve(ROOT);
+    await others;
+    await eventually(async () => (await sharing.appendToEach(company)).includes("shared 2"));
+    expect(await textsOf(stream)).toEqual(["first"]);
   });
 
   test("of an append that waits for a limit of its token stores nothing", async () => {

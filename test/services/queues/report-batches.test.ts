@@ -104,3 +104,20 @@ test.each(["requestsPerSec", "appendBytesPerSec"])(
     expect(statuses.filter((status) => status === "alone").length).toBeGreaterThan(50);
   },
 );
+
+test("a batch costs its token as much as single reports do", async () => {
+  await using node = await MemoryNode.start({ auth: AUTH });
+  const queue = new PicoClient({ url: node.pico, token: ROOT }).queue("jobs");
+  await queue.create({ leaseMs: 3_600_000 });
+  await queue.send(1, { output: true });
+  const [{ ref, receipt }] = await queue.receive();
+  const token = await issue(node, { audiences: ["pico"], ops: ["read"], streams: [{ exact: "/jobs" }] }, "metered");
+  const report = { receipt, seq: 0, progress: [50] };
+  const requests = [
+    { ref, started: true, ...report },
+    { ref, ...report },
+  ];
+  await ok(token, `${node.pico}/_sys/queues/jobs/reports`, { method: "POST", body: { requests } });
+  const { tokens } = await ok(ROOT, `${node.admin}/admin/tokens`);
+  expect(tokens.find(({ id }) => id === "metered").usage).toMatchObject({ requests: 2, appendBytes: 2 * JSON.stringify(report).length });
+});

@@ -130,10 +130,11 @@ const reportBatch = route({
     },
   },
   async handle(call) {
-    const items = readBatch(BatchItem, await call.bodyWithText(), ({ ref, receipt, seq, started = false }, text) => ({
+    const items = readBatch(BatchItem, await call.bodyWithText(), ({ ref, receipt, seq, started }, text) => ({
       ref,
-      report: { receipt, seq, isStart: started, ...valuesOfReport(text) },
+      report: { receipt, seq, isStart: started === true, ...valuesOfReport(text) },
       sizeBytes: Buffer.byteLength(text),
+      urlBytes: `"ref":"${ref}",${started === undefined ? "" : `"started":${started},`}`.length,
     }));
     const statuses = await jobsOf(call).reportBatch(admitReports(call.exchange.grant?.account, items));
     return { responses: statuses.map((status) => ({ status: status ?? ("alone" as const) })) };
@@ -174,6 +175,8 @@ interface SizedReport {
   readonly ref: string;
   readonly report: Report;
   readonly sizeBytes: number;
+  /** The part of that size which a single request has in its URL, where it is not charged. */
+  readonly urlBytes: number;
 }
 
 /**
@@ -182,10 +185,11 @@ interface SizedReport {
  */
 function admitReports(account: Account | undefined, items: readonly (SizedReport | null)[]): JobBatch<Report> {
   const laterBytes = items.slice(1).reduce((sum, item) => sum + (item?.sizeBytes ?? 0), 0);
-  account?.charge("append", -laterBytes);
+  const frameBytes = '{"requests":[]}'.length + Math.max(0, items.length - 1);
+  account?.charge("append", -(laterBytes + frameBytes + (items[0]?.urlBytes ?? 0)));
   return items.map((item, at) => {
     if (item === null) return null;
-    const isAdmitted = at === 0 || account === undefined || account.tryAdmitEntry(item.sizeBytes);
+    const isAdmitted = at === 0 || account === undefined || account.tryAdmitEntry(item.sizeBytes - item.urlBytes);
     return isAdmitted ? [item.ref, item.report] : null;
   });
 }
