@@ -127,8 +127,7 @@ function warningsOf({ paused, stalled, lost, held, slowestReader }) {
   return [
     paused && "The queue is paused, so its workers get no jobs.",
     stalled !== null && `The queue is stalled: ${stalled}.`,
-    held &&
-      `${formatBytes(held.bytes)} of finished messages stay stored until the one at seq ${held.seq}${held.segment === null ? "" : ` of partition ${held.segment}`} is finished.`,
+    held && heldWarning(held),
     slowestReader && readerWarning(slowestReader),
     lost > 0 && `A trim, retention or a delete removed ${formatNumberOf(lost, "unfinished message")} from the source.`,
   ].filter(Boolean);
@@ -178,4 +177,10 @@ function missingPanel() {
     element("p", {}, "It was never created, or was deleted."),
     element("a", { href: queuesHref() }, "All queues"),
   );
+}
+
+function heldWarning({ bytes, seq, segment, reason }) {
+  const position = segment === null ? seq : `${seq} of partition ${segment}`;
+  const fact = `${formatBytes(bytes)} of finished messages are still stored behind the unfinished one at seq ${position}`;
+  return reason === undefined ? `${fact}.` : `${fact}; ${reason}.`;
 }

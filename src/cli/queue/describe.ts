@@ -66,9 +66,10 @@ export const QUEUE_DESCRIBE_COMMAND: CommandDefinition = {
         printNote(call.self, `ids are remembered for only ${kept}; ${MORE_ROOM}`);
       } else if (forgottenIds > 0) printNote(call.self, `${forgottenIds} ids or unique names were forgotten early; ${MORE_ROOM}`);
       if (status.held) {
-        const { bytes, seq, segment } = status.held;
+        const { bytes, seq, segment, reason } = status.held;
         const position = segment === null ? seq : `${seq} of partition ${segment}`;
-        printNote(call.self, `${formatBytes(bytes)} of finished messages stay stored until the one at seq ${position} is finished`);
+        printNote(call.self, `${formatBytes(bytes)} of finished messages are still stored behind the unfinished one at seq ${position}`);
+        if (reason !== undefined) printNote(call.self, reason);
       }
       if (status.slowestReader) printNote(call.self, describeSlowestReader(status.slowestReader));
       if (lost > 0)

@@ -52,9 +52,18 @@ export function queuesOf(view: View, source: string): readonly StreamEntry[] {
   return view.hiddenStreamsOfType(queueStreamType(source));
 }
 
-/** A queue counts its dead letters by their offsets, so a stream that receives any must get no gaps. */
 export function canThin(view: View, source: StreamEntry): boolean {
-  return supports(view, "thinning") && isThinnable(source) && letterSendersOf(source).every((queueId) => liveEntry(view, queueId) === null);
+  return whyNotThinnable(view, source) === null;
+}
+
+/** Returns null if the source can be thinned. */
+export function whyNotThinnable(view: View, source: StreamEntry): string | null {
+  if (!supports(view, "thinning")) return "the source is not thinned until all nodes are upgraded";
+  if (source.forkCount > 0) return "the source is not thinned until its forks are deleted";
+  if (!isThinnable(source)) return "the source is never thinned, because it is a fork, or is or was compacted";
+  // A queue counts its dead letters by their offsets, so a stream that receives any must get no gaps.
+  const receivesLetters = letterSendersOf(source).some((queueId) => liveEntry(view, queueId) !== null);
+  return receivesLetters ? "the source is not thinned while it receives dead letters" : null;
 }
 
 /** Whether the queue of this hidden stream has asked for its source to be thinned, and has to ask again. */

@@ -104,6 +104,8 @@ export interface Held {
   readonly bytes: number;
   readonly seq: number;
   readonly segment: number | null;
+  /** What thinning waits for, other than its next pass or a reader. */
+  readonly reason?: string;
 }
 
 export interface BusiestKey {

@@ -185,6 +185,7 @@ const statusFields = {
         bytes: Count("Their estimated size in the store"),
         seq: Count("The unsettled message that holds the most"),
         segment: Nullable(Count("Its partition or segment"), "in a plain stream"),
+        reason: t.Optional(Text("Why thinning has not removed them. Absent if it waits only for its next pass, or for `slowestReader`")),
       },
       { description: "Settled messages that cannot be trimmed, because an earlier one has a long delay or is stuck" },
     ),

@@ -62,7 +62,13 @@ export interface QueueStatus extends QueueSettings {
   /** Why the queue cannot take new messages or store dead letters, or null if it can. */
   readonly stalled: string | null;
   /** The size of the finished messages that stay stored behind a delayed or stuck one, and its position. Null if there are few. */
-  readonly held?: { readonly bytes: number; readonly seq: number; readonly segment: number | null } | null;
+  readonly held?: {
+    readonly bytes: number;
+    readonly seq: number;
+    readonly segment: number | null;
+    /** Why they have not been removed from behind that message. Absent if only the next pass or `slowestReader` is awaited. */
+    readonly reason?: string;
+  } | null;
   /** The group or subscription that is furthest behind, of those that keep finished messages stored. Absent if there is none. */
   readonly slowestReader?: {
     readonly kind: "group" | "subscription";

@@ -8,6 +8,7 @@ import { PayloadCluster } from "../../payloads/payload-cluster.ts";
 import { JobRequests } from "../job-requests.ts";
 import { IDLE_MS, TRIM_MS, trimPoints, watchWarnings } from "../reader-steps.ts";
 import {
+  addQueue,
   duringPass,
   FINISHED,
   nextPass,
@@ -177,6 +178,15 @@ test("a description no longer reports the bytes that a pass has removed", async 
   expect(await queue.describe()).toMatchObject({ held: { seq: 0 } });
   await nextPass(queue);
   expect(await queue.describe()).toMatchObject({ held: null, ready: 0, delayed: 1, lost: 0 });
+});
+
+test("a description says that thinning waits for another queue", async () => {
+  await using cluster = new PayloadCluster();
+  const { queue } = await startWithSleeper(cluster);
+  await runJobs(queue, 1000);
+  expect((await queue.describe()).held.reason).toBeUndefined();
+  await addQueue(queue, "second");
+  expect((await queue.describe()).held.reason).toBe("they are removed once the source's other queues have finished them");
 });
 
 test("a pass reads scattered sleepers with a few requests", async () => {
