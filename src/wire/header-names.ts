@@ -8,6 +8,7 @@ export const PICO_HEADERS = {
   prefix: "pico-",
   startSeq: "pico-start-seq",
   nextSeq: "pico-next-seq",
+  thinnedSeq: "pico-thinned-seq",
   skipped: "pico-skipped",
   timestamp: "pico-timestamp",
   cursor: "pico-cursor",

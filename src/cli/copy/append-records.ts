@@ -14,7 +14,7 @@ import type { CopyPlan } from "./copy-plan.ts";
 import { checkCoveredJobs, mayHaveBegunLater } from "./earlier-runs.ts";
 import { findAppendCuts } from "./key-order.ts";
 import { type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
-import { readOriginalParts } from "./original-parts.ts";
+import { noteThinnedRecords, readOriginalParts } from "./original-parts.ts";
 import { type Part, readParts, withEventTime, withTickets } from "./parts.ts";
 import type { JsonRecord } from "./remote-partition.ts";
 
@@ -83,6 +83,7 @@ async function beginPartition(
   return async (end) => {
     const tail = Math.min(end, partition.tail);
     for await (const part of readOriginalParts(plan, { ...partition, tail }, from, hasRecords)) {
+      if (!expectsHoles) await noteThinnedRecords(plan, partition, part, reachedOffset);
       const wanted = part.records.filter((record) => jobs?.includes(partition, record) ?? true);
       const missing = wanted.filter((record) => !runs.has(record));
       progress.finishedJobCount += part.records.length - wanted.length;

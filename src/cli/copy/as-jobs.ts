@@ -14,7 +14,6 @@ import { noteLettersSince, noteLettersStillDead, noteWhatStaysBehind } from "./q
 import { queuePath, queuesWithJobsIn, type ReadingQueue } from "./queues.ts";
 import { EARLIER_GENERATION, Refusal } from "./refusal.ts";
 import { type JsonRecord, RemotePartition } from "./remote-partition.ts";
-import type { RemoteStream } from "./remote-stream.ts";
 import { findUnfinishedJobs, type UnfinishedJobs } from "./unfinished-jobs.ts";
 
 /** A purge ends all jobs up to the tail, so a few of the newest show whether there was one. */
@@ -40,7 +39,7 @@ export async function planJobs(plan: CopyPlan, here: readonly ReadingQueue[], ow
   const workflows = describeWorkflows(plan, there);
   if (workflows !== null) throw new Refusal(`${workflows}, or accept that with --repeat-steps`, []);
   const jobs = isTrimmed ? await findUnfinishedJobs(source, there, target.name) : null;
-  const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan.original, target, ownLayout);
+  const original = ownLayout === null ? plan.original : await onlyTrimmedRecords(plan, ownLayout);
   await noteLettersStillDead(plan, here, there);
   if (jobs === null) {
     for (const { queue } of here) report(`queue ${queue} runs every appended record as a job, even one that has run before`);
@@ -138,18 +137,28 @@ async function scanForJobs({ pageBytes, progress }: CopyPlan, partition: Origina
 /**
  * Narrows the backup of a queue's source to the records that the source has trimmed since. Appending any other would store it twice, for
  * every reader of the source. Throws `Refusal` if there are none.
+ *
+ * Thinned records are left out too. A run covers a range of offsets, so it would hide the records between the gaps from every later run.
  */
-async function onlyTrimmedRecords(backup: Original, target: RemoteStream, layout: TopicLayout): Promise<Original> {
+async function onlyTrimmedRecords({ original: backup, target, report }: CopyPlan, layout: TopicLayout): Promise<Original> {
+  let isThinned = false;
   const partitions = await mapConcurrently(backup.partitions, PARTITIONS_AT_ONCE, async (partition) => {
-    const trimPoint = await RemotePartition.of(target, layout, partition.id)
+    const extent = await RemotePartition.of(target, layout, partition.id)
       .extent()
-      .then(
-        ({ start }) => start,
+      .catch(
         // A sealed segment is removed once it has no records left.
-        (error: unknown) => (layout.kind === "elastic" && isStreamError(error, "gone") ? partition.tail : Promise.reject(error)),
+        (error: unknown) => (layout.kind === "elastic" && isStreamError(error, "gone") ? null : Promise.reject(error)),
       );
-    return { ...partition, tail: Math.max(partition.start, Math.min(partition.tail, trimPoint)) };
+    if (extent === null) return partition;
+    const tail = Math.max(partition.start, Math.min(partition.tail, extent.start));
+    if (tail < Math.min(partition.tail, extent.thinnedTo)) isThinned = true;
+    return { ...partition, tail };
   });
+  if (isThinned) {
+    const limit = `${target.name} has been thinned, and --append brings back no job that ended behind an unfinished one`;
+    if (!hasRecords({ partitions })) throw new Refusal(`${limit}; after a purge of its only queue in the last 10 s, wait`, ["otherQueue"]);
+    report(`${limit}; to get those, create another queue, and pass its source as --as`);
+  }
   if (hasRecords({ partitions })) return { ...backup, partitions };
   const problem = `${target.name} has trimmed none of the backup's records, so --append would store them twice`;
   const hint = "if the backup is from after a purge, choose an earlier one with --at; after a purge in the last 10 s, wait";

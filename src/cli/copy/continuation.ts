@@ -19,7 +19,10 @@ export interface Continuation extends Extent {
 }
 
 /** `ahead` has all of the original, and more. */
-export type Mismatch = { readonly kind: "differs" | "ahead" } | { readonly kind: "trimmed"; readonly start: number };
+export type Mismatch =
+  | { readonly kind: "differs" | "ahead" }
+  | { readonly kind: "trimmed"; readonly start: number }
+  | { readonly kind: "thinned"; readonly thinnedTo: number };
 
 export async function findContinuation(
   plan: CopyPlan,
@@ -28,13 +31,14 @@ export async function findContinuation(
   targetConfig: JsonObject,
 ): Promise<Continuation | Mismatch> {
   const extent = await target.extent();
-  const { start, tail } = extent;
+  const { start, tail, thinnedTo } = extent;
   if (tail === 0) return { kind: "continues", ...extent, lastTimestampMs: 0 };
   const position = await target.positionOf(original.producer);
   const lacksOldest = start > original.start;
   if (lacksOldest && !(await isTrimmedByRetention(plan, original, { start, isCopy: position > 0 }, targetConfig))) {
     return { kind: "trimmed", start };
   }
+  if (thinnedTo > Math.max(original.start, original.thinnedTo)) return { kind: "thinned", thinnedTo };
   const end = Math.min(tail, original.tail);
   const [ours, theirs] = await Promise.all([target.lastRecordIn(start, end), original.remote.lastRecordIn(original.start, end)]);
   const endsWithCopy = position === tail;

@@ -82,7 +82,11 @@ async function checkBackupHasRecords(plan: CopyPlan, existing: TopicLayout | nul
     }
     report(problem);
   }
-  if (!isRenamed || isAppendingJobs || trimmedCount === 0) return;
+  if (!isRenamed || isAppendingJobs) return;
+  if (original.partitions.some(({ thinnedTo }) => thinnedTo > 0)) {
+    report(`finished jobs had been thinned from ${source.name} before this backup; to get those, use an earlier --at`);
+  }
+  if (trimmedCount === 0) return;
   report(`${source.name} had trimmed ${formatCount(trimmedCount, "offset")} before this backup; to get those, use an earlier --at`);
 }
 

@@ -10,7 +10,7 @@ import type { TopicLayout } from "../../wire/schemas/topic-layout.ts";
 import { type Continuation, findContinuation, hasSizeLimit, type Mismatch } from "./continuation.ts";
 import type { CopyPlan } from "./copy-plan.ts";
 import { isSameStream, type OriginalPartition, PARTITIONS_AT_ONCE } from "./original.ts";
-import { readOriginalParts } from "./original-parts.ts";
+import { noteThinnedRecords, readOriginalParts } from "./original-parts.ts";
 import { withEventTime, withTickets } from "./parts.ts";
 import { EARLIER_GENERATION, Refusal, type Remedy } from "./refusal.ts";
 import { RemotePartition } from "./remote-partition.ts";
@@ -84,7 +84,9 @@ export class OffsetCopy {
     const { producer } = partition;
     const copy = this.#targetOf(partition);
     let keptFromMs = lastTimestampMs;
-    for await (const { from, next, records } of readOriginalParts(this.plan, partition, tail, lastTimestampMs > 0)) {
+    for await (const part of readOriginalParts(this.plan, partition, tail, lastTimestampMs > 0)) {
+      await noteThinnedRecords(this.plan, partition, part, lastTimestampMs > 0 ? tail : 0);
+      const { from, next, records } = part;
       let retimedCount = 0;
       const timed = records.map((record) => {
         // Append times never decrease, so the new one of a payload applies to all later records too.
@@ -120,6 +122,10 @@ export class OffsetCopy {
     switch (mismatch.kind) {
       case "trimmed": {
         const problem = `${label} is trimmed up to offset ${mismatch.start}, and records cannot be put before that`;
+        return new Refusal(problem, ["otherNameWithoutRetention"]);
+      }
+      case "thinned": {
+        const problem = `${label} is thinned up to offset ${mismatch.thinnedTo}, and records cannot be put into its gaps`;
         return new Refusal(problem, ["otherNameWithoutRetention"]);
       }
       case "ahead":

@@ -22,6 +22,28 @@ export async function* readOriginalParts(
   }
 }
 
+/**
+ * Reports the gaps that thinning has left in a part, once for each partition. `copiedTo` is how far earlier runs have got, or 0. A first run
+ * is complete without the records that were gone when it began.
+ */
+export async function noteThinnedRecords(
+  { problems }: CopyPlan,
+  partition: OriginalPartition,
+  part: Part,
+  copiedTo: number,
+): Promise<void> {
+  const { remote, thinnedTo } = partition;
+  const expectedFrom = copiedTo > 0 ? copiedTo : thinnedTo;
+  let firstGap = Math.max(part.from, expectedFrom);
+  for (const { seq } of part.records) if (seq === firstGap) firstGap += 1;
+  if (part.isTrimmed === true || firstGap >= part.next) return;
+  const jobs = `finished jobs of ${remote.label} from offset ${expectedFrom} on`;
+  const problem = `${jobs} were thinned before they could be copied, and a repeat cannot add them; use --as to get them from an earlier backup`;
+  if (problems.includes(problem)) return;
+  // A running original may have been thinned since the copy began.
+  if (firstGap < thinnedTo || firstGap < (await remote.extent()).thinnedTo) problems.push(problem);
+}
+
 function noteHole({ problems }: CopyPlan, { remote }: OriginalPartition, from: number, next: number): void {
   const offsets = `the offsets ${from} to ${next - 1} of ${remote.label}`;
   problems.push(`${offsets} were trimmed before they could be copied, and a repeat cannot add them; use --as to get them from a backup`);

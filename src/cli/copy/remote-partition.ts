@@ -32,6 +32,8 @@ export interface Extent {
   /** The trim point. */
   readonly start: number;
   readonly tail: number;
+  /** A queue has removed finished jobs between `start` and this offset. 0 if it has not. */
+  readonly thinnedTo: number;
 }
 
 export interface Page {
@@ -75,7 +77,11 @@ export class RemotePartition {
 
   async extent(): Promise<Extent> {
     const { headers } = await this.stream.send("HEAD", this.#path);
-    return { start: Number(headers.get(PICO_HEADERS.startSeq)), tail: Number(headers.get(PICO_HEADERS.nextSeq)) };
+    return {
+      start: Number(headers.get(PICO_HEADERS.startSeq)),
+      tail: Number(headers.get(PICO_HEADERS.nextSeq)),
+      thinnedTo: Number(headers.get(PICO_HEADERS.thinnedSeq) ?? 0),
+    };
   }
 
   /** Trimmed offsets read as a gap, because retention goes on during a copy. The page ends at `end` at the latest. */

@@ -6,6 +6,17 @@ export function intactFromOf({ startOffset, base, thinned }: StreamEntry): numbe
   return thinned === undefined ? startOffset : Math.max(startOffset, base?.endOffset ?? 0);
 }
 
+/** Returns the end of the thinned part, unless there is none after the trim point. */
+export function thinnedToOf(entry: StreamEntry): number | undefined {
+  const intactFrom = intactFromOf(entry);
+  return intactFrom > entry.startOffset ? intactFrom : undefined;
+}
+
+/** Counts the offsets from the trim point to `end`, without those that `thinnedCountIn` estimates. */
+export function recordCountBelow(entry: StreamEntry, end: number): number {
+  return Math.max(0, end - entry.startOffset - thinnedCountIn(entry, entry.startOffset, end));
+}
+
 /** Returns an upper bound on the number of records from the trim point to `end`. */
 export function recordsMaxBelow(entry: StreamEntry, end: number): number {
   const intactFrom = intactFromOf(entry);

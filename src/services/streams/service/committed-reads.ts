@@ -11,6 +11,7 @@ import { unavailable } from "../../../lib/errors.ts";
 import { mayExpireStreams } from "../../../metadata/log/may-expire.ts";
 import type { Metadata } from "../../../metadata/log/metadata.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { thinnedToOf } from "../../../metadata/state/thinned-base.ts";
 import { isSincePosition } from "../read-position.ts";
 import { resolvePosition } from "../sessions/read-position.ts";
 import type { CommittedService, ReadPage, ReadRequest, StreamInfo } from "../stream-service.ts";
@@ -104,5 +105,17 @@ export class CommittedReads implements CommittedService {
 function infoOf(entry: StreamEntry, { nextOffset, isClosed, hasAborted }: CommittedTail): StreamInfo {
   const { streamId, name, settings, startOffset, fork, isRetyped, base } = entry;
   const mayHaveGaps = base !== undefined || hasAborted ? true : undefined;
-  return { streamId, name, settings, startOffset, nextOffset, isClosed, fork, isRetyped, generation: base?.streamId, mayHaveGaps };
+  return {
+    streamId,
+    name,
+    settings,
+    startOffset,
+    nextOffset,
+    isClosed,
+    fork,
+    isRetyped,
+    generation: base?.streamId,
+    thinnedTo: thinnedToOf(entry),
+    mayHaveGaps,
+  };
 }

@@ -24,6 +24,7 @@ import { mimeOf, OCTET_STREAM } from "../../../lib/encoding/mime.ts";
 import { PicoError, unavailable } from "../../../lib/errors.ts";
 import { isCompacted } from "../../../metadata/commands/stream-options.ts";
 import type { StreamEntry } from "../../../metadata/state/entries.ts";
+import { thinnedToOf } from "../../../metadata/state/thinned-base.ts";
 import type { OwnershipGate } from "../ownership-gate.ts";
 import type { AppendRequest, AppendResult, ReadPage, ReadRequest, StreamInfo, Waiter, WaitOutcome } from "../stream-service.ts";
 import { decideAppend } from "./append-decision.ts";
@@ -260,6 +261,7 @@ export class StreamSession implements AppendState {
       fork: entry.fork,
       isRetyped: entry.isRetyped,
       generation: entry.base?.streamId,
+      thinnedTo: thinnedToOf(entry),
       mayHaveGaps: entry.base !== undefined || mayHaveAborted(log.durableTransactions) ? true : undefined,
     };
   }

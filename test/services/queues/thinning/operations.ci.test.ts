@@ -27,8 +27,14 @@ const KEPT = [
   { seq: 0, body: "first" },
   { seq: FINISHED + 1, body: "last" },
 ];
+const MIRRORS = [
+  ["--as", "/kept"],
+  ["--as", "/appended", "--append"],
+];
 let node: KafkaNode;
 let server: Server;
+/** Has two copies of `/jobs` from when that had only its first record. */
+let mirror: Server;
 let ref: unknown;
 
 const post = (queue: string, path: string, body: object = {}) => server.json("POST", `/_sys/queues/${queue}/${path}`, body);
@@ -58,14 +64,17 @@ beforeAll(async () => {
     await startKafkaNode({ ...setupIn(site.data, "picomq"), storage: { kind: "s3", id: -2, config }, uploadIntervalMs: 500 }),
   );
   server = new Server(node.http.pico);
-  const queues = ["redriven", "jobs"];
+  mirror = await startTarget();
+  const queues = ["redriven", "former", "jobs"];
   for (const queue of queues) {
-    await server.json("PUT", `/_sys/queues/${queue}`, { leaseMs: 3_600_000 });
+    await server.json("PUT", `/_sys/queues/${queue}`, { leaseMs: 3_600_000, trim: queue !== "former" });
     ({ ref } = await post(queue, "messages", { body: "first", delayMs: SLEEP_MS }));
+    if (queue === "jobs") for (const flags of MIRRORS) await mirror.succeed("copy", "/jobs", "--from", server.url, ...flags);
     await server.append(`/${queue}`, ...Array(FINISHED).fill("finished"));
     await post(queue, "messages", { body: "last", delayMs: SLEEP_MS });
   }
   await backUp(earlierArchive);
+  await server.json("PATCH", "/_sys/queues/former", { trim: true });
   await post("redriven", "settle", { reject: (await receive("redriven", 1)).map((receipt) => ({ receipt })) });
   await server.json("GET", "/_sys/queues/redriven/dead");
   for (const queue of queues) await post(queue, "settle", { ack: await receive(queue, FINISHED) });
@@ -120,4 +129,31 @@ test("pico copy --append reports a redriven job whose record has been thinned", 
   expect(await target.pico(["copy", "/redriven", "--append", "--from", site.archive])).toMatchObject(
     fails("1 unfinished job with no record"),
   );
+});
+
+test("a repeated pico copy reports once that records were thinned in between", async () => {
+  for (const flags of MIRRORS) {
+    const command = ["copy", "/jobs", "--from", server.url, ...flags];
+    expect(await mirror.pico(command)).toMatchObject(fails("thinned before they could be copied"));
+    await mirror.succeed(...command);
+  }
+  expect(await mirror.records("/kept")).toMatchObject(KEPT);
+});
+
+test("a copy of a thinned backup points to an earlier one", async () => {
+  expect(await mirror.pico(["copy", "/jobs", "--from", site.archive, "--as", "/late"])).toMatchObject(succeeds("use an earlier --at"));
+});
+
+test("pico copy --append offers a new queue for the jobs that their own source has thinned", async () => {
+  const command = ["copy", "/jobs", "--append", "--from", earlierArchive];
+  const refused = await server.pico(command);
+  expect(refused.errors).toContain("/jobs has been thinned");
+  expect(refused).toMatchObject(fails("pico queue create jobs-again --source /jobs-again --trim on"));
+  await server.succeed("queue", "create", "jobs-again", "--source", "/jobs-again", "--trim", "on");
+  expect(await server.pico([...command, "--as", "/jobs-again"])).toMatchObject(succeeds(`appended ${FINISHED + 2} records`));
+});
+
+test("pico copy does not take a former source that was thinned for complete", async () => {
+  await server.succeed("queue", "delete", "former", "--keep-source");
+  expect(await server.pico(["copy", "/former", "--from", earlierArchive])).toMatchObject(fails(`is thinned up to offset ${FINISHED + 2}`));
 });

@@ -101,6 +101,7 @@ export function withoutBodies(responses: Readonly<Record<number, ResponseSpec>>)
 export const STATE_HEADERS: Readonly<Record<string, HeaderSpec>> = {
   "Pico-Start-Seq": header("First position that can still be read; absent for a whole topic", Offset),
   "Pico-Next-Seq": header("The tail: the position of the next record; absent for a whole topic", Offset),
+  "Pico-Thinned-Seq": header("Present if a queue has removed finished jobs between the start and this position", Offset),
   ...settingResponseHeaders("Pico"),
   "Pico-Closed": CLOSED,
   ...TOPIC.stateHeaders,
